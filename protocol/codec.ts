@@ -10,7 +10,7 @@ import msgpack from 'msgpack-lite/lib/browser.js';
 import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
 import { scan } from './scan.js';
-import { encodeSimple } from './simple.js';
+import { decodeSimple, encodeSimple, encodeSimpleBorrowed } from './simple.js';
 
 /** The parts of msgpack-lite that its typings leave out. */
 interface Writer {
@@ -72,11 +72,15 @@ export function encode(value: unknown): Buffer {
   const simple = encodeSimple(value);
   if (simple !== undefined) return simple;
   look(value);
-  return Buffer.from(encodeBorrowed(voidAt === '' ? value : withoutVoids(value)));
+  return Buffer.from(encodeAny(voidAt === '' ? value : withoutVoids(value)));
 }
 
 /** As `encode`, unchecked, and into memory that the next call writes over: for what is copied on at once. */
 export function encodeBorrowed(value: unknown): Buffer {
+  return encodeSimpleBorrowed(value) ?? encodeAny(value);
+}
+
+function encodeAny(value: unknown): Buffer {
   writer.start = 0;
   writer.offset = 0;
   try {
@@ -99,6 +103,8 @@ export function asBuffer(value: unknown): unknown {
 
 /** The value in `bytes`, sharing no memory with them. @throws ConcordError BAD_MESSAGE when they are not exactly one safe value */
 export function decode(bytes: Buffer): unknown {
+  const simple = decodeSimple(bytes);
+  if (simple !== undefined) return simple;
   scan(bytes);
   reader.buffer = bytes;
   reader.offset = 0;

@@ -1,6 +1,7 @@
 /** Frames: a u32 big-endian length, then that many bytes of body. Takes them out of a stream of chunks and puts them into one buffer. */
 import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
+import { copyOf } from './put.js';
 
 /** Bytes of the length in front of a body. */
 export const HEAD_BYTES = 4;
@@ -223,12 +224,6 @@ export class FrameWriter {
     this.#buffer = larger;
     return larger;
   }
-}
-
-function copyOf(chunk: Buffer, start: number, end: number): Buffer {
-  const copy = Buffer.allocUnsafe(end - start);
-  chunk.copy(copy, 0, start, end);
-  return copy;
 }
 
 function checkLength(length: number): void {

@@ -60,6 +60,15 @@ export function putBytes(into: Buffer, at: number, value: Buffer): number {
   return next;
 }
 
+/** The bytes from `start` to `end`, in memory of their own. */
+export function copyOf(bytes: Buffer, start: number, end: number): Buffer {
+  const copy = Buffer.allocUnsafe(end - start);
+  // A call first makes a view of the part, which takes as long as a loop over twice as many bytes.
+  if (end - start > 2 * LOOP_BYTES_MAX) bytes.copy(copy, 0, start, end);
+  else for (let i = start; i < end; i++) copy[i - start] = bytes[i] as number;
+  return copy;
+}
+
 function isAscii(text: string): boolean {
   for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) >= 0x80) return false;
   return true;

@@ -179,7 +179,7 @@ const NOTHING = Buffer.alloc(0);
 const remembered: string[] = new Array<string>(REMEMBERED).fill('');
 
 /** The string in `bytes` when it is short and plain ASCII: the same one each time, so whoever looks it up finds its hash ready. */
-function shortAscii(bytes: Buffer, start: number, end: number): string | undefined {
+export function shortAscii(bytes: Buffer, start: number, end: number): string | undefined {
   const length = end - start;
   if (length > SHORT_TEXT) return undefined;
   let hash = length;

@@ -2,10 +2,30 @@
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import fc from 'fast-check';
+import msgpack from 'msgpack-lite';
 import { checkEncodable, decode, encode, encodeBorrowed } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { scan } from '../../protocol/scan.js';
+import { decodeSimple } from '../../protocol/simple.js';
 import { someValue } from './values.js';
+
+const simpleItem = fc.oneof(
+  fc.constantFrom(null, true, false),
+  fc.nat(300),
+  fc.integer({ min: 0, max: 2 ** 32 - 1 }),
+  fc.string({ maxLength: 31 }),
+  fc.uint8Array({ maxLength: 300, size: 'max' }).map((bytes) => Buffer.from(bytes)),
+);
+const simpleValue = fc.oneof(
+  simpleItem,
+  fc.array(fc.oneof(simpleItem, fc.array(simpleItem, { maxLength: 3 })), { maxLength: 20, size: 'max' }),
+);
+
+function expectAsByLibrary(value: unknown): void {
+  expect(encode(value)).to.deep.equal(msgpack.encode(value));
+  expect(encodeBorrowed(value)).to.deep.equal(msgpack.encode(value));
+}
 
 function refused(value: unknown): string {
   try {
@@ -43,14 +63,28 @@ describe('encode and decode', () => {
       'ü',
       bytes,
       Array(40).fill(bytes),
-      Array(70).fill(bytes),
+      Array(250).fill(bytes),
       [],
     ])
-      expect(encode(value)).to.deep.equal(Buffer.from(encodeBorrowed(value)));
+      expectAsByLibrary(value);
+    fc.assert(fc.property(simpleValue, expectAsByLibrary));
+  });
+
+  it('read simple values by hand as msgpack-lite does, and nothing that the guard refuses', () => {
     fc.assert(
-      fc.property(someValue, (value) => {
-        expect(encode(value)).to.deep.equal(Buffer.from(encodeBorrowed(value)));
+      fc.property(simpleValue, fc.nat(), fc.nat(255), (value, place, byte) => {
+        const bytes = msgpack.encode(value);
+        expect(decodeSimple(bytes)).to.deep.equal(value);
+        const at = place % bytes.length;
+        const changed = Buffer.from(bytes).fill(byte, at, at + 1);
+        for (const other of [changed, bytes.subarray(0, at), Buffer.concat([bytes, Buffer.of(byte)])]) {
+          const read = decodeSimple(other);
+          if (read === undefined) continue;
+          scan(other);
+          expect(read).to.deep.equal(msgpack.decode(other));
+        }
       }),
+      { numRuns: 1000 },
     );
   });
 

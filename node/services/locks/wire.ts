@@ -5,7 +5,7 @@
 import { FieldError } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { putCount, putInteger, putText } from '../../../protocol/put.js';
+import { copyOf, putCount, putInteger, putText } from '../../../protocol/put.js';
 import { Reader } from '../../../protocol/reader.js';
 import { LOCK_LIMITS } from './limits.js';
 import type { Mode } from './modes.js';
@@ -15,8 +15,6 @@ const { name_length_max } = LIMITS;
 const { note_length_max, locks_per_request_max } = LOCK_LIMITS;
 /** Bytes of a grant besides its name: a list of three, a text, two integers. */
 const GRANT_BYTES_MAX = 24;
-/** Up to this many bytes, a loop copies faster than a call. */
-const LOOP_BYTES_MAX = 24;
 
 /** Results are written here first, because their length is known only afterwards, and one allocation is cheaper than one that has to be cut. */
 const scratch = Buffer.allocUnsafeSlow(8 + locks_per_request_max * (GRANT_BYTES_MAX + 3 * name_length_max));
@@ -65,8 +63,5 @@ function putGrant(at: number, { name, token }: Lock, mode: Mode): number {
 }
 
 function written(length: number): Buffer {
-  const bytes = Buffer.allocUnsafe(length);
-  if (length > LOOP_BYTES_MAX) scratch.copy(bytes, 0, 0, length);
-  else for (let i = 0; i < length; i++) bytes[i] = scratch[i] as number;
-  return bytes;
+  return copyOf(scratch, 0, length);
 }

@@ -5,7 +5,7 @@
 import { FieldError } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { BYTES_HEAD_MAX, putCount, putFlag, putInteger } from '../../../protocol/put.js';
+import { BYTES_HEAD_MAX, copyOf, putCount, putFlag, putInteger } from '../../../protocol/put.js';
 import { Reader } from '../../../protocol/reader.js';
 import { QUEUES } from '../../../protocol/services/queues.js';
 
@@ -49,7 +49,7 @@ export function writeProduced(list: readonly (readonly [id: number, duplicate: b
   let at = putCount(scratch, 0, list.length);
   for (const [id, duplicate] of list)
     at = putFlag(scratch, putInteger(scratch, putCount(scratch, at, 2), id), duplicate);
-  return Buffer.from(scratch.subarray(0, at));
+  return copyOf(scratch, 0, at);
 }
 
 /** The MessagePack of a list of [how, delivery]. */
@@ -57,7 +57,7 @@ export function writeAcked(list: readonly (readonly [how: number, delivery: numb
   let at = putCount(scratch, 0, list.length);
   for (const [how, delivery] of list)
     at = putInteger(scratch, putInteger(scratch, putCount(scratch, at, 2), how), delivery);
-  return Buffer.from(scratch.subarray(0, at));
+  return copyOf(scratch, 0, at);
 }
 
 /** A list, each item of which is one of so many fields. */
