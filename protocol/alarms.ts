@@ -50,12 +50,12 @@ export class Alarms {
     return this.#scheduler.now();
   }
 
-  /** Sets `alarm` to ring `delay_ms` from now, or a moment later; moves it when it is set already. */
-  set(alarm: Alarm, delay_ms: number): void {
+  /** Sets `alarm` to ring `delay_ms` from now, or a moment later; moves it when it is set already. `now_ms`: the present time, if the caller knows it. */
+  set(alarm: Alarm, delay_ms: number, now_ms = this.#scheduler.now()): void {
     if (this.#stopped) return;
     this.clear(alarm);
     // Never at this very instant: a sweep has to come to its end even when an alarm sets itself again.
-    alarm.at_ms = this.#scheduler.now() + Math.max(delay_ms, 0.001);
+    alarm.at_ms = now_ms + Math.max(delay_ms, 0.001);
     alarm.slot = this.#heap.length;
     this.#heap.push(alarm);
     this.#rise(alarm);

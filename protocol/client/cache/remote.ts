@@ -177,7 +177,7 @@ export class RemoteCache<T> implements Cache<T> {
       cache: 0,
       session: this.#writer,
       number,
-      confirmed: this.#confirmed,
+      confirmed: this.#confirmed(),
       key,
       change,
     });
@@ -185,7 +185,7 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   /** No write up to this number is sent again. */
-  get #confirmed(): number {
+  #confirmed(): number {
     const [oldest = this.#writes + 1] = this.#waiting;
     return oldest - 1;
   }

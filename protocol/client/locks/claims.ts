@@ -55,8 +55,8 @@ export class Claims {
     return this.#connection.session.sure();
   }
 
-  /** Runs a command that ends in a grant, within the time for a call and `wait_ms`. If the caller has given up by then, the grant is given back. */
-  async grant<T, N extends OperationName>(
+  /** Runs a command that ends in a grant, within the time for a call and `wait_ms`. If the caller has given up by then, the grant is given back. @throws ConcordError */
+  grant<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions,
@@ -64,12 +64,13 @@ export class Claims {
     { take, giveBack }: Grant<T>,
   ): Promise<T> {
     // Lost claims have to be released before a new one is asked for. Their timer may be late, so look at the clock.
-    this.look();
+    const now_ms = this.#connection.alarms.now();
+    this.#connection.session.sure(now_ms);
     if (this.#held.size >= HELD_MAX)
       throw new ConcordError('LOCK_LIMIT', `this client holds ${HELD_MAX} locks and permits already`);
     const timeout_ms = timeWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms);
     const { signal } = termsOf(options, timeout_ms);
-    const until_ms = this.#connection.alarms.now() + timeout_ms;
+    const until_ms = now_ms + timeout_ms;
     const whenSure = (receipt: Receipt): T | Promise<T> => {
       if (this.look()) return take(receipt);
       return this.#unsure.wait(
@@ -79,7 +80,9 @@ export class Claims {
         () => giveBack(receipt),
       );
     };
-    return await this.#connection.run(name, argument, { ...options, timeout_ms }, whenSure, { late: giveBack });
+    const granted = this.#connection.run(name, argument, { ...options, timeout_ms }, whenSure, { late: giveBack });
+    // A promise that is resolved with a promise takes over its value.
+    return granted as Promise<T>;
   }
 
   /** Runs a command that is done even if the caller gives up. `take` gets the result, in time or late. */

@@ -197,7 +197,7 @@ export class Context implements LockContext, HandleOwner {
       this.#claims.lose([...hold.handles], 'it was taken away, and given to the same owner anew');
       hold = undefined;
     }
-    if (hold === undefined) hold = { ...row, handles: [] };
+    if (hold === undefined) hold = { name: row.name, mode: row.mode, token: row.token, handles: [] };
     else learn(hold, row);
     const handle = new Handle(hold, this);
     this.keep(handle);

@@ -104,7 +104,8 @@ export class Locks implements Service {
   }
 
   async #acquire(name: string, given?: Options): Promise<Lock> {
-    const { context, ...options } = optionsOf(given);
+    const options = optionsOf(given);
+    const { context } = options;
     if (context !== undefined && context !== null && !this.#contexts.has(context))
       throw new ConcordError('INVALID', 'the lock context is not one of this client');
     const [lock] = await (context ?? this.#fresh()).acquire(name, options);

@@ -75,13 +75,13 @@ export class Queues {
   of<Job>(name: string): Queue<Job> {
     // The program says of which type the values are.
     return name === DEFAULT_QUEUE
-      ? (this.#default.queue as Queue<never>)
+      ? (this.#default().queue as Queue<never>)
       : new NamedQueue(() => this.placeOf(name), this);
   }
 
   /** The group that keeps a queue. '' stands for the queue `default`. @throws ConcordError INVALID */
   placeOf(name: string): Destination {
-    if (name === DEFAULT_QUEUE || name === '') return this.#default.place;
+    if (name === DEFAULT_QUEUE || name === '') return this.#default().place;
     return placeOfQueue(nameOf('a queue', name), this.connection.links.shards);
   }
 
@@ -106,7 +106,7 @@ export class Queues {
     }
   }
 
-  get #default(): { readonly place: Destination; readonly queue: Queue } {
+  #default(): { readonly place: Destination; readonly queue: Queue } {
     if (this.#standard === undefined) {
       const place = placeOfQueue(DEFAULT_QUEUE, this.connection.links.shards);
       this.#standard = { place, queue: new NamedQueue(() => place, this) };
@@ -170,14 +170,14 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
       visibilityOf(given?.visibility_ms),
       false,
     ];
-    const source = this.#source;
+    const source = this.#source();
     const take = ({ value }: Receipt) => (value as Given[]).map((one) => new Taken<Job>(source, one));
     return await this.#connection.runAt(source.place, 'queue.consume', argument, options, take, { prompt: true });
   };
 
   readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {
     this.#connection.check(undefined);
-    return await new Worker(this.#source, handler, optionsOf(options)).run();
+    return await new Worker(this.#source(), handler, optionsOf(options)).run();
   };
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
@@ -204,7 +204,7 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   ): Promise<JobReport | undefined> => await this.#queues.eventsOf(this.#place()).result(idOf(id), options);
 
   /** @throws ConcordError INVALID */
-  get #source(): Source {
+  #source(): Source {
     if (this.#known !== undefined) return this.#known;
     const place = this.#place();
     const { inHand } = this.#queues;

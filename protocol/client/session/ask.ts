@@ -249,7 +249,7 @@ export class Ask implements Alarm, Request {
   /** Asks the next node, or waits for one. */
   #go(): void {
     const { alarms } = this.#questions;
-    const lost = this.#isBound ? this.#whyLost() : '';
+    const lost = this.#isBound() ? this.#whyLost() : '';
     if (lost !== '') {
       this.#giveUp(new ConcordError('TIMEOUT', `${lost}; this may have taken effect`));
       return;
@@ -281,7 +281,7 @@ export class Ask implements Alarm, Request {
   }
 
   /** Only the process that was asked can tell what became of it. */
-  get #isBound(): boolean {
+  #isBound(): boolean {
     return this.#question.once === true && this.#doubt;
   }
 
@@ -298,7 +298,7 @@ export class Ask implements Alarm, Request {
     const { links } = this.#questions;
     const { node, group } = this.#question;
     const fresh = (link: Link | undefined) => (link !== undefined && !this.#tried.has(link) ? link : undefined);
-    if (this.#isBound) return fresh(this.#link?.up ? this.#link : undefined);
+    if (this.#isBound()) return fresh(this.#link?.up ? this.#link : undefined);
     if (node !== '') return fresh(links.get(node));
     if (!this.#question.leader) {
       const known = fresh(links.get(this.#hint)) ?? fresh(links.reader(group));

@@ -31,13 +31,13 @@ export interface Keeper {
 /** How a command is run, where it matters. */
 export interface Manner {
   /** Gets a result that comes too late: the caller has given up, or was told that none came in time. */
-  readonly late?: (receipt: Receipt) => void;
+  readonly late?: ((receipt: Receipt) => void) | undefined;
   /** The command is run whatever its caller does: to give up only ends the wait for its answer. It goes to the leader. */
-  readonly steadfast?: boolean;
+  readonly steadfast?: boolean | undefined;
   /** The confirmation is on its way before the caller gets what the command was given. */
-  readonly prompt?: boolean;
+  readonly prompt?: boolean | undefined;
   /** The command means the same in any session. When one ends it goes on in the next, whether it has run or not. */
-  readonly lasting?: boolean;
+  readonly lasting?: boolean | undefined;
 }
 
 /** For what a program has decided about something that it was given: the command is sent until the cluster has answered. */

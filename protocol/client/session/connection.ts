@@ -148,12 +148,16 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       const terms = this.check(options, manner?.lasting);
       const body = bodyOf(name, form, argument);
       if (GIVING.has(name)) this.session.kept.need();
-      const task = {
+      // Field by field: to spread an object among them takes as long as the rest of the call.
+      const task: Task = {
         operation: OPERATIONS[name].number,
         name: place.name,
         body,
         fence: terms.fence,
-        ...manner,
+        late: manner?.late,
+        steadfast: manner?.steadfast,
+        prompt: manner?.prompt,
+        lasting: manner?.lasting,
         onReceipt: terms.onReceipt,
         take,
         hops: terms.hops,
@@ -181,7 +185,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         kind: 'read',
         correlation,
         deadline_ms,
-        ...place,
+        group: place.group,
+        name: place.name,
         fence: '',
         operation,
         body,

@@ -257,7 +257,7 @@ export class Lane implements Keeper {
 
   #add(task: Task, timeout_ms: number, options: { node: string; internal: boolean }): Call {
     const call = new Call(this, task, this.#alarms.now(), options);
-    if (timeout_ms !== Number.POSITIVE_INFINITY) this.#alarms.set(call, timeout_ms);
+    if (timeout_ms !== Number.POSITIVE_INFINITY) this.#alarms.set(call, timeout_ms, call.started_ms);
     this.#pipeline.waiting.push(call);
     return call;
   }

@@ -61,12 +61,14 @@ export class Pipeline {
   /** Sends all that may be sent. */
   pump(): void {
     if (this.session === 0 || this.#barrier !== undefined || this.route.paused) return;
-    if (this.#upcoming() === undefined || !this.#session.ready()) return;
+    if (this.#upcoming() === undefined) return;
+    const now_ms = this.#alarms.now();
+    if (!this.#session.ready(now_ms)) return;
     for (let call = this.#upcoming(); call !== undefined; call = this.#upcoming()) {
       const link = this.route.choose(call);
       if (link !== undefined) {
         if (!link.hasRoom(this.#room)) return;
-        this.#send(call, link);
+        this.#send(call, link, now_ms);
         if (link === this.route.leader) continue;
         this.#barrier = call;
         this.#alarms.set(this.#barrierLate, BARRIER_MS);
@@ -161,7 +163,7 @@ export class Pipeline {
     return bytes > 0 && bytes + call.body.length > UNDER_WAY_BYTES_MAX ? undefined : call;
   }
 
-  #send(call: Call, link: Link): void {
+  #send(call: Call, link: Link, now_ms: number): void {
     if (call.stage === 'waiting') {
       this.waiting.shift();
       this.window.add(call);
@@ -170,7 +172,7 @@ export class Pipeline {
     this.withdraw(call);
     call.confirms = this.window.confirmed;
     const user = this.#session.questions.links.identity?.user ?? '';
-    const envelope = call.envelope(this.#group, this.session, call.confirms, this.#alarms.now(), user);
+    const envelope = call.envelope(this.#group, this.session, call.confirms, now_ms, user);
     call.link = link;
     call.correlation = link.expect(call);
     call.hop = call.hops?.sent(link, call.correlation, this.#group);

@@ -104,8 +104,8 @@ export class Session {
    * True when commands may go out. Once the session may have ended, the cluster is asked first, so that nothing is sent in vain. Where nobody can be asked,
    * commands go out all the same: queues need no leader of `c`.
    */
-  ready(): boolean {
-    if (this.sure() || this.#check === 'unanswered') return true;
+  ready(now_ms?: number): boolean {
+    if (this.sure(now_ms) || this.#check === 'unanswered') return true;
     if (this.#check === 'asked') return false;
     if (this.questions.links.leader(COORDINATION) === undefined) return true;
     this.#check = 'asked';
