@@ -31,17 +31,17 @@ export class FenceFloor {
 
   /** Called at the end of each turn. */
   turn(now: number): void {
-    if (!this.#piled || now < this.#lookAt) return;
+    if (!this.#piled() || now < this.#lookAt) return;
     this.#lookAt = now + LOOK_AGAIN_MS;
     const floor = this.#lowestHeld();
     if (this.#shard.machine.fences.lowest < floor) this.#shard.propose(proposalOf(fencesEntry(floor)), null);
   }
 
   deadline(): number {
-    return this.#piled ? this.#lookAt : Number.POSITIVE_INFINITY;
+    return this.#piled() ? this.#lookAt : Number.POSITIVE_INFINITY;
   }
 
-  get #piled(): boolean {
+  #piled(): boolean {
     const { raft, machine } = this.#shard;
     return machine.fences.size > FENCE_PILE && raft.settled;
   }

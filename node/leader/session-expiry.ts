@@ -99,7 +99,8 @@ export class SessionWatch {
       this.#told.delete(session);
       this.#ending.delete(session);
     }
-    if (this.#watching) this.#checkAt = Math.min(this.#checkAt, this.#replica.time + CHECK_MS);
+    // This runs for every entry of `c`, and the time of the entry saves a look at the clock.
+    if (this.#watching) this.#checkAt = Math.min(this.#checkAt, this.#replica.machine.time + CHECK_MS);
   }
 
   /** Cluster ms until `turn` has something to do. */

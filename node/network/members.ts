@@ -177,7 +177,7 @@ export class Members {
     const { starts, met, members } = this.identity;
     const others = Object.keys(members).filter((id) => id !== peer);
     const known = others.flatMap((id) => {
-      const version = versionOf(id, this.#known);
+      const version = versionOf(id, this.#known());
       return version === undefined ? [] : [[`entries_of_${id}`, String(version)]];
     });
     return featuresOf({
@@ -242,10 +242,10 @@ export class Members {
 
   /** A member that could not follow a log with entries of `version`, or '' (outdated.ts). */
   outdated(version: number, hasVote: (id: string) => boolean): string {
-    return outdatedAmong(Object.keys(this.identity.members), this.#known, version, hasVote);
+    return outdatedAmong(Object.keys(this.identity.members), this.#known(), version, hasVote);
   }
 
-  get #known(): Known {
+  #known(): Known {
     return { said: this.#entries, met: this.identity.met, heard: this.#heard };
   }
 

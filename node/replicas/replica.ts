@@ -271,8 +271,8 @@ export class Replica {
    */
   flush(): void {
     this.#ask();
-    if (this.#awaitsClocks) return;
-    const isDue = this.#isDue;
+    if (this.#awaitsClocks()) return;
+    const isDue = this.#isDue();
     if (this.#queue.length === 0 && !isDue) return;
     const { length } = this.#queue;
     if (!isDue && this.#host.isBusy() && this.#gathering.waits(length, this.#host.now())) return;
@@ -372,7 +372,7 @@ export class Replica {
   deadline(): number {
     let deadline = this.#expireAt;
     if (this.raft.leads && !this.#tickProposed && !this.#suspended) {
-      const due = this.#dueAt;
+      const due = this.#dueAt();
       if (due < Number.POSITIVE_INFINITY)
         deadline = Math.min(deadline, this.#host.now() + Math.max(TICK_MS_MIN, due - this.time));
     }
@@ -499,7 +499,8 @@ export class Replica {
 
   #reply(correlation: number, index: number, term: number, outcome: Outcome): Message {
     if (outcome.form === 'pending') return { kind: 'pending', correlation, group: this.raft.id, term, index };
-    return { kind: 'reply', correlation, group: this.raft.id, term, index, ...resultOf(outcome) };
+    const { ok, result } = resultOf(outcome);
+    return { kind: 'reply', correlation, group: this.raft.id, term, index, ok, result };
   }
 
   #release(): void {
@@ -515,7 +516,7 @@ export class Replica {
   }
 
   /** On a leader: the cluster time at which an entry is wanted, ms, or Infinity. */
-  get #dueAt(): number {
+  #dueAt(): number {
     const { time } = this;
     const machine = this.#machine;
     const { wall } = this.#look();
@@ -528,9 +529,9 @@ export class Replica {
   }
 
   /** True when time alone has made something due, and no proposed entry covers it. */
-  get #isDue(): boolean {
+  #isDue(): boolean {
     if (!this.raft.settled || this.#tickProposed || this.#suspended || this.#applied < this.raft.commit) return false;
-    return this.#dueAt <= this.time;
+    return this.#dueAt() <= this.time;
   }
 
   /** On a leader: the date according to the clocks of a majority, ms since 1970; 0 when it is not known. */
@@ -545,7 +546,7 @@ export class Replica {
   }
 
   /** True while this leader has proposed nothing yet, and would know in a moment how long the cluster was stopped. */
-  get #awaitsClocks(): boolean {
+  #awaitsClocks(): boolean {
     const { raft } = this;
     if (!raft.leads || !this.#dates.isNewIn(raft.term) || this.#host.wall(raft) !== undefined) return false;
     return this.outdated(DATES_SINCE) === '';

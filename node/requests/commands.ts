@@ -137,14 +137,14 @@ export class Commands {
       // Only who has opened it may use it.
       client.user === undefined ? 0 : session,
     );
-    const needs = { grows: operationOf(operation)?.operation.grows(body) ?? false, closes, names };
-    const command = { client, correlation, session, operation, ...needs, bytes, replica, since, deadline };
+    const grows = operationOf(operation)?.operation.grows(body) ?? false;
+    const command = { client, correlation, session, operation, grows, closes, names, bytes, replica, since, deadline };
     if (operation === CONFIRM && this.#held.length < HELD_MAX) {
       this.#hold(command);
       return;
     }
     this.#release();
-    const until = this.#admit(command);
+    const until = this.#admit(command, since);
     if (until === REFUSED) return;
     if (until === 0) {
       replica.foretell(envelope);
@@ -212,7 +212,7 @@ export class Commands {
   }
 
   /** Proposes a command and returns 0, or refuses it; or returns the index of `c` that this node's replica has to come to first. */
-  #admit(command: Command): number {
+  #admit(command: Command, now = this.#host.now()): number {
     const { client, correlation, session, operation, grows, names, bytes, replica, since, deadline } = command;
     const { machine, raft } = replica;
     const notLeader = () => this.#host.notLeader(replica);
@@ -222,7 +222,7 @@ export class Commands {
     // Its first command here: whether the session is alive is for `c` to say, as far as this node's replica has read it.
     const seen = this.#coordination.known;
     const until = Math.max(names, known ? 0 : Math.max(session, machine.horizon));
-    const left_ms = deadline - this.#host.now();
+    const left_ms = deadline - now;
     const version = this.#versionOf(command);
     const outdated = replica.outdated(version);
     if (!raft.leads) return refuse(command, notLeader());
@@ -255,7 +255,7 @@ export class Commands {
   /** The version of entries that it needs. */
   #versionOf({ client, operation, session, closes }: Command): number {
     if (operation === OPEN && client.user !== undefined) return OWNED_SINCE;
-    return this.#directory.sessions.isCacheOfOther(closes, session)
+    return closes > 0 && this.#directory.sessions.isCacheOfOther(closes, session)
       ? LEAVING_SINCE
       : (operationOf(operation)?.operation.since ?? 1);
   }

@@ -3,6 +3,8 @@ import type { Compare } from './keys.js';
 
 /** Rows in a block before it is split. An insert or a delete moves at most this many. */
 const BLOCK_ROWS_MAX = 512;
+/** Up to this many rows are moved faster by a loop than by `splice`. */
+const LOOP_ROWS_MAX = 16;
 
 /** Neighbouring rows: `values[i]` and `marks[i]` belong to `keys[i]`. A block in a table is never empty. */
 export interface Block<K, V> {
@@ -54,9 +56,7 @@ export class Blocks<K, V> {
   remove(): void {
     const { block, at, row } = this;
     if (block === undefined) return;
-    removeAt(block.keys, row);
-    removeAt(block.values, row);
-    removeAt(block.marks, row);
+    removeAt(block, row);
     this.tidy(at, block);
     this.size--;
     this.moves++;
@@ -144,14 +144,14 @@ export class Blocks<K, V> {
       this.list.splice(at, 1);
     } else {
       this.join(at);
-      this.join(at - 1);
+      if (at > 0) this.join(at - 1);
     }
   }
 
   private join(at: number): void {
-    const block = this.list[at];
-    const next = this.list[at + 1];
-    if (block === undefined || next === undefined) return;
+    if (at + 1 >= this.list.length) return;
+    const block = this.list[at] as Block<K, V>;
+    const next = this.list[at + 1] as Block<K, V>;
     if (block.keys.length + next.keys.length > BLOCK_ROWS_MAX / 2) return;
     block.keys.push(...next.keys);
     block.values.push(...next.values);
@@ -167,10 +167,11 @@ function rowAt<K, V>(block: Block<K, V>, row: number): [K, V] {
 
 function insertAt<K, V>(block: Block<K, V>, row: number, key: K, value: V, mark: number): void {
   const { keys, values, marks } = block;
-  if (row === keys.length) {
-    keys.push(key);
-    values.push(value);
-    marks.push(mark);
+  if (keys.length - row <= LOOP_ROWS_MAX) {
+    for (let at = keys.length; at > row; at--) move(block, at - 1, at);
+    keys[row] = key;
+    values[row] = value;
+    marks[row] = mark;
   } else {
     keys.splice(row, 0, key);
     values.splice(row, 0, value);
@@ -179,8 +180,23 @@ function insertAt<K, V>(block: Block<K, V>, row: number, key: K, value: V, mark:
   if (mark > block.mark_max) block.mark_max = mark;
 }
 
-function removeAt(list: unknown[], at: number): void {
-  if (at === 0) list.shift();
-  else if (at === list.length - 1) list.pop();
-  else list.splice(at, 1);
+function removeAt<K, V>(block: Block<K, V>, row: number): void {
+  const { keys, values, marks } = block;
+  if (keys.length - row <= LOOP_ROWS_MAX) {
+    for (let at = row + 1; at < keys.length; at++) move(block, at, at - 1);
+    keys.pop();
+    values.pop();
+    marks.pop();
+  } else {
+    for (const list of [keys, values, marks]) {
+      if (row === 0) list.shift();
+      else list.splice(row, 1);
+    }
+  }
+}
+
+function move<K, V>({ keys, values, marks }: Block<K, V>, from: number, to: number): void {
+  keys[to] = keys[from] as K;
+  values[to] = values[from] as V;
+  marks[to] = marks[from] as number;
 }

@@ -4,19 +4,14 @@
 const NAMES_MAX = 8;
 
 export class RecentNames {
-  private readonly names = new Set<string>();
-  private last = '';
+  private readonly names: string[] = [];
 
   touch(name: string): void {
-    if (name === this.last) return;
-    this.last = name;
-    this.names.delete(name);
-    this.names.add(name);
-    if (this.names.size <= NAMES_MAX) return;
-    for (const oldest of this.names) {
-      this.names.delete(oldest);
-      return;
-    }
+    const { names } = this;
+    let at = names.indexOf(name);
+    if (at < 0) at = names.length < NAMES_MAX ? names.length : 0;
+    for (; at < names.length - 1; at++) names[at] = names[at + 1] as string;
+    names[at] = name;
   }
 
   /** The names, the one that was used last at the end. */

@@ -165,7 +165,9 @@ const CONVERSION: Wish = { form: 'convert', hold_ms: 0, delay_ms: 0, note: '' };
 /** The request of a command, without any locks yet. */
 function requestOf({ session, lane }: Command, owner: Owner, wait_ms: number, { at }: Moment, wish: Wish): Request {
   const { index, time } = at;
-  return { session, lane, owner, place: index, since: time, deadline: time + wait_ms, items: [], ...wish };
+  const { form, hold_ms, delay_ms, note } = wish;
+  const deadline = time + wait_ms;
+  return { session, lane, owner, place: index, since: time, deadline, items: [], form, hold_ms, delay_ms, note };
 }
 
 function add(request: Request, lock: Lock, mode: Mode, held: Mode | undefined): void {
