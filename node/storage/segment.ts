@@ -81,7 +81,7 @@ export function createSegment(
     });
   };
   // Remove what an earlier attempt on a full disk may have left: a segment is never made from a used file.
-  files.remove(temporary, () => files.open(temporary, { exclusive: true, durable: true }, make));
+  files.remove(temporary, () => files.open(temporary, { exclusive: true, durable: true, direct: true }, make));
 }
 
 /** Opens segment `id` and checks its header. Fails with StorageError when it is damaged or has an unknown format. */

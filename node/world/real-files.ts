@@ -1,5 +1,6 @@
 /** The file system of this machine. */
 import fs from 'node:fs';
+import { DirectFile } from './direct-file.js';
 import type { Done, File, FileError, Files, OpenOptions } from './world.js';
 
 /** Only the user of the node may read or write its files. */
@@ -25,8 +26,12 @@ export const realFiles: Files = {
   },
 
   open(path, options, done) {
-    const opened = (error: FileError | null, fd: number) =>
-      error ? fail(done, error) : done(null, new RealFile(fd, options.durable === true && WRITES_DURABLY === 0));
+    const opened = (error: FileError | null, fd: number) => {
+      if (error) return fail(done, error);
+      const file = new RealFile(fd, options.durable === true && WRITES_DURABLY === 0);
+      if (options.direct && process.platform === 'linux') openDirect(path, file, done);
+      else done(null, file);
+    };
     // The caller can do without a new file for a while, so it gets the error.
     if (options.exclusive) fs.open(path, flagsOf(options), FILE_MODE, opened);
     else patiently((tried: Done<number>) => fs.open(path, flagsOf(options), FILE_MODE, tried), opened);
@@ -58,6 +63,14 @@ export const realFiles: Files = {
 /** A file that is open already, by its descriptor. */
 export function realFile(fd: number): File {
   return new RealFile(fd, false);
+}
+
+/** Opens a file once more, for direct writes. Not every file system has them, and the file works without. */
+function openDirect(path: string, cached: File, done: Done<File>): void {
+  const { O_WRONLY, O_DIRECT } = fs.constants;
+  fs.open(path, O_WRONLY | O_DIRECT | WRITES_DURABLY, (error, fd) =>
+    done(null, error ? cached : new DirectFile(cached, new RealFile(fd, false))),
+  );
 }
 
 /** Tries again as long as the process or the machine has no free descriptor: others are closed sooner or later. */

@@ -34,6 +34,8 @@ export interface OpenOptions {
   readonly exclusive?: boolean;
   /** Every write also syncs what it wrote, in one call. An error of such a write is an error of a sync. */
   readonly durable?: boolean;
+  /** Of a new, durable file that is written in whole sectors, one write at a time, and seldom read: writes may go past the cache of the system. */
+  readonly direct?: boolean;
 }
 
 /** A file system. Paths are absolute. Names become durable only by `syncFolder`. */

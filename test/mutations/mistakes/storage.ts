@@ -15,7 +15,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
       'A batch counts as durable when it is written: the power of all nodes fails, and what was acknowledged is gone.',
     source: 'etcd issue 14140; redis and others before they learned to sync',
     edits: [
-      { file: SEGMENT, before: '{ exclusive: true, durable: true }', after: '{ exclusive: true }' },
+      { file: SEGMENT, before: '{ exclusive: true, durable: true, direct: true }', after: '{ exclusive: true }' },
       { file: SEGMENT, before: '{ durable: true }', after: '{}' },
     ],
   },
