@@ -293,7 +293,7 @@ export class Checkpoints {
     const { cut, write, head, replica } = writing;
     if (writing.committing) return false;
     if (!writing.isComplete) {
-      const rows = cut.next(SLICE_BYTES);
+      const rows = cut.next(SLICE_BYTES, write.spare?.());
       if (rows !== null && rows.length > 0) {
         writing.bytes += rows.length;
         write.add(head.space, rows);

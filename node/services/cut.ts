@@ -21,10 +21,10 @@ export class Cut {
 
   /**
    * The next rows, packed (packed-rows.ts), in memory of their own: about `bytes_max` bytes, exceeded by at most one row, which may be large; fewer or none
-   * when there was much to look at. Null when all rows are written.
+   * when there was much to look at. Null when all rows are written. `memory`: as for RowPacker.
    */
-  next(bytes_max: number): Buffer | null {
-    const slice = new RowPacker(bytes_max);
+  next(bytes_max: number, memory?: Buffer): Buffer | null {
+    const slice = new RowPacker(bytes_max, memory);
     for (; this.told < this.parts.length; this.told++) {
       const [name, part] = this.parts[this.told] as (typeof this.parts)[number];
       slice.prefix = prefixOf(name);

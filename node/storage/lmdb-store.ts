@@ -139,6 +139,7 @@ class LmdbStore implements StateStore {
   begin(): StoreWrite {
     let rows: SpaceRows[] = [];
     return {
+      spare: () => this.#writer.spare.take(),
       add: (space, packed) => {
         rows.push({ space, packed: owned(packed) });
       },

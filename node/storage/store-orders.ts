@@ -20,18 +20,29 @@ export interface SpaceRows {
   readonly packed: Uint8Array;
 }
 
+/** The memory of rows: it is transferred to the writing thread, and back. */
+export function memoryOf(rows: readonly SpaceRows[]): ArrayBuffer[] {
+  return rows.map(({ packed }) => packed.buffer as ArrayBuffer);
+}
+
 /** Messages to the writing thread. */
 export type Order =
   | {
       readonly order: 'commit';
       readonly id: number;
-      rows: readonly SpaceRows[];
+      readonly rows: readonly SpaceRows[];
       readonly head: { readonly group: string; readonly bytes: Uint8Array } | null;
     }
   | { readonly order: 'drop'; readonly id: number; readonly space: number }
   | { readonly order: 'close' };
 
-/** Messages from the writing thread: an order is done, or the disk has become full or has room again. `bytes`: the size of the file. */
+/** Messages from the writing thread: an order is done, or the disk has become full or has room again. `bytes`: the size of the file. `memory`: that of the rows, which comes back. */
 export type Report =
-  | { readonly report: 'over'; readonly id: number; readonly failure: Failure | null; readonly bytes: number }
+  | {
+      readonly report: 'over';
+      readonly id: number;
+      readonly failure: Failure | null;
+      readonly bytes: number;
+      readonly memory: readonly ArrayBuffer[];
+    }
   | { readonly report: 'full'; readonly full: boolean };

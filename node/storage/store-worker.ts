@@ -1,11 +1,11 @@
 /** The only thread that writes a state store: it takes orders from the main thread (lmdb-store.ts), and runs one transaction after the other. */
-import { MessageChannel, type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { eachPackedRow } from '../world/packed-rows.js';
 import { isFull } from '../world/world.js';
 import { giveWay } from './give-way.js';
 import { type Failure, failureOf, type Lmdb, openLmdb, sizeOf } from './lmdb.js';
 import { hasRoom } from './room.js';
-import { type Order, type Report, STATE, type WriterOptions } from './store-orders.js';
+import { memoryOf, type Order, type Report, STATE, type WriterOptions } from './store-orders.js';
 import { headKey, rangeBehind, rowKey, seal, sealedBytes } from './store-rows.js';
 
 type Job = Exclude<Order, { readonly order: 'close' }>;
@@ -33,7 +33,6 @@ class Writer {
   readonly #drops: Job[] = [];
   #working = false;
   #full = false;
-  readonly #nowhere = portToNowhere();
   #closing = false;
   /** The failure of the first write that failed. After it, nothing more is written. */
   #dead: Failure | null = null;
@@ -130,22 +129,13 @@ class Writer {
   #end(line: Job[], failure: Failure | null): void {
     const job = line.shift();
     if (job === undefined) return;
-    if (job.order === 'commit') this.#forget(job);
+    const memory = job.order === 'commit' ? memoryOf(job.rows) : [];
     if (failure === null) this.#tellFull(false);
-    this.#tell({ report: 'over', id: job.id, failure, bytes: sizeOf(this.#folder) });
+    this.#tell({ report: 'over', id: job.id, failure, bytes: sizeOf(this.#folder), memory }, memory);
   }
 
-  #tell(report: Report): void {
-    this.#port.postMessage(report);
-  }
-
-  /** Frees the memory of rows, 32 MB and more: the garbage collector of this thread would not hurry to do so. */
-  #forget(job: Extract<Job, { order: 'commit' }>): void {
-    this.#nowhere.postMessage(
-      null,
-      job.rows.map(({ packed }) => packed.buffer as ArrayBuffer),
-    );
-    job.rows = [];
+  #tell(report: Report, handed: readonly ArrayBuffer[] = []): void {
+    this.#port.postMessage(report, handed);
   }
 
   #tellFull(full: boolean): void {
@@ -172,13 +162,6 @@ class Writer {
 /** LMDB reports a write that only found room for a part of its bytes as an error of the device. */
 function lacksRoom(failure: Failure, folder: string): boolean {
   return failure.code === 'EIO' ? !hasRoom(folder) : isFull(failure);
-}
-
-/** A port whose other end is closed: memory that is transferred to it is freed at once. */
-function portToNowhere(): MessagePort {
-  const { port1, port2 } = new MessageChannel();
-  port2.close();
-  return port1;
 }
 
 /**

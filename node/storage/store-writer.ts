@@ -6,13 +6,16 @@ import { Worker } from 'node:worker_threads';
 import type { Head } from '../world/state-store.js';
 import type { Done, FileError } from '../world/world.js';
 import { errorOf, type Failure, failureOf, sizeOf } from './lmdb.js';
-import { type Order, type Report, type SpaceRows, STATE, type WriterOptions } from './store-orders.js';
+import { SpareMemory } from './spare-memory.js';
+import { memoryOf, type Order, type Report, type SpaceRows, STATE, type WriterOptions } from './store-orders.js';
 
 /** Longest time that an exiting process waits for a transaction to be undone, ms. A running sync cannot be interrupted. */
 const EXIT_MS_MAX = 10_000;
 
 /** The database must be open already. */
 export class StoreWriter {
+  /** The memory of rows that are written. */
+  readonly spare = new SpareMemory();
   #worker: Worker | undefined;
   readonly #state = new SharedArrayBuffer(4);
   readonly #folder: string;
@@ -32,8 +35,7 @@ export class StoreWriter {
 
   /** Writes rows and a head in one transaction. The buffers of the rows are transferred to the thread. */
   commit(rows: readonly SpaceRows[], head: Head | null, done: Done): void {
-    const handed = rows.map(({ packed }) => packed.buffer as ArrayBuffer);
-    this.#order({ order: 'commit', id: this.#ids++, rows, head }, done, handed);
+    this.#order({ order: 'commit', id: this.#ids++, rows, head }, done, memoryOf(rows));
   }
 
   drop(space: number, done: Done): void {
@@ -69,6 +71,7 @@ export class StoreWriter {
   #ended(): void {
     process.off('exit', this.#stop);
     this.#gone = true;
+    this.spare.close();
     this.#fail({ code: 'EIO', message: 'the thread that writes it has ended' });
     this.#closed();
   }
@@ -90,6 +93,7 @@ export class StoreWriter {
     const done = this.#waiting.get(report.id);
     this.#waiting.delete(report.id);
     this.bytes = report.bytes;
+    this.spare.keep(report.memory);
     done?.(report.failure && errorOf(report.failure, this.#folder));
   }
 

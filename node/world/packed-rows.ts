@@ -20,10 +20,12 @@ export class RowPacker {
   /** Stands before the keys of the rows that come next. */
   prefix: Buffer = NOTHING;
   readonly #bytes_full: number;
-  #packed = NOTHING;
+  #packed: Buffer;
   #length = 0;
 
-  constructor(bytes_full: number) {
+  /** `memory`: an ArrayBuffer of its own for the first rows, whatever it holds. */
+  constructor(bytes_full: number, memory: Buffer = NOTHING) {
+    this.#packed = memory;
     this.#bytes_full = bytes_full;
   }
 

@@ -86,6 +86,8 @@ export function* rowsBehind(
 
 /** A transaction: after a crash, all of its rows and the head are there, or nothing of it. */
 export interface StoreWrite {
+  /** Memory of rows that were written before, to pack the next ones into. Left out where a store keeps none. */
+  spare?(): Buffer | undefined;
   /** Adds rows in the format of RowPacker (packed-rows.ts). Their ArrayBuffer is transferred: the caller must not use it again. */
   add(space: number, packed: Buffer): void;
   /**

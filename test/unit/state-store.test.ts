@@ -8,6 +8,7 @@ import { expect } from 'chai';
 import { openLmdb } from '../../node/storage/lmdb.js';
 import { lmdbStores } from '../../node/storage/lmdb-store.js';
 import { FORMAT_KEY, headKey, rowKey, seal } from '../../node/storage/store-rows.js';
+import { RowPacker } from '../../node/world/packed-rows.js';
 import { realFiles } from '../../node/world/real-files.js';
 import type { StateStore } from '../../node/world/state-store.js';
 import type { File, Files } from '../../node/world/world.js';
@@ -208,6 +209,25 @@ describe('a state store on a real disk', () => {
     await close(store);
     // The median: packing leaves garbage on the main thread, which goes when its collector likes.
     expect(more.sort((a, b) => a - b)[7], 'of 16 MB each').to.be.at.most(24 << 20);
+  });
+
+  it('has the memory of rows that are written ready for the next ones, which come out right', async () => {
+    const store = (await open()) as StateStore;
+    const first = store.begin();
+    expect(first.spare?.()).to.equal(undefined);
+    first.add(1, pack([['old', Buffer.alloc(20_000, 'o')]]));
+    await call<void>((done) => first.commit(null, done));
+    const second = store.begin();
+    const memory = second.spare?.();
+    expect(memory?.includes('ooo')).to.equal(true);
+    const packer = new RowPacker(1 << 16, memory);
+    packer.put(Buffer.from('new'), Buffer.from('n'));
+    const packed = packer.take();
+    expect(packed.buffer).to.equal(memory?.buffer);
+    second.add(2, packed);
+    await call<void>((done) => second.commit(null, done));
+    expect(['new', 'old'].map((key) => store.get(2, Buffer.from(key))?.toString())).to.deep.equal(['n', undefined]);
+    await close(store);
   });
 
   it('says which folder cannot be used', async () => {
