@@ -139,8 +139,8 @@ export type HotMessage =
   | MessageOf<'answer'>;
 
 /**
- * The message in a frame's body when it is one of these; undefined for whatever else the body is. The Buffer of a command, a reply or a
- * chunk shares that memory. That of a read, which waits for its confirmation, and the runs of an append, which are kept, have their own.
+ * The message in a frame's body when it is one of these; undefined for whatever else the body is. The Buffers of a command, a reply, an
+ * append or a chunk share that memory. That of a read, which waits for its confirmation, has its own.
  */
 export function readHot(body: Buffer): HotMessage | undefined {
   try {
@@ -243,7 +243,7 @@ function readAppend(body: Buffer): MessageOf<'append'> {
   const commit = reader.u53();
   const runs: Buffer[] = [];
   for (let left = reader.list(LIMITS.runs_per_append_max); left > 0; left--)
-    runs.push(Buffer.from(reader.view(LIMITS.frame_bytes_max)));
+    runs.push(reader.view(LIMITS.frame_bytes_max));
   reader.end();
   return { kind: 'append', group, term, previousIndex, previousTerm, commit, runs };
 }

@@ -40,7 +40,8 @@ export interface CachePeers extends Audible, Bystanders {
 export type Word = MessageOf<'record'> | MessageOf<'kept'> | MessageOf<'stopping'> | MessageOf<'needed'>;
 
 export function isOfCaches(message: Message): message is Word {
-  return ['record', 'kept', 'stopping', 'needed'].includes(message.kind);
+  const { kind } = message;
+  return kind === 'record' || kind === 'kept' || kind === 'stopping' || kind === 'needed';
 }
 
 export class Keeping {

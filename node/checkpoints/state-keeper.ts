@@ -20,7 +20,9 @@ import { Repair } from './repair.js';
 import { restore } from './restore.js';
 
 /** Least time between two checks of the size of memory and log, ms: there are thousands of turns in a second. */
-const LOOK_MS = 5;
+const LOOK_MS = 25;
+/** The same while somebody waits for a checkpoint, or bodies are being read ahead. */
+const SOON_MS = 5;
 /** The same while nothing is applied. */
 const REST_MS = 200;
 /** Bytes of messages that are read ahead in one turn. */
@@ -79,6 +81,8 @@ export class StateKeeper {
   #lookedAt = Number.NEGATIVE_INFINITY;
   /** Something was applied since then. */
   #isNews = true;
+  /** Bodies were read ahead then. */
+  #isFetching = false;
   #closed = false;
 
   constructor(world: World, { store, heads, log, groups, budgets, isDamaged, damaged }: Kept, host: StateKeeperHost) {
@@ -242,14 +246,14 @@ export class StateKeeper {
   /** Called at the end of each turn. Returns when to call it again, monotonic ms. */
   turn(): number {
     const now = this.#world.scheduler.now();
-    if (now >= this.#lookedAt + (this.#isNews || this.checkpoints.isWanted ? LOOK_MS : REST_MS)) {
+    if (now >= this.#lookedAt + this.#pause_ms()) {
       this.#lookedAt = now;
       this.#isNews = false;
       this.checkpoints.look();
       this.#page();
     }
     if (this.checkpoints.turn()) this.#host.wake();
-    const look = this.checkpoints.isWanted ? this.#lookedAt + LOOK_MS : Number.POSITIVE_INFINITY;
+    const look = this.checkpoints.isWanted ? this.#lookedAt + SOON_MS : Number.POSITIVE_INFINITY;
     return Math.min(look, this.backups.turn(), this.sender.turn(), this.#repair?.turn() ?? Number.POSITIVE_INFINITY);
   }
 
@@ -262,10 +266,15 @@ export class StateKeeper {
     this.store.close(done);
   }
 
+  #pause_ms(): number {
+    if (this.checkpoints.isWanted || (this.#isNews && this.#isFetching)) return SOON_MS;
+    return this.#isNews ? LOOK_MS : REST_MS;
+  }
+
   // Reads bodies into memory that will be wanted soon, and frees others, so that all shards together keep to the budget.
   #page(): void {
     const stores = [...this.#groups.messages()];
-    for (const store of stores) store.prefetch(FETCH_BYTES);
+    this.#isFetching = stores.reduce((sum, store) => sum + store.prefetch(FETCH_BYTES), 0) > 0;
     const taken = stores.reduce((sum, { indexed, resident }) => sum + indexed + resident, 0);
     if (taken <= this.budgets.memory_budget * BODIES_SHARE) return;
     // Stores with few bytes in memory keep them. The others share what is left.

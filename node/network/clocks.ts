@@ -45,7 +45,9 @@ export class Clocks {
   readonly #ahead = new Map<string, number>();
   /** When each clock is read next: that of this machine, and those of connected members that understand the question. */
   readonly #lookAt = new Map<string, number>();
-  /** The same for the time of a majority. Forgotten at each reading. */
+  /** The earliest of these. */
+  #nextAt = Number.NEGATIVE_INFINITY;
+  /** The time of a majority, minus the monotonic clock. Forgotten at each reading. */
   #agreed = new WeakMap<Configuration, { readonly ahead: number | undefined }>();
   readonly #patientUntil: number;
 
@@ -62,7 +64,7 @@ export class Clocks {
   }
 
   down(member: string): void {
-    this.#lookAt.delete(member);
+    this.#plan(member, Number.POSITIVE_INFINITY);
   }
 
   /** A member has answered. */
@@ -73,11 +75,12 @@ export class Clocks {
 
   /** Called in every turn. */
   turn(now: number): void {
+    if (now < this.#nextAt) return;
     for (const [member, at] of this.#lookAt) if (now >= at) this.#look(member, now);
   }
 
   deadline(): number {
-    return Math.min(...this.#lookAt.values());
+    return this.#nextAt;
   }
 
   /** The date by a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
@@ -109,14 +112,20 @@ export class Clocks {
       this.#see(member, this.#host.wall(), now);
       return;
     }
-    this.#lookAt.set(member, now + ASK_AGAIN_MS);
+    this.#plan(member, now + ASK_AGAIN_MS);
     this.#host.ask(member, Math.floor(now));
+  }
+
+  #plan(member: string, at: number): void {
+    if (at === Number.POSITIVE_INFINITY) this.#lookAt.delete(member);
+    else this.#lookAt.set(member, at);
+    this.#nextAt = Math.min(...this.#lookAt.values());
   }
 
   #see(member: string, wall: number, now: number): void {
     const before = this.#ahead.get(member);
     const ahead = wall - now;
-    this.#lookAt.set(member, now + LOOK_MS);
+    this.#plan(member, now + LOOK_MS);
     this.#ahead.set(member, ahead);
     this.#agreed = new WeakMap();
     if (before === undefined || Math.abs(ahead - before) > SET_MS) this.#host.moved();

@@ -73,7 +73,8 @@ export class MapKeeper {
     const { raft, known } = this.#coordination;
     if (!raft.settled) {
       this.touch();
-      this.#homes.clear();
+      // To clear an empty map makes a new table too, and this runs in every turn.
+      if (this.#homes.size > 0) this.#homes.clear();
       return;
     }
     // The decisions of the last leader are committed, and have to be applied first.

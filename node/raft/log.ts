@@ -344,8 +344,13 @@ export class RaftLog {
 
   // Position of the run that holds `index`, which must not be before the log.
   #position(index: number): number {
-    let low = 0;
-    let high = this.#runs.length - 1;
+    let high = Math.max(0, this.#runs.length - 1);
+    // Nearly always it is one of the last, and a search of all would fetch a dozen others from memory.
+    let low = high;
+    for (let step = 1; low > 0 && (this.#runs[low] as Run).first > index; step *= 2) {
+      high = low - 1;
+      low = Math.max(0, low - step);
+    }
     while (low < high) {
       const middle = (low + high + 1) >> 1;
       const run = this.#runs[middle];

@@ -49,7 +49,14 @@ function tallyHalf(voters: readonly NodeId[], voteOf: (id: NodeId) => boolean | 
 
 function reachedHalf(voters: readonly NodeId[], at: (id: NodeId) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
-  const values = voters.map(at).sort((a, b) => b - a);
+  // By insertion, the greatest first: this runs for every acknowledgement, and `sort` takes longer to begin than a few values take here.
+  const values: number[] = [];
+  for (const id of voters) {
+    const value = at(id);
+    let place = values.length;
+    for (; place > 0 && (values[place - 1] as number) < value; place--) values[place] = values[place - 1] as number;
+    values[place] = value;
+  }
   return values[voters.length >> 1] ?? 0;
 }
 

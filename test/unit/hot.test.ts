@@ -172,13 +172,6 @@ describe('messages by hand', () => {
     expect(writer.bytes).to.equal(0);
   });
 
-  it('give the runs of an append memory of their own, for the log keeps each for long', () => {
-    const bytes = Buffer.from(encodeMessage({ ...APPEND, runs: [Buffer.from('one'), Buffer.alloc(9000, 'two')] }));
-    const message = readHot(bytes);
-    bytes.fill(0);
-    expect(message).to.deep.equal({ ...APPEND, runs: [Buffer.from('one'), Buffer.alloc(9000, 'two')] });
-  });
-
   it('may be read while their bytes are kept, one after another', () => {
     const bytes = Buffer.from(encodeMessage({ kind: 'command', correlation: 1, envelope: Buffer.from('first') }));
     const first = readHot(bytes);

@@ -15,6 +15,14 @@ describe('a follower', () => {
     expect(core.finishSave().only('append_reply', 'n2')).to.deep.equal(ack(1, 2));
   });
 
+  it('keeps runs in memory of their own, and no hold on the frame in which they came', () => {
+    const runs = () => [run(1, 1, ['one']), run(1, 2, ['two'.repeat(3000)])];
+    const message = append(1, 0, 0, runs());
+    const core = follower('n2').hear('n2', message);
+    for (const bytes of message.runs) bytes.fill(0);
+    expect([1, 2].map((index) => core.raft.log.runAt(index)?.bytes)).to.deep.equal(runs().map(({ bytes }) => bytes));
+  });
+
   it('acknowledges nothing of a term before the term itself is durable', () => {
     const core = follower('n2', { log: [1, 1] });
     core.startSave().hear('n3', append(2, 2, 1));

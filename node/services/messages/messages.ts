@@ -246,18 +246,19 @@ export class Messages implements Part {
 
   /**
    * Reads bodies back into memory that will be wanted soon: those at the front of queues that were consumed lately, in proportion to what was consumed. Exceeds
-   * `bytes_max` by at most one chunk. To be called once a turn.
+   * `bytes_max` by at most one chunk. Returns the bytes that were read.
    */
-  prefetch(bytes_max: number): void {
+  prefetch(bytes_max: number): number {
     const { consumed } = this.ledger;
     let left = bytes_max;
     for (const backlog of consumed) {
-      if (left <= 0) return;
+      if (left <= 0) break;
       consumed.delete(backlog);
       left -= backlog.fetch(Math.min(left, FETCH_BYTES_MAX));
       // The backlog's next turn comes after those of the others, in this loop if bytes are left by then.
       if (backlog.wants) consumed.add(backlog);
     }
+    return bytes_max - left;
   }
 
   /** The first message that is due to change by itself on that clock; undefined when none is due. */
