@@ -167,7 +167,12 @@ export class Node {
       lackSpace: () => this.#network.members.lackSpace,
       tell: (lacking) => this.#network.members.tellRoom(lacking),
     });
-    this.#disk = new Disk(log, now, wake, () => this.#network.members.identity.bootstrapped);
+    this.#disk = new Disk(
+      log,
+      now,
+      () => this.#wakeIfBusy(),
+      () => this.#network.members.identity.bootstrapped,
+    );
     this.#commands = new Commands(
       {
         now,
@@ -421,8 +426,13 @@ export class Node {
       if (!(error instanceof RunError)) throw error;
       this.#network.peers.cut(peer, new ConcordError('BAD_MESSAGE', `append: ${error.message}`));
     }
-    // Nothing comes of most answers to heartbeats.
-    if (message.kind !== 'heartbeat_reply' || this.groups.isBusy) this.#turn.wake();
+    if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') this.#wakeIfBusy();
+    else this.#turn.wake();
+  }
+
+  // Nothing comes of most answers to heartbeats, nor of a disk that has saved entries before or after a majority has.
+  #wakeIfBusy(): void {
+    if (this.groups.isBusy) this.#turn.wake();
   }
 
   #fromClient(client: ClientConnection, message: Message): void {
@@ -515,8 +525,8 @@ export class Node {
     if (changes.length > 0 || othersCame) this.#announce();
     if (moved) this.#status.touch();
     const wanted = this.#keeper.turn();
-    const parts = [this.groups, this.#layout, this.#commands, this.#admin, clocks];
-    return Math.min(wanted, ...parts.map((part) => part.deadline()));
+    const ofRequests = Math.min(this.#commands.deadline(), this.#admin.deadline());
+    return Math.min(wanted, ofRequests, this.groups.deadline(), this.#layout.deadline(), clocks.deadline());
   }
 
   #announce(): void {

@@ -137,6 +137,8 @@ export class Groups {
   readonly #busy = new Set<Hosted>();
   /** When there is something to do next in any group unless an event comes first, monotonic ms. May be too early, because deadlines move. */
   #dueAt = 0;
+  /** True when this turn has sent a round of heartbeats. */
+  #hasBeaten = false;
   /** True when the next turn has to look at every group. */
   #isAllDue = false;
   /** When each replica took its present role, monotonic ms. */
@@ -305,11 +307,16 @@ export class Groups {
   apply(): boolean {
     const until = this.#host.now() + APPLY_MS;
     // A replay takes seconds. Whoever asks for what another group has must not wait for its turn; and all need sessions and the map of the cluster.
-    const isFirst = ({ replica }: Hosted) =>
-      replica === this.#coordination || replica.raft.commit - replica.applied <= BRIEF_ENTRIES;
+    const first: Hosted[] = [];
+    const later: Hosted[] = [];
+    for (const one of this.#busy) {
+      const { replica } = one;
+      const isFirst = replica === this.#coordination || replica.raft.commit - replica.applied <= BRIEF_ENTRIES;
+      (isFirst ? first : later).push(one);
+    }
     const advanced: Hosted[] = [];
     let more = false;
-    for (const one of [...this.#busy].sort((a, b) => Number(isFirst(b)) - Number(isFirst(a)))) {
+    for (const one of later.length === 0 ? first : [...first, ...later]) {
       const { replica } = one;
       const before = replica.applied;
       if (before < replica.raft.commit && replica.machine.dirty > this.#unwritten_max) replica.hold();
@@ -338,7 +345,9 @@ export class Groups {
       replica.expire(now);
       replica.flush();
     }
+    const { nextRound } = this.multi;
     this.multi.beat(now, this.busy());
+    this.#hasBeaten = this.multi.nextRound !== nextRound;
   }
 
   /** Takes the output of all cores, and passes on the results of reads and the runs to load. */
@@ -386,7 +395,8 @@ export class Groups {
       this.#dueAt = Math.min(this.#dueAt, one.dueAt, replica.raft.deadline());
       if (!replica.stirs) this.#busy.delete(one);
     }
-    if (now >= this.#dueAt)
+    // A round moves the deadlines of all groups that are led here: a node at rest would wake for the old ones.
+    if (now >= this.#dueAt || (this.#hasBeaten && this.#dueAt <= this.multi.beatAt))
       this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multi.tickAt);
     return this.#isAllDue ? now : Math.min(this.#dueAt, this.multi.beatAt, now + this.#watch.dueIn());
   }
@@ -398,11 +408,11 @@ export class Groups {
     watchersOf: (replica: Replica) => Hosted['watchers'],
   ) {
     const stir = () => this.#busy.add(hosted);
-    const raft = coreOf(
+    const raft: RaftGroup = coreOf(
       id,
       this.#replicas.size,
       options,
-      { stir, underWay: (to) => this.multi.underWay(to) },
+      { stir, underWay: (to) => this.multi.underWay(to, raft) },
       this.#host.now(),
     );
     this.multi.add(raft);

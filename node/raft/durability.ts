@@ -66,7 +66,8 @@ export function onSaved(s: State, sequence: number): number | undefined {
     s.log.saved(save.last);
     s.saved.note(save.last, s.now);
     s.durableTerm = save.term;
-    if (save.sequence === s.stateSave && !s.stateDirty) took = s.now - save.since;
+    s.saveTook = s.now - save.since;
+    if (save.sequence === s.stateSave && !s.stateDirty) took = s.saveTook;
     s.saves.shift();
   }
   for (const [key, held] of s.held) {

@@ -1,7 +1,7 @@
 /**
  * One replica of one Raft group: events go in, an outbox comes out. It knows no disk, socket or clock; `now` is in monotonic milliseconds. The state is in
- * state.ts; what events do to it is in election.ts, leadership.ts, replication.ts and following.ts, membership.ts, reads.ts, heartbeat.ts, links.ts,
- * durability.ts, snapshots.ts and repair.ts.
+ * state.ts; what events do to it is in election.ts, leadership.ts, replication.ts, thrift.ts and following.ts, membership.ts, reads.ts, heartbeat.ts,
+ * links.ts, durability.ts, snapshots.ts and repair.ts.
  */
 import { hasSave, onSaved, rewrite, takeSave } from './durability.js';
 import { campaign, campaignAsTransferTarget, onVoteReply, onVoteRequest, voteSaved } from './election.js';
@@ -35,6 +35,7 @@ import {
 } from './snapshots.js';
 import { type GroupOptions, initialState } from './start.js';
 import { clusterTime, configurationOf, follow, type Outbox, type Save, type State } from './state.js';
+import { spare, sparedUntil } from './thrift.js';
 import type { Configuration, GroupId, GroupMessage, Heartbeat, Members, NodeId, Proposal } from './types.js';
 import { type EntryTimes, type Load, loadOf, matchesOf, timesOf, type View, viewOf } from './view.js';
 
@@ -60,7 +61,7 @@ export class RaftGroup {
 
   /** A message from another replica. `round` is the number of the next heartbeat round. @throws RunError on a malformed run. */
   receive(from: NodeId, message: GroupMessage, round: number, now: number): void {
-    const s = this.#at(now);
+    const s = message.kind === 'append_reply' ? this.#seenAt(now) : this.#at(now);
     if (s.repair?.phase === 'asking') return;
     switch (message.kind) {
       case 'vote_request':
@@ -88,6 +89,7 @@ export class RaftGroup {
     }
     confirmReads(s);
     changeMembers(s);
+    this.#stirIfNews();
   }
 
   /** Appends entries to the log. Returns the index of the first entry, or why they were refused. */
@@ -96,7 +98,9 @@ export class RaftGroup {
     if (s.role !== 'leader') return 'not leader';
     if (s.transfer !== null) return 'handing over';
     if (s.uncommittedBytes > s.settings.uncommitted_bytes_max) return 'too much uncommitted';
+    const before = s.uncommittedBytes;
     const first = appendOwn(s, entries);
+    spare(s, first, s.uncommittedBytes - before);
     replicateAll(s);
     return first;
   }
@@ -148,6 +152,7 @@ export class RaftGroup {
   /** The deadline has passed. The caller has made sure that no message was waiting. */
   tick(now: number): void {
     const s = this.#seenAt(now);
+    if (now >= sparedUntil(s)) replicateAll(s);
     if (s.role === 'leader') watchOver(s);
     else if (now >= s.electionAt) campaign(s);
     changeMembers(s);
@@ -156,7 +161,8 @@ export class RaftGroup {
 
   /** A save and all earlier ones are durable, and their runs have places on disk. */
   saved(sequence: number, now: number): void {
-    const s = this.#at(now);
+    // A candidate's deadline moves when its vote is durable, and only a turn notices that.
+    const s = this.leads ? this.#seenAt(now) : this.#at(now);
     const took = onSaved(s, sequence);
     acknowledge(s);
     if (took !== undefined) voteSaved(s, took);
@@ -164,6 +170,7 @@ export class RaftGroup {
     confirmReads(s);
     settleRepair(s);
     changeMembers(s);
+    this.#stirIfNews();
   }
 
   /** A run that the outbox asked for has been read from disk. */
@@ -296,7 +303,8 @@ export class RaftGroup {
 
   /** Monotonic time at which `tick` is due. */
   deadline(): number {
-    return this.#s.role === 'leader' ? watchDeadline(this.#s) : this.#s.electionAt;
+    const s = this.#s;
+    return s.role === 'leader' ? Math.min(watchDeadline(s), sparedUntil(s)) : s.electionAt;
   }
 
   /** True when reads that are in a hurry wait for a round that has not been sent yet. */
@@ -329,6 +337,12 @@ export class RaftGroup {
   /** On a leader: bytes of entries that are on their way to a member. */
   bytesTo(id: NodeId): number {
     return this.#s.progress.get(id)?.bytes ?? 0;
+  }
+
+  /** True while entries are on their way to any member. */
+  get isSending(): boolean {
+    for (const { bytes } of this.#s.progress.values()) if (bytes > 0) return true;
+    return false;
   }
 
   /** Members that have refused this replica a pre-vote since `time`, monotonic ms. */
@@ -447,11 +461,12 @@ export class RaftGroup {
     this.#stirred = true;
   }
 
-  // Most heartbeats of a cluster at rest only say that all is as before, and the end of the turn need not look at the group for that.
+  // Most heartbeats of a cluster at rest only say that all is as before, and of the disks that save an entry only one makes the majority. The end of the turn
+  // need not look at the group for the others.
   #stirIfNews(): void {
     const { applied, commit, out } = this.#s;
     const { messages, reads, loads, snapshots, repaired, changed } = out;
-    const isNews = repaired || changed || [messages, reads, loads, snapshots].some((list) => list.length > 0);
+    const isNews = repaired || changed || messages.length + reads.length + loads.length + snapshots.length > 0;
     if (isNews || applied < commit || hasSave(this.#s)) this.#stirUp();
   }
 

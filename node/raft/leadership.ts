@@ -2,7 +2,7 @@
 import { trackMembers } from './entries.js';
 import type { Progress } from './progress.js';
 import { isVoter, reached } from './quorum.js';
-import { appendOwn, replicate, replicateAll } from './replication.js';
+import { appendOwn, hurry, replicateAll } from './replication.js';
 import { CLUSTER_TIME_STEP_MS_MAX, clusterTime, configurationOf, follow, type State, send } from './state.js';
 import { invariant, NOOP, type NodeId } from './types.js';
 
@@ -45,7 +45,7 @@ export function beginTransfer(s: State, to: NodeId): boolean {
   if (s.role !== 'leader' || s.transfer !== null || progress === undefined) return false;
   if (!isVoter(configurationOf(s), to) || !isFit(s, progress)) return false;
   s.transfer = { to, until: s.now + s.settings.election_ms, told: false };
-  replicate(s, to);
+  hurry(s, to);
   tellTransferTarget(s);
   return true;
 }
@@ -119,11 +119,13 @@ function isOutpaced(s: State): boolean {
   return waited > s.settings.election_ms && other.match >= save.last && other.took * OUTPACED < waited;
 }
 
-/** True when a transfer to `to` makes commands wait for less time than an election: neither disk is slow, and `to` has all that is committed. */
+/** True when a transfer to `to` makes commands wait for less time than an election: neither disk is slow, and `to` has all that is committed, but what it was spared. */
 export function isQuick(s: State, to: NodeId): boolean {
   const longest = s.settings.election_ms / 4;
   const [save] = s.saves;
   const target = s.progress.get(to);
-  if (target === undefined || target.match < s.commit) return false;
+  if (target === undefined) return false;
+  const due = target.sparedUntil === null ? s.commit : Math.min(s.commit, target.next - 1);
+  if (target.match < due) return false;
   return s.now - (save?.since ?? s.now) < longest && target.slowness(s.now) < longest;
 }

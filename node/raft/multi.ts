@@ -31,6 +31,8 @@ export class MultiRaft {
   #beatAt = Number.POSITIVE_INFINITY;
   /** The groups that this node leads, and the commit index of each when it was last looked at. */
   readonly #led = new Map<RaftGroup, number>();
+  /** The groups that may have entries on their way. */
+  readonly #sending = new Set<RaftGroup>();
   /** True when a commit index has risen, or a leadership has changed, since the last round. */
   #isNews = false;
   /** When some of the rounds were sent, oldest first. */
@@ -63,10 +65,14 @@ export class MultiRaft {
     return this.#round + 1;
   }
 
-  /** Bytes of entries that all groups have on their way to a peer. */
-  underWay(peer: NodeId): number {
+  /** Bytes of entries that all groups have on their way to a peer. A group asks this before it sends any, and only those that have asked are looked at. */
+  underWay(peer: NodeId, asking?: RaftGroup): number {
     let bytes = 0;
-    for (const group of this.#groups.values()) bytes += group.bytesTo(peer);
+    for (const group of this.#sending) {
+      if (group.isSending) bytes += group.bytesTo(peer);
+      else this.#sending.delete(group);
+    }
+    if (asking !== undefined) this.#sending.add(asking);
     return bytes;
   }
 

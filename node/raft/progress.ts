@@ -29,6 +29,14 @@ export class Progress {
   contactAt: number;
   /** When the wait for the next answer began, monotonic ms. */
   sentAt = 0;
+  /** When the last append left for the member, monotonic ms. */
+  leftAt = Number.NEGATIVE_INFINITY;
+  /** Until when new entries are kept back, because others make a majority (thrift.ts); null while they are not. */
+  sparedUntil: number | null = null;
+  /** Bytes of these entries. */
+  sparedBytes = 0;
+  /** True when the leader counted on the member for its last proposal. */
+  isNeeded = true;
   /** True while the next entries for the member are being read from disk. */
   loading = false;
   /** True while a link to the member is up. */
@@ -91,6 +99,7 @@ export class Progress {
   /** An append was sent whose last entry is `last`. */
   sent(last: number, bytes: number, now: number): void {
     if (this.#flights.length === 0) this.sentAt = now;
+    this.leftAt = now;
     this.left.note(last, now);
     this.#flights.push({ last, bytes, at: Math.min(now, this.#owedSince) });
     this.#bytes += bytes;
@@ -143,6 +152,7 @@ export class Progress {
     this.next = Math.max(next, this.match + 1);
     this.loading = false;
     this.streaming = false;
+    this.sparedUntil = null;
     this.#owedSince = Math.min(this.#owedSince, this.#flights[0]?.at ?? this.#owedSince);
     this.#flights = [];
     this.#bytes = 0;

@@ -2,6 +2,7 @@
 
 import { reached } from './quorum.js';
 import { onTarget, settleRepair } from './repair.js';
+import { hurry } from './replication.js';
 import { answerRead, configurationOf, type State, send, type WaitingRead } from './state.js';
 import type { NodeId, ReadIndex, ReadIndexReply } from './types.js';
 
@@ -22,8 +23,13 @@ export function read(s: State, from: NodeId, context: number, round: number, isU
 /** A follower asks for a read index. A former member is refused, because it may never get the entries that the read has to wait for. */
 export function onReadIndex(s: State, from: NodeId, message: ReadIndex, round: number): void {
   const { term, context } = message;
-  if (term === s.term && s.progress.get(from)?.parting === false) read(s, from, context, round);
-  else answerRead(s, { from, context, index: -1 }, true);
+  if (term !== s.term || s.progress.get(from)?.parting !== false) {
+    answerRead(s, { from, context, index: -1 }, true);
+    return;
+  }
+  // It cannot answer before it has what is committed.
+  hurry(s, from);
+  read(s, from, context, round);
 }
 
 /**

@@ -35,7 +35,9 @@ export function appendOwn(s: State, entries: readonly Proposal[]): number {
  */
 export function replicate(s: State, to: NodeId): void {
   const progress = s.progress.get(to);
-  if (progress === undefined || (progress.parting && s.commit < inForce(s).index)) return;
+  if (progress === undefined || s.now < (progress.sparedUntil ?? s.now)) return;
+  progress.sparedUntil = null;
+  if (progress.parting && s.commit < inForce(s).index) return;
   const { appends_in_flight_max, append_bytes_in_flight_max, append_bytes_max, append_runs_max } = s.settings;
   while (
     progress.next <= s.log.last &&
@@ -65,6 +67,14 @@ function fitsLink(s: State, to: NodeId, progress: Progress): boolean {
   const window = s.settings.append_bytes_in_flight_max;
   if (progress.bytes > window / LINK_SHARES) return s.underWay(to) < window;
   return s.underWay(to) < LINK_WINDOWS_MAX * window;
+}
+
+/** A member needs its entries now, even if it was spared them. */
+export function hurry(s: State, to: NodeId): void {
+  const progress = s.progress.get(to);
+  if (progress === undefined) return;
+  progress.sparedUntil = null;
+  replicate(s, to);
 }
 
 /** Sends all followers the entries that they lack. */

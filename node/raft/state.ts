@@ -195,6 +195,9 @@ export interface State {
   /** null unless this replica leads. */
   change: Change | null;
   uncommittedBytes: number;
+  /** When the last proposal came, and how many before it had followed each other within `thrift_ms`. */
+  proposedAt: number;
+  streak: number;
   quorumCheckAt: number;
   reads: WaitingRead[];
 
@@ -211,6 +214,8 @@ export interface State {
   saveSequence: number;
   savedSequence: number;
   readonly saves: PendingSave[];
+  /** How long the last save took, ms. */
+  saveTook: number;
   /** By receiver and kind: only the newest message of each kind counts. */
   readonly held: Map<string, Held>;
   /** Runs that are being read from disk for followers. */

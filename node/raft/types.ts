@@ -161,6 +161,8 @@ export interface RaftSettings {
   readonly log_cache_bytes_max: number;
   /** Delay before an unanswered append is sent again to a peer that answers heartbeats, ms. */
   readonly resend_ms: number;
+  /** Longest time for which entries are kept back from members that no majority needs, ms (thrift.ts). Longer saves them more work; 0: never. */
+  readonly thrift_ms: number;
   /** Most reads that wait for confirmation in one group. */
   readonly reads_max: number;
 }
@@ -176,6 +178,7 @@ export const DEFAULT_RAFT_SETTINGS: RaftSettings = {
   uncommitted_bytes_max: 32 << 20,
   log_cache_bytes_max: 32 << 20,
   resend_ms: 500,
+  thrift_ms: 10,
   reads_max: 65_536,
 };
 

@@ -62,7 +62,7 @@ describe('a simulated node with small budgets', () => {
     const { segment_bytes, budgets } = SMALL;
     // In addition to the budget: the segment that is being filled, and the one that was made in advance.
     const most = budgets.log_budget / segment_bytes + 2;
-    for (let round = 0; round < 20; round++) {
+    for (let round = 0; round < 30; round++) {
       await load.flows(60);
       for (const id of cluster.ids) expect(segments(id).length, id).to.be.at.most(most);
     }

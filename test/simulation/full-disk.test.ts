@@ -1,5 +1,6 @@
 /** A disk that fills up: commands that take space are refused in time, commands that free space go on, and everything works again when there is room. */
 import { expect } from 'chai';
+import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -32,9 +33,10 @@ describe('a simulated disk that is full', () => {
     return (value as { space: string }).space;
   };
 
-  /** Enqueues until a command is refused, and returns the error. */
-  async function refused(): Promise<ConcordError> {
+  /** Enqueues until a command is refused, and returns the error. `pause_ms`: before each one. */
+  async function refused(pause_ms = 0): Promise<ConcordError> {
     for (;;) {
+      if (pause_ms > 0) await cluster.pass(pause_ms);
       const outcome = await cluster.result(
         enqueue().then(
           () => null,
@@ -74,7 +76,8 @@ describe('a simulated disk that is full', () => {
     await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
     for (const key of ['a', 'b', 'c']) await cluster.result(cache.set(key, 'value', { node: 'n1' }));
     fill(...cluster.ids);
-    await refused();
+    // So that all logs fill alike: a follower that is spared writes fewer batches, and still has room.
+    await refused(DEFAULT_RAFT_SETTINGS.thrift_ms);
     for (const node of cluster.ids) expect(await cluster.result(cache.get('a', { node })), node).to.equal('value');
     expect(await cluster.result(client.nearCache().get('a'))).to.equal('value');
     for (const node of cluster.ids)

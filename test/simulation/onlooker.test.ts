@@ -14,7 +14,8 @@ async function played(look: (cluster: SimulatedCluster) => void): Promise<Simula
   await cluster.pass(500);
   cluster.kill(first);
   await led(cluster, 's0', first);
-  await cluster.pass(500);
+  // The log is looked at once a second.
+  await cluster.pass(1500);
   return cluster;
 }
 

@@ -176,6 +176,8 @@ export function drawSwarm(dice: Dice): Omit<Swarm, 'queues' | 'cache' | 'caches'
     locks: drawLocks(dice),
   };
   if (runsPerSecond(swarm) < RUNS_PER_S_MIN) delete swarm.raft.append_runs_max;
+  // Simulated clients ask seldom. With the default, hardly any member would ever be spared its entries.
+  swarm.raft.thrift_ms = (swarm.raft.election_ms ?? DEFAULT_RAFT_SETTINGS.election_ms) / 10;
   const budgets = drawBudgets(dice, swarm.segment_bytes);
   return { ...swarm, budgets, mischief: [...swarm.mischief, ...drawLater(dice, swarm)] };
 }

@@ -1,11 +1,11 @@
-/** Every turn costs processor time, even on an idle node. There has to be one for each message that arrives, and none for those that are sent. */
+/** Every turn costs processor time, even on an idle node. There is one only where something comes of what has arrived, and none for what is sent. */
 import { expect } from 'chai';
 import { running } from './words.js';
 
 const COMMANDS = 50;
 
 describe('a simulated node', () => {
-  it('has a turn for each thing that arrives, and no other', async () => {
+  it('has a turn for each thing that arrives and matters, and no other', async () => {
     const cluster = await running();
     const client = await cluster.result(cluster.client('client'));
     const turns = () =>
@@ -17,7 +17,8 @@ describe('a simulated node', () => {
     const before = turns();
     for (let i = 0; i < COMMANDS; i++) await cluster.result(client.queue().enqueue(i));
     const each = turns().map((count, i) => Math.round((count - (before[i] ?? 0)) / COMMANDS));
-    // The leader has a turn for the command, for its own disk and for each of two followers. Each follower has one for the entry and one for its disk.
-    expect(each).to.deep.equal([4, 2, 2]);
+    // The leader has a turn for the command, and one for the disk that makes the majority. The follower that it counts on has one for the entry and one for its
+    // disk; the other one has these for several entries together.
+    expect(each).to.deep.equal([2, 1, 2]);
   });
 });

@@ -30,7 +30,7 @@ class Node {
           self: 'n1',
           configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] },
           settings: SETTINGS,
-          underWay: (to) => this.multi.underWay(to),
+          underWay: (to) => this.multi.underWay(to, this.multi.groups.get(group)),
           random,
           hardState: { term: 0, vote: '' },
           runs: [],
