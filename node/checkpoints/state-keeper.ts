@@ -23,8 +23,8 @@ import { restore } from './restore.js';
 const LOOK_MS = 25;
 /** The same while somebody waits for a checkpoint, or bodies are being read ahead. */
 const SOON_MS = 5;
-/** The same while nothing is applied. */
-const REST_MS = 200;
+/** The same while nothing is applied, and no checkpoint ends. */
+const REST_MS = 1000;
 /** Bytes of messages that are read ahead in one turn. */
 const FETCH_BYTES = 256 << 10;
 /** The share of the memory budget for bodies of messages. */
@@ -79,7 +79,7 @@ export class StateKeeper {
   /** Members under repair: when each first asked for terms, and when last. */
   readonly #asking = new Map<NodeId, { readonly since: number; at: number }>();
   #lookedAt = Number.NEGATIVE_INFINITY;
-  /** Something was applied since then. */
+  /** Something was applied since then, or a checkpoint has ended. */
   #isNews = true;
   /** Bodies were read ahead then. */
   #isFetching = false;
@@ -107,6 +107,7 @@ export class StateKeeper {
         ),
       now,
       moved: () => {
+        this.#isNews = true;
         touch();
         wake();
       },
