@@ -20,6 +20,8 @@ import { invariant, type NodeId, type VoteReply, type VoteRequest } from './type
 const RETRY_MS = 50;
 /** Longest delay before an election, ms, when the connection to the leader has closed, or when no leader is known and a majority can be asked. */
 const EVIDENCE_MS = 100;
+/** Longest delay before a replica stands in place of one with a shorter log, ms: several may have been asked, and should not stand at once. */
+const INSTEAD_MS = 10;
 /** A candidate extends its wait for votes by this many times the duration of saving its own vote. */
 const SLOWER_VOTERS = 3;
 
@@ -89,6 +91,7 @@ export function onVoteRequest(s: State, from: NodeId, request: VoteRequest): voi
     const granted = request.term > s.term && upToDate && !protectsLeader && s.repair === null;
     if (granted) send(s, from, reply(true, request.term));
     else refuse();
+    if (!upToDate && !protectsLeader) standInstead(s);
     return;
   }
   if (request.term > s.term && !protectsLeader) follow(s, request.term, '', `a candidate of term ${request.term}`);
@@ -138,6 +141,15 @@ export function voteSaved(s: State, took: number): void {
   startRound(s);
   s.votes.set(s.self, true);
   settle(s);
+}
+
+/**
+ * Another member misses the leader too, but has a shorter log and cannot win this vote: it may have been spared the last entries (thrift.ts). So this replica
+ * stands without waiting for its own turn, unless an election has begun since its last leader.
+ */
+function standInstead(s: State): void {
+  if (s.role !== 'follower' || s.log.lastTerm !== s.term) return;
+  s.electionAt = Math.min(s.electionAt, s.now + below(s, INSTEAD_MS));
 }
 
 /**

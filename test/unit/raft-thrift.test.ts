@@ -1,7 +1,7 @@
 /** A leader that is asked again and again sends each entry at once only to the voters that it needs for a majority. */
 import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
-import { ack, type Core, type CoreOptions, endOf, GROUP, settledLeader } from './raft-harness.js';
+import { ack, type Core, type CoreOptions, endOf, follower, GROUP, request, settledLeader } from './raft-harness.js';
 
 const { thrift_ms, append_bytes_max } = DEFAULT_RAFT_SETTINGS;
 const STEP_MS = 1;
@@ -124,6 +124,28 @@ describe('thrifty replication', () => {
     const core = busyLeader().aim(['n1', 'n2', 'n4']);
     sent(core);
     expect(command(core)).to.deep.equal(['n2', 'n3']);
+  });
+});
+
+describe('a follower that is asked for a pre-vote by one that lacks entries', () => {
+  const { election_ms } = DEFAULT_RAFT_SETTINGS;
+  /** How long it waits from then on until it stands itself, ms. */
+  const wait = (core: Core) =>
+    core.hear('n3', request(core.raft.term + 1, 1, 1, { pre: true })).raft.deadline() - core.now;
+
+  it('stands itself in a moment, if it misses the leader too', () => {
+    const core = follower('n2', { log: [1, 1] }).pass(election_ms);
+    expect(core.raft.deadline() - core.now).to.be.above(100);
+    expect(wait(core)).to.be.below(10);
+  });
+
+  it('does not while it hears the leader', () => {
+    expect(wait(follower('n2', { log: [1, 1] }))).to.be.at.least(election_ms);
+  });
+
+  it('does not while it waits for the outcome of an election', () => {
+    const core = follower('n2', { log: [1, 1] }).pass(election_ms);
+    expect(wait(core.hear('n2', request(2, 2, 1)).sync())).to.be.at.least(election_ms);
   });
 });
 
