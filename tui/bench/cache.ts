@@ -41,22 +41,20 @@ export async function benchCache(
     let next = 0;
     return [() => run(KEYS[next++ % KEYS.length] ?? '')];
   };
+  const entries = KEYS.map((key) => [key, value] as const);
+  const own = () => here.cache().setMany(entries, { node: n1 });
   const steps: readonly (() => Promise<Measured>)[] = [
     async () => {
-      await here.cache().setMany(
-        KEYS.map((key) => [key, value] as const),
-        { node: n1 },
-      );
+      await own();
       return hits(first, ms);
     },
     () => nearHits(here, ms),
-    () =>
-      piped(
-        'writes, memory',
-        CONNECTIONS,
-        calls((key) => here.cache().set(key, value, { node: n1 })),
-        ms,
-      ),
+    async () => {
+      // The near cache has a copy of each key by now: on a slow machine its recalls would be all that is measured.
+      await own();
+      const writes = calls((key) => here.cache().set(key, value, { node: n1 }));
+      return piped('writes, memory', CONNECTIONS, writes, ms);
+    },
     () =>
       piped(
         'writes, quorum',
