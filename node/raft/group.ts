@@ -61,6 +61,7 @@ export class RaftGroup {
 
   /** A message from another replica. `round` is the number of the next heartbeat round. @throws RunError on a malformed run. */
   receive(from: NodeId, message: GroupMessage, round: number, now: number): void {
+    // Nothing comes of many acknowledgements: those stir only if something does.
     const s = message.kind === 'append_reply' ? this.#seenAt(now) : this.#at(now);
     if (s.repair?.phase === 'asking') return;
     switch (message.kind) {
@@ -161,7 +162,7 @@ export class RaftGroup {
 
   /** A save and all earlier ones are durable, and their runs have places on disk. */
   saved(sequence: number, now: number): void {
-    // A candidate's deadline moves when its vote is durable, and only a turn notices that.
+    // Others than a leader always need a turn: a deadline moves when a vote is durable.
     const s = this.leads ? this.#seenAt(now) : this.#at(now);
     const took = onSaved(s, sequence);
     acknowledge(s);

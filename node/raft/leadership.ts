@@ -119,7 +119,10 @@ function isOutpaced(s: State): boolean {
   return waited > s.settings.election_ms && other.match >= save.last && other.took * OUTPACED < waited;
 }
 
-/** True when a transfer to `to` makes commands wait for less time than an election: neither disk is slow, and `to` has all that is committed, but what it was spared. */
+/**
+ * True when a transfer to `to` makes commands wait for less time than an election: neither disk is slow, and `to` has all that is committed, except what it is
+ * being spared.
+ */
 export function isQuick(s: State, to: NodeId): boolean {
   const longest = s.settings.election_ms / 4;
   const [save] = s.saves;

@@ -1,7 +1,7 @@
 /**
  * Thrifty replication. An entry is committed once a majority has it, so while proposals follow each other closely, only the quickest voters that make one get
  * each of them at once. The others are spared: they get all that came in `thrift_ms` in one append, for one sync. A sync and the waking of a process are most of
- * what a small batch costs, so a group of three saves nearly a third of its work.
+ * what a small batch costs, and a group of three saves up to a third of them.
  *
  * Nothing is committed on fewer disks for it. When a voter that was counted on hangs, its entries wait for the spared ones, `thrift_ms` at most. That would be
  * a bad trade where disks or links take as long anyway, and there nobody is spared.

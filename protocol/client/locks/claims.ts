@@ -55,7 +55,10 @@ export class Claims {
     return this.#connection.session.sure();
   }
 
-  /** Runs a command that ends in a grant, within the time for a call and `wait_ms`. If the caller has given up by then, the grant is given back. @throws ConcordError */
+  /**
+   * Runs a command that ends in a grant, within the time for a call and `wait_ms`. If the caller has given up by then, the grant is given back.
+   * @throws ConcordError at once, for what is wrong before anything is sent
+   */
   grant<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,

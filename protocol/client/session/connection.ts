@@ -148,7 +148,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       const terms = this.check(options, manner?.lasting);
       const body = bodyOf(name, form, argument);
       if (GIVING.has(name)) this.session.kept.need();
-      // Field by field: to spread an object among them takes as long as the rest of the call.
+      // Field by field: V8 builds an object with a spread in its middle the slow way.
       const task: Task = {
         operation: OPERATIONS[name].number,
         name: place.name,
