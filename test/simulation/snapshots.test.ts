@@ -190,7 +190,8 @@ describe('a simulated follower that was away too long', () => {
     await away();
     cluster.network.clog('n1', 'n3', SLOW);
     cluster.start('n3');
-    await cluster.until(() => rows.length > 0, SOON_MS);
+    // First it applies what its own log has behind its last checkpoint.
+    await cluster.until(() => rows.length > 0 && cluster.replica('n3', 's0')?.applied === last('n3'), SOON_MS);
     const before = { c: cluster.replica('n3', 'c')?.applied ?? 0, s0: cluster.replica('n3', 's0')?.applied ?? 0 };
     const lock = await cluster.result(client.lock('a').acquire());
     await cluster.result(lock.release());
