@@ -571,7 +571,12 @@ export class Node {
 
   /** Why programs should not use this node yet, and no other node be stopped; null when it is ready. A missing leader is no reason: the remaining nodes stay ready. */
   unready(): string | null {
-    const replicas = [...this.groups.replicas()].filter((replica) => this.groups.takesPart(replica));
+    // A replica that was removed while it was away never hears of that, if the log up to its removal is gone. The map knows.
+    const hasLeft = ({ raft }: Replica) => {
+      const placement = this.groups.map.placement(raft.id);
+      return placement?.settled === true && !placement.replicas.includes(this.#options.id);
+    };
+    const replicas = [...this.groups.replicas()].filter((one) => this.groups.takesPart(one) && !hasLeft(one));
     return (
       this.#unfit()?.message ??
       behind(

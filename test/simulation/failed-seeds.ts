@@ -166,4 +166,8 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     found: 'a node that was told to stop ended before the last line that its cache gave back had left',
   },
   { seed: 930_026, work: 'caches', found: 'a backup wrote down what a lost node had left only a second later' },
+  {
+    seed: 910_069,
+    found: 'a node that had missed its removal from a shard waited for ever to catch up there, and served no files',
+  },
 ];
