@@ -213,8 +213,10 @@ export class MapKeeper {
   #dismiss(map: ClusterMap, members: readonly Member[]): void {
     const { raft } = this.#coordination;
     const configuration = raft.configurationAt(raft.commit);
+    // A voter that is to stay as a learner is neither for a moment, so the configuration alone does not tell whether it has files.
+    const isEmpty = (id: string) => !isBusy(map, id) && !this.#hasFiles(id, members);
     const gone = members.filter(
-      ({ id, state }) => state === 'leaving' && !isBusy(map, id) && !everyone(configuration).includes(id),
+      ({ id, state }) => state === 'leaving' && !everyone(configuration).includes(id) && isEmpty(id),
     );
     if (gone.length > 0) this.#propose(goneEntry(gone.map(({ id, since }) => [id, since])));
   }

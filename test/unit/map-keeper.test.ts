@@ -16,6 +16,8 @@ class Keeping {
   readonly repairing = new Set<string>();
   /** Who has files that too few of the others have. */
   readonly lastCopies = new Set<string>();
+  /** Those who have lost their votes are no learners yet: that takes another entry. */
+  isBetweenRoles = false;
   /** Who has a link all the same when it does not answer. */
   readonly linked = new Set<string>();
   /** Who answers no more, and since when. */
@@ -33,9 +35,11 @@ class Keeping {
       settled: true,
       commit: 0,
       view: () => ({ configuration: { ...this.#aim, outgoing: [] }, aim: null }),
-      contactAt: (id: string) =>
-        this.#down.has(id) ? Math.max(this.#down.get(id) ?? 0, this.#since.get(id) ?? this.#now) : this.#now,
-      configurationAt: () => ({ ...this.#aim, outgoing: [] }),
+      contactAt: (id: string) => {
+        const since = this.#since.get(id);
+        return since === undefined ? undefined : Math.max(this.#down.get(id) ?? this.#now, since);
+      },
+      configurationAt: () => ({ ...this.#aim, outgoing: [], ...(this.isBetweenRoles && { learners: [] }) }),
       aim: (to: Members) => {
         const all = [...to.voters, ...to.learners];
         for (const id of this.#since.keys()) if (!all.includes(id)) this.#since.delete(id);
@@ -207,6 +211,17 @@ describe('the leader of `c`', () => {
     keeping.pass(10_000).down('n2').pass(2000);
     expect(keeping.c.map.member('n2')?.state).to.equal('leaving');
     expect(keeping.wait(10_000).c.map.member('n2')?.state).to.equal('removed');
+  });
+
+  it('keeps a member with the last copy of a file, also in the moment between its vote and its place as a learner', () => {
+    const keeping = new Keeping(3).pass(1000);
+    keeping.c.join('n4');
+    keeping.pass(1000).lastCopies.add('n2');
+    keeping.isBetweenRoles = true;
+    keeping.c.leave('n2');
+    expect(keeping.pass(10_000).c.map.member('n2')?.state).to.equal('leaving');
+    keeping.lastCopies.clear();
+    expect(keeping.wait(2000).c.map.member('n2')?.state).to.equal('removed');
   });
 
   it('gives one that was removed and comes again as much time as anybody', () => {
