@@ -100,7 +100,7 @@ export class Alarms {
     this.#timer = undefined;
   }
 
-  /** The first alarm is due. Until the sweep no other timer is needed. */
+  /** The first alarm is due. Until the end of the sweep no other timer is needed. */
   #due(): void {
     this.#timer = undefined;
     this.#timer_at_ms = Number.NEGATIVE_INFINITY;
@@ -108,7 +108,6 @@ export class Alarms {
   }
 
   #sweep(): void {
-    this.#timer_at_ms = Number.POSITIVE_INFINITY;
     const now = this.#scheduler.now();
     try {
       for (let top = this.#heap[0]; top !== undefined && top.at_ms <= now; top = this.#heap[0]) {
@@ -122,8 +121,9 @@ export class Alarms {
         }
       }
     } finally {
+      this.#timer_at_ms = Number.POSITIVE_INFINITY;
       const top = this.#heap[0];
-      if (top !== undefined && top.at_ms < this.#timer_at_ms) this.#arm(top.at_ms);
+      if (top !== undefined) this.#arm(top.at_ms);
     }
   }
 

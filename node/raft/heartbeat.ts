@@ -1,6 +1,7 @@
 /** Heartbeats from the view of one group: its row in a round of the node, and what the answer to a round tells the leader (multi.ts). */
 import { advanceCommit } from './entries.js';
 import { heardLeader } from './following.js';
+import { putOffCheck } from './leadership.js';
 import { confirmReads, passOnAgain } from './reads.js';
 import { askForTargetAgain } from './repair.js';
 import { probe } from './replication.js';
@@ -55,6 +56,7 @@ export function onHeartbeatReply(s: State, from: NodeId, round: number, sentAt: 
   if (progress.firstRound === 0 || round < progress.firstRound) return;
   progress.round = Math.max(progress.round, round);
   progress.contactAt = Math.max(progress.contactAt, sentAt);
+  putOffCheck(s);
   // The member hears this leader, but has owed an answer for long: the append or its answer was lost, or a snapshot has failed. So try again.
   const waits = progress.inFlight > 0 || progress.next <= s.log.last;
   const owed = progress.state === 'snapshot' ? !progress.streaming : waits;

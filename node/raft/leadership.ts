@@ -15,6 +15,9 @@ const MISSED_HEARTBEATS_MAX = 3;
 /** A disk is slow when another one takes less than this part of its time. */
 const OUTPACED = 4;
 
+/** A check is put off when it is due within this share of an election timeout: in time before the next round at rest, and seldom where reads bring many. */
+const PUT_OFF_SHARE = 2 / 3;
+
 /** This replica has won an election. Its no-op commits the entries of earlier terms, and only after that may reads be answered (paper 5.4.2, 8). */
 export function becomeLeader(s: State): void {
   invariant(s.role !== 'leader', 'a leader is elected once in a term');
@@ -84,15 +87,20 @@ function isFit({ now, settings }: State, { connected, contactAt, repairing, stat
 export function watchOver(s: State): void {
   clusterTime(s);
   if (s.transfer !== null && s.now >= s.transfer.until) s.transfer = null;
-  const interval = s.settings.election_ms / 4;
-  // Early when the node is awake anyway, for a round of heartbeats: so it does not wake for this alone.
-  if (s.now < s.quorumCheckAt - interval / 2) return;
+  if (s.now < s.quorumCheckAt) return;
   const { election_ms } = s.settings;
   const contactAt = quorumContactAt(s);
   // Not before contact can have been lost for too long, unless the disk has to be watched.
-  s.quorumCheckAt = Math.max(s.now + interval, s.saves.length > 0 ? 0 : contactAt + election_ms);
+  s.quorumCheckAt = Math.max(s.now + election_ms / 4, s.saves.length > 0 ? 0 : contactAt + election_ms);
   if (s.now - contactAt >= election_ms) follow(s, s.term, '', 'no majority answers');
   else if (s.transfer === null && isOutpaced(s)) beginTransfer(s, bestTransferTarget(s));
+}
+
+/** A member has answered a heartbeat. Puts off a check that would find nothing wrong, so that a leader at rest does not wake for it. */
+export function putOffCheck(s: State): void {
+  const { election_ms } = s.settings;
+  if (s.saves.length > 0 || s.quorumCheckAt - s.now > election_ms * PUT_OFF_SHARE) return;
+  s.quorumCheckAt = Math.max(s.quorumCheckAt, quorumContactAt(s) + election_ms);
 }
 
 /** When `watchOver` has to be called next. */

@@ -150,10 +150,9 @@ export class MultiRaft {
     return earliest;
   }
 
-  /** Calls `tick` of every group whose deadline has passed, and of those that are led when a round is due: so the node need not wake for their checks alone. */
+  /** Calls `tick` of every group whose deadline has passed. */
   tick(now: number): void {
-    const isRound = now >= this.#beatAt;
-    for (const group of this.#groups.values()) if (now >= group.deadline() || (isRound && group.leads)) group.tick(now);
+    for (const group of this.#groups.values()) if (now >= group.deadline()) group.tick(now);
   }
 
   /** Heartbeats and their answers since the last call. */

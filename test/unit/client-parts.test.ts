@@ -7,6 +7,17 @@ import { Backoff } from '../../protocol/client/links/backoff.js';
 import { Leaders } from '../../protocol/client/links/leaders.js';
 import { FakeWorld } from './fake-world.js';
 
+/** Counts the timers that are set from now on. */
+function countTimers({ scheduler }: FakeWorld): () => number {
+  let timers = 0;
+  const { after: setTimer } = scheduler;
+  scheduler.after = (delay_ms, task) => {
+    timers++;
+    return setTimer(delay_ms, task);
+  };
+  return () => timers;
+}
+
 describe('client: alarms', () => {
   it('ring in the order of their times, whatever is set, moved and taken back meanwhile', async () => {
     const step = fc.record({ alarm: fc.nat(19), delay_ms: fc.nat(500), clear: fc.boolean() });
@@ -43,12 +54,7 @@ describe('client: alarms', () => {
 
   it('ring no earlier than set, one timer serving all', async () => {
     const world = new FakeWorld();
-    let timers = 0;
-    const { after } = world.scheduler;
-    world.scheduler.after = (delay_ms, task) => {
-      timers++;
-      return after(delay_ms, task);
-    };
+    const timers = countTimers(world);
     const alarms = new Alarms(world.scheduler);
     const start = world.scheduler.now();
     let rung = 0;
@@ -60,7 +66,7 @@ describe('client: alarms', () => {
         }),
         100 + i / 1000,
       );
-    expect(timers).to.equal(1);
+    expect(timers()).to.equal(1);
     await world.pass(200);
     expect(rung).to.equal(1000);
   });
@@ -75,6 +81,18 @@ describe('client: alarms', () => {
     alarms.set(reminder, 10);
     await world.pass(100);
     expect(rung).to.equal(0);
+  });
+
+  it('cost one timer when many set themselves again together', async () => {
+    const world = new FakeWorld();
+    const alarms = new Alarms(world.scheduler);
+    for (const delay_ms of [900, 800, 700]) {
+      const reminder = new Reminder(() => alarms.set(reminder, delay_ms));
+      alarms.set(reminder, 10);
+    }
+    const timers = countTimers(world);
+    await world.pass(100);
+    expect(timers()).to.equal(1);
   });
 
   it('may be set again while they ring', async () => {

@@ -222,6 +222,17 @@ describe('the answer to a round', () => {
     expect(GROUPS.map((group) => node.group(group).leads)).to.deep.equal([true, false, true]);
   });
 
+  it('spares a leader at rest the waking for anything but its next round', () => {
+    const node = new Node('n2', 'n3');
+    for (let i = 0; i < 20; i++) {
+      const sent = node.beat();
+      expect(node.multi.tickAt, `round ${i}`).to.be.above(node.multi.beatAt);
+      for (const { to, message } of sent) node.answer(to, message.round);
+      // Timers ring a little late.
+      node.pass(node.multi.beatAt + 2 - node.now);
+    }
+  });
+
   it('counts from when that round was sent, not from now: late answers to old rounds keep nobody in office', () => {
     const node = new Node('n2', 'n3');
     for (let i = 0; i < 12; i++) {
