@@ -339,11 +339,12 @@ export class Node {
   #leave(done: () => void): void {
     this.#stopping = true;
     const began = this.#world.scheduler.now();
+    const stays = (id: string) => !this.cache.isStopping(id);
     const wait = () => {
       const now = this.#world.scheduler.now();
       if (this.#halted) return;
       const isAsked = now < Math.min(this.#askedAt + QUIET_MS, began + HEARD_MS_MAX);
-      const waiting = (this.groups.handOver(now) && now < began + HAND_OVER_MS_MAX) || isAsked;
+      const waiting = (this.groups.handOver(now, stays) && now < began + HAND_OVER_MS_MAX) || isAsked;
       this.#turn.wake();
       if (waiting) this.#world.scheduler.after(5, wait);
       else this.#close(done);

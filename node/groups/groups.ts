@@ -278,13 +278,14 @@ export class Groups {
   }
 
   /**
-   * Transfers every leadership to the member that is the least behind. True while there is a leadership to transfer and a member to take it. A leadership that
-   * comes back stays here, because the other member stops as well.
+   * Transfers every leadership to the member that is the least behind, if possible among those that stay: when a target is gone before it has stood, the
+   * group waits for an election timeout. True while there is a leadership to transfer and a member to take it. A leadership that comes back stays here, because
+   * the other member stops as well.
    */
-  handOver(now: number): boolean {
+  handOver(now: number, stays?: (id: NodeId) => boolean): boolean {
     let waiting = false;
     for (const { raft } of this.#replicas.values()) {
-      const transferTarget = raft.leads ? raft.transferTarget(now) : '';
+      const transferTarget = raft.leads ? raft.transferTarget(now, stays) || raft.transferTarget(now) : '';
       if (transferTarget === '' || (this.#parted.get(raft.id) ?? raft.term) !== raft.term) continue;
       this.#parted.set(raft.id, raft.term);
       raft.transfer(transferTarget, now);

@@ -130,8 +130,8 @@ export class RaftGroup {
   }
 
   /** The best transfer target: of the voters that are connected and were heard lately, the one with the longest durable log; '' when there is none. */
-  transferTarget(now: number): NodeId {
-    return bestTransferTarget(this.#seenAt(now));
+  transferTarget(now: number, among?: (id: NodeId) => boolean): NodeId {
+    return bestTransferTarget(this.#seenAt(now), among);
   }
 
   /** Stops leading, for example because the node's disk is full. */

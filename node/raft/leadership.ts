@@ -66,11 +66,12 @@ export function tellTransferTarget(s: State): void {
  * The best transfer target: of the voters that are connected and were heard lately, the one with the longest durable log; '' when there is none. A voter that
  * is about to leave the group is never chosen.
  */
-export function bestTransferTarget(s: State): NodeId {
+export function bestTransferTarget(s: State, among: (id: NodeId) => boolean = () => true): NodeId {
   let best = '';
   let match = -1;
   for (const [id, progress] of s.progress) {
-    if (!isFit(s, progress) || !configurationOf(s).voters.includes(id) || progress.match <= match) continue;
+    if (!isFit(s, progress) || !configurationOf(s).voters.includes(id) || progress.match <= match || !among(id))
+      continue;
     best = id;
     match = progress.match;
   }
