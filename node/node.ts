@@ -137,7 +137,6 @@ export class Node {
       {
         now,
         wake,
-        isBusy: () => this.#turn.isBusy,
         wall: ({ configuration }) => this.#network.members.clocks.time(configuration),
         outdated: (raft, version) => this.#network.members.outdated(version, (id) => raft.hasVoter(id)),
         read: (place, done) => this.#readRun(place, done),

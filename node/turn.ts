@@ -16,20 +16,10 @@ export interface TurnHandlers {
 
 /** A timer is about to fire when it is due within this time, ms. */
 const SOON_MS = 10;
-/** Over so long a time is looked how much there was to do, ms. */
-const SPAN_MS = 50;
-/** A node is busy once turns took this share of the time, and until they take less than LITTLE_SHARE. */
-const MUCH_SHARE = 1 / 2;
-const LITTLE_SHARE = 1 / 4;
 
 export class Turn {
   /** Durations of turns, from the first input to the end. */
   readonly lengths = new Durations();
-  /** The node has much to do. */
-  isBusy = false;
-  /** How long the turns of the present span took, and when it began, monotonic ms. */
-  #worked_ms = 0;
-  #spanSince = 0;
   readonly #scheduler: Scheduler;
   readonly #handlers: TurnHandlers;
   #awake = false;
@@ -72,20 +62,8 @@ export class Turn {
     const since = this.#since;
     const answersOnly = this.#answersOnly;
     this.#answersOnly = true;
-    const now = this.#scheduler.now();
-    this.#look(now);
-    this.#arm(this.#handlers.end(now, answersOnly));
-    const length = this.#scheduler.now() - since;
-    this.lengths.recordMs(length);
-    this.#worked_ms += length;
-  }
-
-  #look(now: number): void {
-    const span_ms = now - this.#spanSince;
-    if (span_ms < SPAN_MS) return;
-    this.isBusy = this.#worked_ms > span_ms * (this.isBusy ? LITTLE_SHARE : MUCH_SHARE);
-    this.#worked_ms = 0;
-    this.#spanSince = now;
+    this.#arm(this.#handlers.end(this.#scheduler.now(), answersOnly));
+    this.lengths.recordMs(this.#scheduler.now() - since);
   }
 
   // Most deadlines move later, with every heartbeat. So the old timer stays, because a new one in each turn would cost more. Only one that is about to wake

@@ -65,8 +65,6 @@ export interface GroupsOptions extends CoreOptions {
 export interface GroupsHost {
   now(): number;
   wake(): void;
-  /** The node has much to do. */
-  isBusy(): boolean;
   /** The date by the clocks of a majority of the group's voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
   wall(raft: RaftGroup): number | undefined;
   /** A member that is not known to understand entries of that version, or ''. */
@@ -424,7 +422,6 @@ export class Groups {
         stir();
         this.#host.wake();
       },
-      isBusy: () => this.#host.isBusy(),
       load: (run, done) => this.#host.read(run.place, done),
       nextContext: () => ++this.#context,
       nextRound: () => this.multi.nextRound,

@@ -23,7 +23,7 @@ import type { Coming, LogPosition, Outcome } from '../services/machine.js';
 import { readArgument } from '../services/values.js';
 import { Attached } from './attached.js';
 import { DateTeller, type Told } from './date-teller.js';
-import { Gathering } from './gathering.js';
+import { Gathering, type InHand } from './gathering.js';
 import { InOrder } from './in-order.js';
 import { isAwaited, type SlowCommand, slowWaits } from './slow-command.js';
 import { Watchers } from './watchers.js';
@@ -92,8 +92,6 @@ export interface ReplicaHost {
   /** Number of the next heartbeat round. */
   nextRound(): number;
   wake(): void;
-  /** The node has much to do. */
-  isBusy(): boolean;
   /** The date by the clocks of a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
   wall(raft: RaftGroup): number | undefined;
   /** A member that is not known to understand entries of that version, or ''. */
@@ -120,6 +118,7 @@ export class Replica {
   /** Runs that are being read from disk to be applied. */
   #loading = new Set<Run>();
   #queue: Queued[] = [];
+  #queuedBytes = 0;
   /** By index, the client that waits for the entry. All were proposed since this node has led. */
   readonly #waiters = new InOrder<Waiter>();
   readonly #attached = new Attached();
@@ -216,6 +215,7 @@ export class Replica {
   /** Queues a proposal for the end of the turn. */
   propose(proposal: Proposal, waiter: Waiter | null): void {
     this.#queue.push({ proposal, waiter });
+    this.#queuedBytes += proposal.payload.length;
     if (waiter !== null && waiter.session !== 0) this.#attached.add(waiter.session, waiter.client);
     this.#host.wake();
   }
@@ -274,18 +274,19 @@ export class Replica {
     if (this.#awaitsClocks()) return;
     const isDue = this.#isDue();
     if (this.#queue.length === 0 && !isDue) return;
-    const { length } = this.#queue;
-    if (!isDue && this.#host.isBusy() && this.#gathering.waits(length, this.#host.now())) return;
-    this.#gathering.leaves(length, length + this.#waiters.size);
+    const now = this.#host.now();
+    if (!isDue && this.#gathering.waits(this.#inHand(), now)) return;
+    this.#gathering.leaves(now);
     const queue = this.#queue;
     this.#queue = [];
+    this.#queuedBytes = 0;
     const date = this.#dateFor(isDue);
     if (date !== undefined) queue.unshift({ proposal: proposalOf(this.#dates.entry(date), DATES_SINCE), waiter: null });
     else if (isDue) queue.push({ proposal: proposalOf(tickEntry()), waiter: null });
     this.#tickProposed ||= isDue;
     const first = this.raft.propose(
       queue.map(({ proposal }) => proposal),
-      this.#host.now(),
+      now,
     );
     if (typeof first === 'number') {
       if (date !== undefined) this.#dates.tells(date);
@@ -305,6 +306,13 @@ export class Replica {
           ? new ConcordError('NO_LEADER', `${this.raft.id} is changing its leader`)
           : new ConcordError('NOT_LEADER');
     for (const { waiter } of queue) if (waiter !== null) this.#giveUp(waiter, error);
+  }
+
+  #inHand(): InHand {
+    const { log } = this.raft;
+    const earlier = this.#waiters.size;
+    const isSaving = earlier > 0 && log.durable < log.last;
+    return { commands: this.#queue.length, bytes: this.#queuedBytes, earlier, isSaving };
   }
 
   /** Takes results of reads from the core. */
@@ -450,6 +458,7 @@ export class Replica {
     const waiter = applied.outcome && this.#waiters.take(at.index);
     if (applied.outcome !== undefined && waiter !== undefined) {
       waiter.client.answer(this.#reply(waiter.correlation, at.index, at.term, applied.outcome));
+      this.#gathering.answered(now);
       this.counts.commands.count(waiter.operation, COUNTED_AS[applied.outcome.form]);
       this.#countFenced(applied.outcome);
       this.counts.commandTimes.recordMs(now - waiter.since);

@@ -156,6 +156,8 @@ describe('commands on their way into a log', () => {
       });
       catchUp();
       expect(sent.map(said)).to.deep.equal([1, 2]);
+      // A command that comes at once would wait a moment for the second one.
+      world.pass(10);
       const taken = [3, 4].map((lane) => said(send(session, lane, 'queue.dequeue', [0])));
       expect(taken).to.deep.equal([
         [1, Buffer.from([1])],

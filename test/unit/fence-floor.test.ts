@@ -55,6 +55,7 @@ describe('the floor of fencing tokens', () => {
     const envelope = envelopeOf('s0', session, lane, 'queue.size', [], { fence, confirmed: lane - 1 });
     shard().propose(proposalOf(firstCommandEntry(session, envelope)), world.waiter(client, 1, session));
     world.turn();
+    world.until(() => client.answers.length > 0);
     return client.said[1];
   }
 

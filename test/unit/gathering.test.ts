@@ -1,41 +1,110 @@
-/** When a busy leader waits for more commands before it proposes those that it has. */
+/** When a leader waits for more commands before it proposes those that it has. */
 import { expect } from 'chai';
-import { describe, it } from 'mocha';
-import { Gathering } from '../../node/replicas/gathering.js';
+import { beforeEach, describe, it } from 'mocha';
+import { Gathering, type InHand } from '../../node/replicas/gathering.js';
 
 describe('a batch of commands', () => {
+  let gathering: Gathering;
+
+  /** True when so many commands wait at that time. Otherwise they leave. */
+  function waits(commands: number, now: number, others: Partial<InHand> = {}): boolean {
+    const doesWait = gathering.waits({ commands, bytes: 100 * commands, earlier: 0, isSaving: false, ...others }, now);
+    if (!doesWait) gathering.leaves(now);
+    return doesWait;
+  }
+
+  /** 64 commands come at once, leave, and are answered at `now`, after `took_ms`. */
+  function answered(now: number, took_ms = 0.5): void {
+    expect(waits(64, now - took_ms)).to.equal(false);
+    gathering.answered(now);
+  }
+
+  beforeEach(() => {
+    gathering = new Gathering();
+  });
+
+  it('leaves at once when its client is the only one', () => {
+    for (let now = 0; now < 10; now++) {
+      expect(waits(1, now)).to.equal(false);
+      gathering.answered(now + 0.9);
+    }
+  });
+
   it('waits until all who were answered have asked again', () => {
-    const gathering = new Gathering();
-    expect(gathering.waits(1, 0)).to.equal(false);
-    gathering.leaves(30, 64);
-    expect([1, 34, 63].map((commands) => gathering.waits(commands, 10))).to.deep.equal([true, true, true]);
-    expect(gathering.waits(64, 10.3)).to.equal(false);
+    answered(10);
+    expect([1, 34, 63, 64].map((commands) => waits(commands, 10.3))).to.deep.equal([true, true, true, false]);
   });
 
-  it('waits for a millisecond at most', () => {
-    const gathering = new Gathering();
-    gathering.leaves(64, 64);
-    expect(gathering.waits(3, 10)).to.equal(true);
-    expect(gathering.until).to.equal(11);
-    expect([10.9, 11].map((now) => gathering.waits(4, now))).to.deep.equal([true, false]);
+  it('waits for a millisecond after the answers, and as long as they took, but four at most', () => {
+    const ends = [0.5, 2, 30].map((took_ms) => {
+      gathering = new Gathering();
+      answered(100, took_ms);
+      expect(waits(3, 100.2)).to.equal(true);
+      const { until } = gathering;
+      expect([until - 0.1, until].map((now) => waits(4, now))).to.deep.equal([true, false]);
+      return until;
+    });
+    expect(ends).to.deep.equal([101.5, 103, 104]);
   });
 
-  it('waits less and less often where nobody else comes, and again as soon as that is worth it', () => {
-    const gathering = new Gathering();
-    let now = 0;
-    /** One of many commands, then `come` by themselves: true when they have waited. */
-    const round = (come: number, more = 0): boolean => {
-      gathering.leaves(64, 64);
-      now += 10;
-      const hasWaited = gathering.waits(come, now);
-      if (hasWaited) gathering.waits(come + more, now + 1);
-      gathering.leaves(come + more, come + more);
-      return hasWaited;
-    };
-    const waited = Array.from({ length: 1000 }, () => round(1));
-    expect(waited.slice(0, 12).map(Number)).to.deep.equal([1, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0]);
-    expect(waited.filter(Boolean).length).to.be.below(12);
-    while (!round(10, 40));
-    expect([round(10, 40), round(10, 40)]).to.deep.equal([true, true]);
+  it('does not wait for those who were answered long ago', () => {
+    answered(10);
+    expect(waits(1, 50)).to.equal(false);
+    gathering.answered(50.5);
+    expect(waits(1, 50.6)).to.equal(false);
+  });
+
+  it('waits for as long as the disk is busy with earlier commands, and then for their clients', () => {
+    expect(waits(8, 0)).to.equal(false);
+    expect([1, 20].map((now) => waits(56, now, { earlier: 8, isSaving: true }))).to.deep.equal([true, true]);
+    expect(waits(56, 21, { earlier: 8 })).to.equal(true);
+    gathering.answered(21.5);
+    expect([56, 64].map((commands) => waits(commands, 23))).to.deep.equal([true, false]);
+  });
+
+  it('does not wait for earlier commands that are on a long way', () => {
+    expect(waits(8, 0)).to.equal(false);
+    expect([5, 6].map((now) => waits(1, now, { earlier: 8 }))).to.deep.equal([true, false]);
+  });
+
+  it('does not wait when it is large', () => {
+    answered(10);
+    expect(waits(3, 10.1, { bytes: 256 << 10 })).to.equal(false);
+  });
+
+  describe('that has waited in vain', () => {
+    /** Whether the first who asks again has to wait, round by round. `then`: what happens when he does. */
+    function rounds(count: number, then: (now: number) => void): number[] {
+      return Array.from({ length: count }, (_, round) => {
+        const now = 100 * (round + 1);
+        answered(now);
+        const hasWaited = waits(1, now);
+        if (hasWaited) then(now);
+        gathering.answered(now + 10);
+        return Number(hasWaited);
+      });
+    }
+
+    const nobodyComes = (now: number) => waits(1, now + 5);
+    const allCome = (now: number) => waits(64, now + 1);
+
+    it('is followed by more and more that leave at once, where nobody else comes', () => {
+      const waited = rounds(1000, nobodyComes);
+      expect(waited.slice(0, 12)).to.deep.equal([1, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0]);
+      expect(waited.filter(Boolean).length).to.be.below(12);
+    });
+
+    it('lets those leave at once who come by themselves while it is under way', () => {
+      answered(10);
+      expect([1, 64].map((commands) => waits(commands, 10.5))).to.deep.equal([true, false]);
+      const underWay = { earlier: 64, isSaving: true };
+      expect([8, 9].map((commands) => waits(commands, 11, underWay))).to.deep.equal([true, false]);
+    });
+
+    it('is soon forgotten when waiting is worth it again', () => {
+      rounds(1000, nobodyComes);
+      expect(rounds(300, allCome).slice(-40)).to.not.include(0);
+      expect(rounds(3, nobodyComes)).to.deep.equal([1, 0, 1]);
+    });
   });
 });

@@ -109,7 +109,6 @@ export class GroupsWorld {
           {
             now: () => this.now,
             wake: () => {},
-            isBusy: () => false,
             wall: () => this.wall(),
             outdated: (_, version) => (version > this.understood ? 'n3' : ''),
             read: (place, done) => void this.#tasks.push(() => done(place as Buffer)),

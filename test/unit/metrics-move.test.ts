@@ -77,6 +77,8 @@ const DEEDS: Record<string, Deed> = {
       const client = await cluster.result(cluster.client('a'));
       const queue = client.queue();
       await cluster.result(Promise.all([queue.enqueue('x'), queue.enqueue('y'), queue.dequeue(), queue.size()]));
+      // More than the keepalives of the nodes' caches that may have waited at first.
+      await cluster.result(Promise.all(Array.from({ length: 4 }, () => queue.size())));
       const waiting = [queue.dequeue(), queue.dequeue({ wait_ms: 100 })];
       await cluster.result(Promise.all(waiting));
     },

@@ -62,7 +62,6 @@ describe('a replica that is started again', () => {
       {
         now: () => (isSlow ? now++ : now),
         wake: () => {},
-        isBusy: () => false,
         wall: () => 0,
         outdated: () => 'n2',
         read: (place, done) => void reads.push({ place: place as Buffer, done }),

@@ -140,27 +140,6 @@ describe('a turn', () => {
     expect(events).to.deep.equal(['end 50', 'tick 50', 'end 50']);
   });
 
-  it('knows whether there is much to do, and keeps to it until there is little', () => {
-    const loop = new Loop();
-    let work_ms = 0;
-    const end = () => {
-      loop.time += work_ms;
-      return Number.POSITIVE_INFINITY;
-    };
-    turn = new Turn(loop, { tick() {}, end });
-    /** Turns of that length in every 10 ms: whether the node is busy afterwards. */
-    const busyWith = (ms: number): boolean => {
-      work_ms = ms;
-      for (let i = 0; i < 20; i++) {
-        turn.wake();
-        loop.defers();
-        loop.time += 10 - ms;
-      }
-      return turn.isBusy;
-    };
-    expect([4, 6, 4, 2, 4].map(busyWith)).to.deep.equal([false, true, true, false, false]);
-  });
-
   describe('after a stall of the loop', () => {
     let loop: Loop;
 
