@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
 import { misplaced, sufficeWithout } from './whereabouts.js';
-import { agreed, drained, Load, lead, membersOf, running, SOON_MS } from './words.js';
+import { agreed, drained, Load, lead, membersOf, outrun, running, SMALL, SOON_MS } from './words.js';
 
 const SHARDS = 4;
 const COPIES = 3;
@@ -73,6 +73,22 @@ describe('a simulated cluster that changes', () => {
     await cluster.until(() => !cluster.isUp('n1'), SOON_MS);
     expect(cluster.machine('n1').end).to.have.property('code', 'REMOVED');
     await load.stop();
+  });
+
+  it('lets a node get ready that was away when a shard left it, though no log can tell it that any more', async () => {
+    const { cluster, load } = await atWork({ ...SMALL, shards: 1, replace_ms: 5000 });
+    cluster.join('n4');
+    await settled(cluster, 'n1', 'n2', 'n3', 'n4');
+    const away = cluster.partners('s0').find((id) => id !== 'n1') ?? '';
+    cluster.kill(away);
+    await cluster.until(() => !cluster.partners('s0').includes(away), MOVED_MS);
+    await load.flows(20);
+    const { raft } = cluster.replica('n1', 's0') ?? {};
+    await outrun(cluster, load, away, raft?.commit ?? 0);
+    await load.stop();
+    cluster.start(away);
+    await cluster.until(() => cluster.machine(away).node?.unready() === null, SOON_MS);
+    expect(cluster.replica(away, 's0')?.raft.takesPart, 'as far as its log goes').to.equal(true);
   });
 
   it('does all that is new under a member that never met one that is away: others tell it what that understands', async () => {

@@ -1,11 +1,23 @@
 /** Writes past the cache of the system: never beside a read through it, and through it wherever they cannot go directly. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { createSegment, type Segment } from '../../node/storage/segment.js';
 import { DirectFile } from '../../node/world/direct-file.js';
 import { realFiles } from '../../node/world/real-files.js';
 import type { Done, File } from '../../node/world/world.js';
+import { realEnv } from '../../protocol/tcp.js';
 import { call } from './files-compliance.js';
 
 const SECTOR = Buffer.alloc(512, 'a');
@@ -100,3 +112,46 @@ describe('a direct file', () => {
     }
   });
 });
+
+// Only Linux has direct writes, and tells how a file is open.
+if (process.platform === 'linux')
+  describe('a new segment of the log on a real disk', () => {
+    /** The flags of every descriptor that this process has of a file. */
+    function flagsOf(path: string): number[] {
+      const isOfFile = (fd: string) => {
+        try {
+          return readlinkSync(`/proc/self/fd/${fd}`) === path;
+        } catch {
+          // The descriptor of the listing itself is closed by now.
+          return false;
+        }
+      };
+      const info = (fd: string) => readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8');
+      const descriptors = readdirSync('/proc/self/fd').filter(isOfFile);
+      return descriptors.map((fd) => Number.parseInt(/^flags:\s+(\d+)/m.exec(info(fd))?.[1] ?? '', 8));
+    }
+
+    function takesDirectWrites(path: string): boolean {
+      try {
+        closeSync(openSync(path, constants.O_WRONLY | constants.O_DIRECT));
+        return true;
+      } catch {
+        return false;
+      }
+    }
+
+    it('is open for direct writes where the file system has them, and syncs every write either way', async () => {
+      const folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-direct-')));
+      try {
+        const options = { files: realFiles, scheduler: realEnv().scheduler, folder, id: 1, size: 4096 };
+        const { path, file } = (await call<Segment | null>((done) => createSegment(options, done))) as Segment;
+        const flags = flagsOf(path);
+        await call<void>((done) => file.close(done));
+        const has = (flag: number) => flags.filter((all) => (all & flag) === flag).length;
+        const direct = Number(takesDirectWrites(path));
+        expect([has(constants.O_DIRECT), has(constants.O_DSYNC)]).to.deep.equal([direct, 1 + direct]);
+      } finally {
+        rmSync(folder, { recursive: true });
+      }
+    });
+  });

@@ -120,6 +120,19 @@ describe('thrifty replication', () => {
     expect(core.take('timeout_now', 'n3')).to.have.length(1);
   });
 
+  it('does not wake again and again for a spared follower that is being removed, and may be sent nothing', () => {
+    const core = busyLeader();
+    expect(command(core)).to.deep.equal(['n2']);
+    core.aim(['n1', 'n2']).pass(STEP_MS);
+    core.beat('n2');
+    core.answerRound('n2');
+    core.sync().hear('n2', ack(core.raft.term, core.raft.log.last));
+    expect(core.raft.configuration).to.deep.equal({ voters: ['n1', 'n2'], outgoing: [], learners: [] });
+    const due = core.now + thrift_ms;
+    core.raft.tick(due);
+    expect(core.raft.deadline()).to.be.above(due);
+  });
+
   it('spares nobody while the members are changing', () => {
     const core = busyLeader().aim(['n1', 'n2', 'n4']);
     sent(core);
