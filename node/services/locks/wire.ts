@@ -40,28 +40,24 @@ export function readRelease(body: Buffer): ArgumentOf<'lock.release'> | undefine
 
 /** The MessagePack of [lock, mode, token]. */
 export function writeGrant(lock: Lock, mode: Mode): Buffer {
-  return written(putGrant(0, lock, mode));
+  return copyOf(scratch, 0, putGrant(0, lock, mode));
 }
 
 /** The MessagePack of the grants for these items, as a list. `modeHeld` returns the mode in which the lock of an item is held. */
 export function writeGrants(items: readonly Item[], modeHeld: (item: Item) => Mode): Buffer {
   let at = putCount(scratch, 0, items.length);
   for (const item of items) at = putGrant(at, item.lock, modeHeld(item));
-  return written(at);
+  return copyOf(scratch, 0, at);
 }
 
 /** The MessagePack of a list of a few integers of 0 to 2^53 - 1. */
 export function writeIntegers(integers: readonly number[]): Buffer {
   let at = putCount(scratch, 0, integers.length);
   for (const integer of integers) at = putInteger(scratch, at, integer);
-  return written(at);
+  return copyOf(scratch, 0, at);
 }
 
 function putGrant(at: number, { name, token }: Lock, mode: Mode): number {
   const behindName = putText(scratch, putCount(scratch, at, 3), name);
   return putInteger(scratch, putInteger(scratch, behindName, mode), token);
-}
-
-function written(length: number): Buffer {
-  return copyOf(scratch, 0, length);
 }
