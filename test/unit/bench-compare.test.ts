@@ -25,7 +25,7 @@ import { DEFAULTS } from '../../tui/options.js';
 
 const FIGURES = {
   ...{ interrupted: false, clients: 8, size: 256, seconds: 3, p50_ms: 1234.5, p99_ms: 2345.6, client_core_share: 0.5 },
-  ...{ other_cores: 0.25, errors: 0, error_codes: {}, load_before: 1, load_after: 2 },
+  ...{ other_cores: 0.25, elections: 0, errors: 0, error_codes: {}, load_before: 1, load_after: 2 },
 };
 
 /** Measures two depths, with these rates at the second one, turn by turn. */
@@ -77,7 +77,7 @@ describe('servers that are compared', () => {
   it('are shown side by side in 80 columns, with what a write is worth and what went wrong', () => {
     const runs = new Runs();
     const redis: Contender = { ...contender('Redis', []), version: '7.0.15', nodes: 1, durable: 'memory' };
-    const failed = { errors: 3, error_codes: { UNREACHABLE: 1, INVALID: 2 }, client_core_share: 0.97 };
+    const failed = { errors: 3, error_codes: { UNREACHABLE: 1, INVALID: 2 }, elections: 2, client_core_share: 0.97 };
     runs.add(contender('Concord', []), { ...FIGURES, in_flight: 65_536, per_second: 87_500 } as unknown as LoadFigures);
     runs.add(redis, { ...FIGURES, in_flight: 65_536, per_second: 1_234_567, ...failed } as unknown as LoadFigures);
     const text = reportText(runs.medians(), false);
@@ -87,6 +87,7 @@ describe('servers that are compared', () => {
     expect(text).to.match(/^Redis +7\.0\.15 +write +1 +in memory only$/m);
     expect(text).to.contain('! Redis, 65536 in flight: 3 commands failed: 1 UNREACHABLE, 2 INVALID');
     expect(text).to.contain('! Redis, 65536 in flight: the load had no more to give');
+    expect(text).to.contain('! Redis, 65536 in flight: 2 elections');
     expect(text).to.not.contain('! Concord');
   });
 

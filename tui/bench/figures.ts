@@ -153,6 +153,8 @@ export interface CompareFigures extends Noise, Errors {
   readonly client_core_share: number;
   /** Cores that everything else on this machine used. */
   readonly other_cores: number | null;
+  /** In all runs together. Only Concord is asked for them. */
+  readonly elections: number;
 }
 
 /** Any of them. */

@@ -42,10 +42,11 @@ function serverRow({ server, version, command, nodes, durable }: CompareFigures)
   return { server, version, command, nodes, 'an answered write is': SAFE[durable] };
 }
 
-function notesOn({ in_flight, server, errors, error_codes, client_core_share }: CompareFigures): string[] {
+function notesOn({ in_flight, server, errors, error_codes, elections, client_core_share }: CompareFigures): string[] {
   const note = (text: string) => `! ${server}, ${in_flight} in flight: ${text}`;
   return [
     ...(errors > 0 ? [note(`${errors} commands failed: ${codesOf(error_codes)}`)] : []),
+    ...(elections > 0 ? [note(`${elections} elections`)] : []),
     ...(client_core_share >= BUSY_LOAD ? [note('the load had no more to give, the server may have')] : []),
   ];
 }

@@ -69,6 +69,7 @@ function compareFigures({ measure, name, ...contender }: Contender, runs: readon
     p99_ms: middle('p99_ms'),
     client_core_share: middle('client_core_share'),
     other_cores: others.length === 0 ? null : rounded(median(others), 2),
+    elections: runs.reduce((sum, { elections }) => sum + elections, 0),
     errors: runs.reduce((sum, { errors }) => sum + errors, 0),
     error_codes,
     load_before: first.load_before,
