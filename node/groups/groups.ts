@@ -50,6 +50,8 @@ const APPLY_MS = 10;
 const BRIEF_ENTRIES = 100;
 /** When changed rows of a group take more than this part of the memory budget, the group applies nothing until a checkpoint has written them. */
 const UNWRITTEN_SHARE_MAX = 1 / 2;
+/** That is looked at again when a group has applied entries of this share of those bytes: a look asks all its tables, and takes longer than a small entry. */
+const LOOK_SHARE = 1 / 1024;
 
 /** What a node's groups are made from. */
 export interface GroupsOptions extends CoreOptions {
@@ -95,6 +97,8 @@ interface Hosted {
   readonly watchers: readonly { turn(now: number): void; deadline(): number }[];
   /** When there is something to do next unless an event comes first, monotonic ms. */
   dueAt: number;
+  /** Up to so many applied bytes, its changed rows are known not to take too much. */
+  roomUntil: number;
 }
 
 /** The output of a turn. */
@@ -318,7 +322,7 @@ export class Groups {
     for (const one of later.length === 0 ? first : [...first, ...later]) {
       const { replica } = one;
       const before = replica.applied;
-      if (before < replica.raft.commit && replica.machine.dirty > this.#unwritten_max) replica.hold();
+      if (before < replica.raft.commit && this.#hasTooMuch(one)) replica.hold();
       else if (replica.apply(until)) {
         more = true;
         if (replica.applied !== before) advanced.push(one);
@@ -330,6 +334,14 @@ export class Groups {
     for (const one of advanced) if (this.#busy.delete(one)) this.#busy.add(one);
     this.#logCache.trim(() => this.#idleFirst());
     return more;
+  }
+
+  #hasTooMuch(one: Hosted): boolean {
+    const { appliedBytes, machine } = one.replica;
+    if (appliedBytes < one.roomUntil) return false;
+    if (machine.dirty > this.#unwritten_max) return true;
+    one.roomUntil = appliedBytes + this.#unwritten_max * LOOK_SHARE;
+    return false;
   }
 
   /** Proposes what was queued, and what the watchers find due. */
@@ -435,7 +447,7 @@ export class Groups {
       },
     });
     this.#replicas.set(id, replica);
-    const hosted: Hosted = { replica, watchers: watchersOf(replica), dueAt: 0 };
+    const hosted: Hosted = { replica, watchers: watchersOf(replica), dueAt: 0, roomUntil: 0 };
     this.#hosted.push(hosted);
     stir();
     return replica;

@@ -54,7 +54,7 @@ export class StoredTable<K, V> implements Table<K, V>, Part {
   private readonly blocks: Blocks<K, V>;
   /** The least mark of rows that have changed in this generation. */
   private fresh = 2;
-  /** Number of rows that have changed in this generation. */
+  /** Number of rows that have changed in this generation, those in `gone` among them. */
   private changed = 0;
   /** Keys of rows that the state store has, and that were deleted since the last cut. */
   private gone: Index<K, null>;
@@ -94,7 +94,7 @@ export class StoredTable<K, V> implements Table<K, V>, Part {
     }
     const inBase = this.gone.size > 0 && this.gone.delete(key) ? IN_STORE : 0;
     blocks.insert(key, value, this.fresh + inBase);
-    this.changed++;
+    if (inBase === 0) this.changed++;
   }
 
   touch(key: K): void {
@@ -106,7 +106,10 @@ export class StoredTable<K, V> implements Table<K, V>, Part {
     const { blocks } = this;
     if (!blocks.find(key) || blocks.block === undefined) return false;
     if ((blocks.block.marks[blocks.row] as number) >= this.fresh) this.changed--;
-    if (this.keep(blocks.block, blocks.row) === IN_STORE) this.gone.put(key, null);
+    if (this.keep(blocks.block, blocks.row) === IN_STORE) {
+      this.gone.put(key, null);
+      this.changed++;
+    }
     blocks.remove();
     return true;
   }
@@ -120,8 +123,9 @@ export class StoredTable<K, V> implements Table<K, V>, Part {
   }
 
   get dirty(): number {
+    if (this.changed === 0) return 0;
     const average = this.packedRows === 0 ? ROW_BYTES : this.packedBytes / this.packedRows;
-    return Math.ceil((this.changed + this.gone.size) * average);
+    return Math.ceil(this.changed * average);
   }
 
   get version(): number {
