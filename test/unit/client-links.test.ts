@@ -116,4 +116,22 @@ describe('client: links', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal(['first']);
     expect(down.sort()).to.deep.equal(['n1', 'n2', 'n3']);
   });
+
+  it('do not learn that name from a node of a namesake that has taken the address of a member', async () => {
+    world = new FakeWorld(47);
+    fake = new FakeCluster(world);
+    fake.name = 'fake';
+    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
+    await world.pass(10);
+    fake.name = 'fake#1';
+    for (const node of fake.nodes) node.map = 1;
+    fake.elect('s0', 'n2');
+    await world.pass(10);
+    for (const node of fake.nodes.slice(2)) {
+      node.namesake = 'fake#2';
+      node.cut();
+    }
+    await world.pass(5000);
+    expect(up()).to.deep.equal(['n1', 'n2']);
+  });
 });

@@ -27,6 +27,8 @@ export class FakeNode {
   intercept: (message: Message, connection: Connection) => boolean = () => false;
   /** Refuses each hello with this code. */
   refuses: ErrorCode | undefined;
+  /** The full name of another cluster, whose node answers at this address instead. */
+  namesake: string | undefined;
   /** What it says of itself in its welcome; the first release says nothing. */
   features = ['life:1'];
   /** Messages received, by kind. */
@@ -134,9 +136,9 @@ export class FakeNode {
     return {
       kind: 'welcome',
       protocol: PROTOCOL_VERSION,
-      cluster: this.cluster.name,
+      cluster: this.namesake ?? this.cluster.name,
       id: this.id,
-      incarnation: 'x',
+      incarnation: this.namesake ?? 'x',
       bootstrapped: false,
       address: this.address,
       features: this.features,

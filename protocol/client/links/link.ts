@@ -73,6 +73,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly seed: boolean;
   /** Name of the cluster, as the node told it in its welcome. */
   cluster = '';
+  /** Names the data of the node that has welcomed us last; '' before. */
+  incarnation = '';
   /** What the node said in its welcome holds no more. Once nothing is under way here, another connection brings a new welcome. */
   outdated = false;
   /** Names the process that has welcomed us last; '' where that has told no name. */
@@ -257,6 +259,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     }
     this.#alarms.clear(this.#late);
     this.cluster = welcome.cluster;
+    this.incarnation = welcome.incarnation;
     this.outdated = false;
     this.node = welcome.id;
     this.#features = welcome.features;

@@ -257,11 +257,19 @@ export class Links implements LinkOwner {
     };
   }
 
-  refusal({ cluster }: MessageOf<'welcome'>): ConcordError | undefined {
+  refusal({ cluster, id, incarnation }: MessageOf<'welcome'>): ConcordError | undefined {
     const known = this.#cluster;
     if (known === '' || known === cluster) return undefined;
     const isNamesake = known.split('#')[0] === cluster.split('#')[0];
-    if (isNamesake && !isFounded(known)) return undefined;
+    if (isNamesake && !isFounded(known)) {
+      // A node with other data may be of a namesake. Those that have seen our cluster founded are about to tell its full name.
+      const isReplaced = this.#links.some((link) => link.node === id && ![incarnation, ''].includes(link.incarnation));
+      if (!isReplaced || !this.#links.some((link) => link.up && link.outdated)) return undefined;
+      return new ConcordError(
+        'NOT_FOUNDED',
+        `${id} has other data than before, and may be of another cluster than ${known}`,
+      );
+    }
     if (isNamesake && !isFounded(cluster))
       return new ConcordError(
         'NOT_FOUNDED',
