@@ -118,8 +118,14 @@ describe('a node whose data was damaged', () => {
     const path = join(node.plan.data, 'base', 'data.mdb');
     for (let at = 0.02; at < 1; at += 0.02) flip(path, at);
     let starts = 0;
-    while (node.pid === 0 && starts++ < 10) await node.start().catch(() => {});
-    expect(aside('n3')).to.include('base.damaged-1');
+    // A node takes part before it has read its rows, so it may come to the damage after its start.
+    await until('n3 has put its state store aside', async () => {
+      if (node.pid === 0) {
+        expect(++starts, 'starts').to.be.at.most(10);
+        await node.start().catch(() => {});
+      }
+      return aside('n3').includes('base.damaged-1');
+    });
     await recovers('n3');
   });
 

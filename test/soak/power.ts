@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { TestCluster } from '../integration/cluster.js';
+import { until } from '../integration/until.js';
 import { Bodies } from './bodies.js';
 import { Dice } from './dice.js';
 import { counted, MIB } from './figures.js';
@@ -153,8 +154,12 @@ async function emptied(cluster: TestCluster, control: Cluster, ledger: Ledger): 
   await ledger.stop();
   const left = ledger.acknowledged.size - ledger.out;
   for (const id of cluster.nodes.keys()) {
-    const leader = await cluster.leader('s0');
-    if (leader !== id) await control.admin('transfer', { group: 's0', to: id }, { node: leader, timeout_ms: 30_000 });
+    // One that was started last may still be getting a snapshot.
+    await until(`${id} leads s0`, async () => {
+      const leader = await cluster.leader('s0');
+      if (leader !== id) await control.admin('transfer', { group: 's0', to: id }, { node: leader }).catch(() => {});
+      return leader === id;
+    });
     await ledger.drain(Math.floor(left / cluster.nodes.size));
   }
   await ledger.drain();
