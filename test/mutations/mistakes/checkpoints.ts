@@ -91,8 +91,8 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: TABLE,
-        before: 'if (this.keep(blocks.block, blocks.row) === IN_STORE) this.gone.put(key, null);',
-        after: 'this.keep(blocks.block, blocks.row);',
+        before: 'this.gone.put(key, null);',
+        after: '',
       },
     ],
   },
