@@ -28,5 +28,8 @@ export function simulatorFiles(root: string, tests: readonly string[] = []): str
 
 function importsOf(root: string, path: string): string[] {
   const text = readFileSync(join(root, path), 'utf8');
-  return [...text.matchAll(/\bfrom '(\.[^']+)\.js'/g)].map((match) => join(dirname(path), `${match[1]}.ts`));
+  return [...text.matchAll(/\b(?:from |import |import\()'(\.[^']+)\.js'/g)].map((match) => {
+    const source = join(dirname(path), `${match[1]}.ts`);
+    return existsSync(join(root, source)) ? source : `${source}x`;
+  });
 }
