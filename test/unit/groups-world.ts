@@ -88,7 +88,12 @@ export class GroupsWorld {
   onTurn: () => void = () => {};
   #tasks: (() => void)[] = [];
 
-  constructor(ids: readonly string[] = ['n1'], settings: Partial<RaftSettings> = {}, shards = 1) {
+  constructor(
+    ids: readonly string[] = ['n1'],
+    settings: Partial<RaftSettings> = {},
+    shards = 1,
+    memory_budget = Number.POSITIVE_INFINITY,
+  ) {
     const random = seededRandom(1);
     for (const self of ids) {
       const recovered: Recovered<FoundRun> = new Map();
@@ -104,7 +109,7 @@ export class GroupsWorld {
             recovered,
             heads: new Map(),
             repairing: [],
-            memory_budget: Number.POSITIVE_INFINITY,
+            memory_budget,
           },
           {
             now: () => this.now,

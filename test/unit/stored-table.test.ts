@@ -246,6 +246,8 @@ describe('a table that is cut', () => {
     table.put(200, { n: 1 });
     table.delete(200);
     expect(tables.dirty, 'left no trace').to.equal(2 * one);
+    table.put(1, { n: 1 });
+    expect(tables.dirty, 'deleted and put again, it is still one row').to.equal(2 * one);
   });
 });
 
