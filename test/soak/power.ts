@@ -5,6 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
+import { ConcordError } from '../../protocol/errors.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { Bodies } from './bodies.js';
@@ -154,11 +155,17 @@ async function emptied(cluster: TestCluster, control: Cluster, ledger: Ledger): 
   await ledger.stop();
   const left = ledger.acknowledged.size - ledger.out;
   for (const id of cluster.nodes.keys()) {
-    // One that was started last may still be getting a snapshot.
+    // A transfer is refused while its target is behind, or while another one is under way. Any other failure counts.
     await until(`${id} leads s0`, async () => {
       const leader = await cluster.leader('s0');
-      if (leader !== id) await control.admin('transfer', { group: 's0', to: id }, { node: leader }).catch(() => {});
-      return leader === id;
+      try {
+        if (leader !== id)
+          await control.admin('transfer', { group: 's0', to: id }, { node: leader, timeout_ms: 30_000 });
+        return true;
+      } catch (error) {
+        if (error instanceof ConcordError && error.message.includes('cannot lead s0 now')) return false;
+        throw error;
+      }
     });
     await ledger.drain(Math.floor(left / cluster.nodes.size));
   }
