@@ -64,6 +64,7 @@ export function coreOf(
     group: id,
     self,
     first: voters[order % voters.length] ?? '',
+    order,
     configuration: { voters, outgoing: [], learners: [] },
     settings,
     random,

@@ -20,6 +20,8 @@ import { invariant, type NodeId, type VoteReply, type VoteRequest } from './type
 const RETRY_MS = 50;
 /** Longest delay before an election, ms, when the connection to the leader has closed, or when no leader is known and a majority can be asked. */
 const EVIDENCE_MS = 100;
+/** Delay before the successor of a lost leader stands, ms: the other voters have to miss the leader too, or they would refuse. */
+const SUCCESSOR_MS = 5;
 /** Longest delay before a replica stands in place of one with a shorter log, ms: several may have been asked, and should not stand at once. */
 const INSTEAD_MS = 10;
 /** A candidate extends its wait for votes by this many times the duration of saving its own vote. */
@@ -49,11 +51,24 @@ export function campaignAsTransferTarget(s: State): void {
   becomeCandidate(s);
 }
 
-/** Shortens the wait for an election: the connection to the leader has closed, or no leader is known and a majority can be asked. */
+/** Shortens the wait for an election: no leader is known, and a majority can be asked. */
 export function expectElection(s: State): void {
-  if (leavesTurn(s)) return;
+  if (!leavesTurn(s)) standWithin(s, below(s, EVIDENCE_MS));
+}
+
+/**
+ * The connection to the leader has closed. All voters see that together, so they can agree without a word on one that stands at once, and no votes are split.
+ * The others stand a little later, in case it cannot, or sees things differently.
+ */
+export function replaceLeader(s: State): void {
+  const left = configurationOf(s).voters.filter((id) => id === s.self || s.connected.has(id));
+  const isSuccessor = left[s.order % left.length] === s.self;
+  standWithin(s, isSuccessor ? SUCCESSOR_MS : (EVIDENCE_MS + below(s, EVIDENCE_MS)) / 2);
+}
+
+function standWithin(s: State, ms: number): void {
   s.contactAt = Number.NEGATIVE_INFINITY;
-  s.electionAt = Math.min(s.electionAt, s.now + below(s, EVIDENCE_MS));
+  s.electionAt = Math.min(s.electionAt, s.now + ms);
 }
 
 /** Asks `id` for its vote again: the request may have been lost with the last link. */

@@ -1,5 +1,5 @@
 /** What a replica concludes when links come up or go down. A closed connection is evidence; mere silence would only be a hint. */
-import { askAgain, expectElection, retryIfLost } from './election.js';
+import { askAgain, expectElection, replaceLeader, retryIfLost } from './election.js';
 import { isQuorum } from './quorum.js';
 import { dropReadsOf } from './reads.js';
 import { probe } from './replication.js';
@@ -38,5 +38,5 @@ export function linkDown(s: State, peer: NodeId): void {
   if (peer === s.first && s.term === 0) armElection(s);
   if (s.leader !== peer) return;
   forgetLeader(s);
-  if (s.role === 'follower') expectElection(s);
+  if (s.role === 'follower') replaceLeader(s);
 }

@@ -32,6 +32,8 @@ export interface GroupOptions {
   readonly start?: Checkpoint | null;
   /** In a group that has never had a leader, the member that may stand for election first: the others leave it time. Default: all may stand at once. */
   readonly first?: NodeId;
+  /** The number of this group among all, the same on every node. Default 0. */
+  readonly order?: number;
   /** True when data on disk was lost, in part or all of it (repair.ts). */
   readonly repairing?: boolean;
   /** Bytes of entries on their way to a peer, of all groups that share the link. Default: there is no other group. */
@@ -47,7 +49,7 @@ const APPENDS_RELOADED_MAX = 8;
 /** The first state of a replica: a follower that knows of no leader. */
 export function initialState(options: GroupOptions): State {
   const { group, self, settings, random, hardState, start = null, repairing = false, now } = options;
-  const { underWay = () => 0, first = '' } = options;
+  const { underWay = () => 0, first = '', order = 0 } = options;
   const log = new RaftLog(
     options.runs,
     settings.log_cache_bytes_max,
@@ -64,6 +66,7 @@ export function initialState(options: GroupOptions): State {
     settings,
     random,
     first,
+    order,
     underWay,
     log,
     term,

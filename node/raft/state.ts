@@ -130,6 +130,8 @@ export interface State {
   readonly random: Random;
   /** The member that stands for election first in a group that has never had a leader, or ''. */
   readonly first: NodeId;
+  /** The number of this group among all: by it the groups of a lost leader get different successors. */
+  readonly order: number;
   /** Bytes of entries that all groups of this node have on their way to a peer. */
   readonly underWay: (to: NodeId) => number;
   readonly log: RaftLog;

@@ -21,16 +21,39 @@ describe('a group of three', () => {
     }
   });
 
-  it('replaces a leader whose connections close within a tenth of an election timeout or a few rounds more', () => {
-    let sum = 0;
+  it('replaces a leader whose connections close in one round, and at once', () => {
     for (let seed = 1; seed <= 50; seed++) {
       const cluster = elected(seed);
+      const { term } = cluster.group(cluster.leader());
       cluster.crash(cluster.leader());
       const ms = cluster.until(() => cluster.leader() !== '');
-      expect(ms, `seed ${seed}`).to.be.below(ELECTION_MS);
-      sum += ms;
+      expect(ms, `seed ${seed}`).to.be.below(20);
+      expect(cluster.group(cluster.leader()).term, `seed ${seed}`).to.equal(term + 1);
     }
-    expect(sum / 50, 'on the average').to.be.below(150);
+  });
+
+  it('replaces it nearly as soon when the member that should stand first hangs, in a group of five', () => {
+    for (let hangs = 0; hangs < 4; hangs++) {
+      const cluster = new Cluster({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'] }).start();
+      cluster.until(() => cluster.agrees());
+      cluster.pause(cluster.followers()[hangs] ?? '');
+      cluster.crash(cluster.leader());
+      expect(cluster.until(() => cluster.leader() !== '')).to.be.below(ELECTION_MS / 4);
+    }
+  });
+
+  it('shares the groups of a lost leader among those that are left', () => {
+    const groups = ['a', 'b', 'c', 'd'];
+    const cluster = new Cluster({ groups }).start();
+    const leaders = () => groups.map((group) => cluster.leader(group));
+    cluster.until(() => groups.every((group) => cluster.agrees(group)));
+    for (const group of groups) {
+      if (cluster.leader(group) !== 'n1') cluster.transfer(cluster.leader(group), 'n1', group);
+      cluster.until(() => cluster.leader(group) === 'n1' && cluster.agrees(group));
+    }
+    cluster.crash('n1');
+    cluster.until(() => !leaders().includes(''));
+    expect(leaders().sort()).to.deep.equal(['n2', 'n2', 'n3', 'n3']);
   });
 
   it('replaces a leader that falls silent, and that one steps down', () => {

@@ -205,6 +205,7 @@ export class Machine implements Witness {
     return new RaftGroup({
       group,
       self: this.id,
+      order: this.#options.groups.indexOf(group),
       configuration,
       settings,
       random,
