@@ -16,6 +16,17 @@ const UNCOPIED_BYTES_MIN = 32_768;
 const FLUSH_BYTES_MIN = 512;
 const FLUSH_BYTES_MAX = 65_536;
 
+/** Node takes shorter Buffers from common memory, and asks the system for each longer one. */
+const OWN_BYTES_MIN = 4096;
+/** Most buffers of larger flushes that the process keeps. */
+const SPARES_MAX = 8;
+
+/**
+ * Buffers of larger flushes that have left, for whichever writer needs one next. New memory takes several times as long as the copy into it, and a buffer for
+ * each connection would be kept by idle ones too.
+ */
+const spares: Buffer[] = [];
+
 /** Reads a body where it lies, in `chunk` from `start` to `end`, and keeps no hold on that memory; false when it wants a body of its own. */
 export type ReadInPlace = (chunk: Buffer, start: number, end: number) => boolean;
 
@@ -120,6 +131,8 @@ export class FrameWriter {
   /** Memory of the last flush, where that was a small one, and the part of it that was taken. */
   #last: Buffer | null = null;
   #taken: Buffer | null = null;
+  /** Memory of the last flush, where it may become a spare. */
+  #lent: Buffer | null = null;
 
   /** Bytes gathered since the last `take`. */
   get bytes(): number {
@@ -175,7 +188,7 @@ export class FrameWriter {
     if (after.length > 0) this.#used = after.copy(this.#room(after.length));
   }
 
-  /** Hands over what was gathered, in its parts; the writer keeps no hold on it. */
+  /** Hands over what was gathered, in its parts; nothing writes to them before `reuse`. */
   takeParts(): Buffer[] {
     const parts = this.#parts;
     const rest = this.#takeBuffer();
@@ -190,6 +203,9 @@ export class FrameWriter {
   /** Nobody reads any more what was taken: its memory may be written to again. */
   reuse(): void {
     this.#buffer ??= this.#last;
+    if (this.#lent === null) return;
+    if (spares.push(this.#lent) > SPARES_MAX) spares.shift();
+    this.#lent = null;
   }
 
   /** The same in one piece; null when that is nothing. */
@@ -207,6 +223,7 @@ export class FrameWriter {
     const isSmall = buffer.length === FLUSH_BYTES_MIN;
     this.#last = isSmall ? buffer : null;
     this.#taken = isSmall ? taken : null;
+    this.#lent = buffer.length >= OWN_BYTES_MIN && buffer.length <= FLUSH_BYTES_MAX ? buffer : null;
     // The next flush is likely to be as large as this one.
     this.#start = Math.min(Math.max(1 << (32 - Math.clz32(this.#used - 1)), FLUSH_BYTES_MIN), FLUSH_BYTES_MAX);
     this.#buffer = null;
@@ -217,13 +234,18 @@ export class FrameWriter {
   #room(bytes: number): Buffer {
     const end = this.#used + bytes;
     if (this.#buffer !== null && end <= this.#buffer.length) return this.#buffer;
-    const bytes_min = Math.max(end, 2 * this.#used, this.#start);
-    // What is kept for the next flush must not hold on to the memory that Node shares out.
-    const larger = bytes_min === FLUSH_BYTES_MIN ? Buffer.allocUnsafeSlow(bytes_min) : Buffer.allocUnsafe(bytes_min);
+    const larger = memoryFor(Math.max(end, 2 * this.#used, this.#start));
     this.#buffer?.copy(larger, 0, 0, this.#used);
     this.#buffer = larger;
     return larger;
   }
+}
+
+function memoryFor(bytes: number): Buffer {
+  // What is kept for the next flush must not hold on to the memory that Node shares out.
+  if (bytes === FLUSH_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
+  const at = bytes < OWN_BYTES_MIN ? -1 : spares.findLastIndex(({ length }) => length >= bytes);
+  return at < 0 ? Buffer.allocUnsafe(bytes) : (spares.splice(at, 1)[0] as Buffer);
 }
 
 function checkLength(length: number): void {

@@ -179,6 +179,36 @@ describe('frame writer', () => {
     expect(writer.take()?.buffer).to.not.equal(large?.buffer);
   });
 
+  it('passes the memory of a larger flush on to another writer, once that flush has left', () => {
+    const flush = (fill: number, writer = new FrameWriter()) => {
+      writer.add(Buffer.alloc(20_000, fill));
+      return writer.take() as Buffer;
+    };
+    const writer = new FrameWriter();
+    const first = flush(1, writer);
+    flush(2);
+    expect(first.equals(frame(Buffer.alloc(20_000, 1))), 'what has not left is as it was').to.equal(true);
+    writer.reuse();
+    writer.reuse();
+    const [second, third] = [flush(3), flush(4)];
+    expect([second.buffer === first.buffer, third.buffer === first.buffer]).to.deep.equal([true, false]);
+    expect(second.equals(frame(Buffer.alloc(20_000, 3)))).to.equal(true);
+  });
+
+  it('keeps the memory of few flushes, and of none that is very large', () => {
+    const kept = (bytes: number) => {
+      const writers = Array.from({ length: 20 }, () => new FrameWriter());
+      const flush = (writer: FrameWriter) => {
+        writer.add(Buffer.alloc(bytes));
+        return writer.take()?.buffer;
+      };
+      const first = writers.map(flush);
+      for (const writer of writers) writer.reuse();
+      return writers.map(() => flush(new FrameWriter())).filter((memory) => first.includes(memory)).length;
+    };
+    expect([kept(20_000), kept(100_000)]).to.deep.equal([8, 0]);
+  });
+
   it('puts several frames into one buffer, and the decoder takes them out', () => {
     fc.assert(
       fc.property(bodies, (sent) => {
