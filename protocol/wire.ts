@@ -85,8 +85,8 @@ export function checkMessage(message: MessageOf<'admin'>): void {
 }
 
 /**
- * The message in a frame's body. The Buffers of a command, a reply, an append or a chunk share memory with it: whoever keeps one for long makes a
- * copy. All others have their own. @throws ConcordError BAD_MESSAGE, FieldError
+ * The message in a frame's body. The Buffers of a command, a reply, an append or a chunk share memory with it: whoever keeps a small part of it
+ * for long makes a copy. All others have their own. @throws ConcordError BAD_MESSAGE, FieldError
  */
 export function decodeMessage(body: Buffer): Message {
   return readHot(body) ?? fromArray(decode(body));

@@ -6,6 +6,10 @@
 import type { GroupId } from './types.js';
 
 const PIECE_BYTES = 32 << 10;
+/** Longer runs have memory of their own. */
+const SHARING_BYTES_MAX = PIECE_BYTES / 4;
+/** More than a frame or a record has around a run. */
+const AROUND_BYTES_MAX = 256;
 
 interface Piece {
   readonly bytes: Buffer;
@@ -15,9 +19,14 @@ interface Piece {
 /** The piece of each group that is being filled. */
 const pieces = new Map<GroupId, Piece>();
 
+/** True for a long run that came by itself: it keeps no neighbours, and a copy would only delay its sync. */
+export function isAlone(run: Buffer): boolean {
+  return run.length > SHARING_BYTES_MAX && run.buffer.byteLength <= run.length + AROUND_BYTES_MAX;
+}
+
 /** Memory of that size for a run of that group, to be written once. */
 export function runMemory(group: GroupId, bytes: number): Buffer {
-  if (bytes > PIECE_BYTES / 4) return Buffer.allocUnsafeSlow(bytes);
+  if (bytes > SHARING_BYTES_MAX) return Buffer.allocUnsafeSlow(bytes);
   let piece = pieces.get(group);
   if (piece === undefined || piece.used + bytes > PIECE_BYTES) {
     piece = { bytes: Buffer.allocUnsafeSlow(PIECE_BYTES), used: 0 };

@@ -4,7 +4,7 @@
  *   u8 format (1) · u8 length of group · group (latin1) · u48 term · u48 first index · u48 cluster time · u16 version of the entries ·
  *   u32 count · count x u32 entry length · the entries: u8 kind, payload
  */
-import { runMemory } from './run-memory.js';
+import { isAlone, runMemory } from './run-memory.js';
 import type { GroupId, Proposal } from './types.js';
 
 /** A run whose bytes may be in memory (`bytes`), on disk (`place`), or both. Only the log that holds the run changes it. */
@@ -115,10 +115,10 @@ export function decodeRun(bytes: Buffer): Run {
   return { group, term, first, count, time, size: bytes.length, bytes, place: null };
 }
 
-/** Copies a run that is to be kept into memory for runs. */
+/** Copies a run that is to be kept into memory for runs, unless it has memory of its own. */
 export function keptRun(run: Run): Run {
   const { bytes } = run;
-  if (bytes === null) return run;
+  if (bytes === null || isAlone(bytes)) return run;
   const kept = runMemory(run.group, bytes.length);
   bytes.copy(kept);
   return { ...run, bytes: kept };

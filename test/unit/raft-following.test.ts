@@ -15,11 +15,13 @@ describe('a follower', () => {
     expect(core.finishSave().only('append_reply', 'n2')).to.deep.equal(ack(1, 2));
   });
 
-  it('keeps runs in memory of their own, and no hold on the frame in which they came', () => {
-    const runs = () => [run(1, 1, ['one']), run(1, 2, ['two'.repeat(3000)])];
+  it('keeps runs in memory of their own, and no hold on the frame in which they came together', () => {
+    const runs = () => [run(1, 1, ['one'.repeat(100)]), run(1, 2, ['two'.repeat(3000)])];
     const message = append(1, 0, 0, runs());
-    const core = follower('n2').hear('n2', message);
-    for (const bytes of message.runs) bytes.fill(0);
+    const frame = Buffer.concat(message.runs);
+    const cut = message.runs[0]?.length;
+    const core = follower('n2').hear('n2', { ...message, runs: [frame.subarray(0, cut), frame.subarray(cut)] });
+    frame.fill(0);
     expect([1, 2].map((index) => core.raft.log.runAt(index)?.bytes)).to.deep.equal(runs().map(({ bytes }) => bytes));
   });
 

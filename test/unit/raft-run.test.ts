@@ -7,6 +7,7 @@ import {
   eachEntry,
   encodeRun,
   firstEntry,
+  keptRun,
   lastOf,
   type Run,
   RunError,
@@ -116,6 +117,18 @@ describe('a run', () => {
       return copy.subarray(0, copy.length - cut);
     });
     fc.assert(fc.property(changed, readsOrRefuses), { numRuns: 2000 });
+  });
+
+  it('is kept where it came when it is long and came by itself, and else in a copy that holds on to nothing', () => {
+    const isCopied = (payload_bytes: number, around_bytes: number) => {
+      const bytes = bytesOf(encodeRun('g', 1, 1, 0, [{ kind: 16, payload: Buffer.alloc(payload_bytes, 7) }]));
+      const frame = Buffer.alloc(around_bytes + bytes.length);
+      bytes.copy(frame, around_bytes);
+      const kept = bytesOf(keptRun(decodeRun(frame.subarray(around_bytes))));
+      expect(kept.equals(bytes)).to.equal(true);
+      return kept.buffer !== frame.buffer;
+    };
+    expect([isCopied(20_000, 30), isCopied(20_000, 20_000), isCopied(300, 30)]).to.deep.equal([false, true, true]);
   });
 
   it('is refused when it is of a newer version, of no term, at no index or without entries', () => {
