@@ -7,7 +7,7 @@ import { rssOf } from './measure.js';
 import { noiseBefore } from './noise.js';
 import type { Target } from './target.js';
 
-/** Watches for so many seconds, after so many of rest: V8 goes on compiling for half a minute after the start of a node. An aborted signal ends it early. @throws ConcordError CANCELLED when nothing was seen yet */
+/** Watches for so many seconds, after so many of rest: V8 goes on compiling for up to two minutes after the start of a node. An aborted signal ends it early. @throws ConcordError CANCELLED when nothing was seen yet */
 export async function benchIdle(
   { cluster, pids }: Pick<Target, 'cluster' | 'pids'>,
   { rest, seconds }: { readonly rest: number; readonly seconds: number },

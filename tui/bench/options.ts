@@ -45,7 +45,7 @@ const LOAD_DEFAULTS: BenchOptions = {
   names: 0,
   queues: 1,
   seconds: 10,
-  rest: 40,
+  rest: 120,
   clients: 8,
   profile: false,
   slowDisk: 0,
@@ -233,7 +233,7 @@ const FILE_HELP = [
 ];
 const IDLE_HELP = [
   'The cluster is one made for it, or that of --connect. A node that has just been',
-  'started goes on compiling for about half a minute.',
+  'started goes on compiling for up to two minutes, at twice the cost.',
 ];
 const COMPARE_HELP = [
   'Writes of --size bytes, over as many connections, to Concord and to those of etcd,',
