@@ -11,6 +11,7 @@ import { PackFiles } from './pack-files.js';
 import type { Pack } from './packs.js';
 import { type Piece, type Place, Places } from './places.js';
 import { someAtATime } from './some-at-a-time.js';
+import { readStretch, type Stretch, stretchesOf } from './stretches.js';
 
 /**
  * Packs that are written at a time: while one waits for its sync, the next one is written. After a crash only this many of the last packs can be incomplete.
@@ -230,14 +231,15 @@ export class ChunkStore {
 
   /** Reads the bytes at one place; null when they cannot be read or have rotted. */
   #readPiece(place: Place, done: (data: Buffer | null) => void): void {
-    if (this.#isClosed) {
-      this.#scheduler.defer(() => done(null));
-      return;
-    }
-    this.#files.read(place.pack.number, place.offset, place.length, (error, data) =>
+    this.#readPack(place.pack.number, place.offset, place.length, (error, data) =>
       done(error === null && isPacked(place, data) ? data : null),
     );
   }
+
+  readonly #readPack = (pack: number, offset: number, length: number, done: Done<Buffer>): void => {
+    if (this.#isClosed) this.#scheduler.defer(() => done(closed(), Buffer.alloc(0)));
+    else this.#files.read(pack, offset, length, done);
+  };
 
   /** True when a chunk is here or is being written. Always false before the list of chunks is loaded. */
   knows(chunk: ChunkName): boolean {
@@ -355,12 +357,9 @@ export class ChunkStore {
     const go = (from: number) => {
       const some = fitting(places, from);
       const read: Bytes[] = [];
-      const move = (place: Place, next: (error: null) => void) =>
-        this.#readPiece(place, (data) => {
-          if (data !== null) read.push({ chunk: place.chunk, data, growth: place.growth });
-          next(null);
-        });
-      someAtATime(some, READING_MAX, move, () => {
+      const move = (stretch: Stretch, next: Done) =>
+        readStretch(stretch, this.#readPack, (bytes) => read.push(bytes), next);
+      someAtATime(stretchesOf(some), READING_MAX, move, () => {
         const left = read.filter(({ chunk }) => this.#places.get(chunk) !== undefined);
         someAtATime(
           left,

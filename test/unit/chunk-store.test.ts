@@ -67,6 +67,16 @@ class StoreWorld {
   }
 }
 
+/** One file of a hundred chunks, of which those from 0 to 9 and from 20 to 29 are still needed. */
+function mostlyRemoved(): StoreWorld {
+  const world = new StoreWorld();
+  world.time.settle();
+  for (let i = 0; i < 100; i++) world.write(i);
+  world.time.settle();
+  for (let i = 10; i < 100; i++) if (i < 20 || i >= 30) world.store.remove(chunk(i).name);
+  return world;
+}
+
 describe('chunks on the disk of a node', () => {
   it('are there after a power cut at any moment once they were said to be, and whole or not at all if not', () => {
     const step = fc.oneof(
@@ -196,6 +206,33 @@ describe('chunks on the disk of a node', () => {
     expect([packs < 3200, world.files().length < 100]).to.deep.equal([true, true]);
     world.restart();
     for (const i of [0, 150, 299]) expect(world.read(i, 100)).to.deep.equal(chunk(i, 100).data);
+  });
+
+  it('that are neighbours are read together when they move', () => {
+    const world = mostlyRemoved();
+    // Those from 0 to 9 and from 20 to 29 take a read each: all further ones fail.
+    world.disk.faults.fail({ operation: 'read', path: FOLDER, code: 'EIO', skip: 2, times: 100 });
+    world.store.tidy();
+    world.time.settle();
+    world.disk.faults.heal();
+    expect(world.files()).to.deep.equal(['2']);
+    for (const i of [0, 9, 20, 29]) expect(world.read(i)).to.deep.equal(chunk(i).data);
+  });
+
+  it('move although a neighbour has rotted, or cannot be read', () => {
+    const stayed = (harm: (world: StoreWorld) => void) => {
+      const world = mostlyRemoved();
+      harm(world);
+      world.store.tidy();
+      world.time.settle();
+      return Array.from({ length: 100 }, (_, i) => i).filter((i) => world.store.locate(chunk(i).name)?.file === '1');
+    };
+    const rot = ({ disk, store }: StoreWorld) =>
+      disk.flip(`${FOLDER}/1`, 8 * (store.locate(chunk(5).name)?.offset ?? 0));
+    expect(stayed(rot)).to.deep.equal([5]);
+    // The reads of both rows of neighbours fail, and then that of the first chunk by itself.
+    const fail = ({ disk }: StoreWorld) => disk.faults.fail({ operation: 'read', path: FOLDER, code: 'EIO', times: 3 });
+    expect(stayed(fail)).to.deep.equal([0]);
   });
 
   it('are known as rotten when they are read, and can be written anew', () => {
