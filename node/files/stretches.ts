@@ -1,4 +1,4 @@
-/** Reads chunks that are to be moved. Those that stand one behind the other in a pack are read at once: a read for each small one costs more than all else. */
+/** Reads chunks that are to be moved. Those that stand one behind the other in a pack are read at once: a read for each small one keeps a node busy. */
 import type { Done } from '../world/world.js';
 import { type Bytes, isPacked } from './pack.js';
 import type { Place } from './places.js';

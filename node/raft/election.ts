@@ -57,7 +57,7 @@ export function expectElection(s: State): void {
 }
 
 /**
- * The connection to the leader has closed. All voters see that together, so they can agree without a word on one that stands at once, and no votes are split.
+ * The connection to the leader has closed. All voters see that together, so they can agree without a word on one that stands at once, and votes are seldom split.
  * The others stand a little later, in case it cannot, or sees things differently.
  */
 export function replaceLeader(s: State): void {
