@@ -4,6 +4,8 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { ChunkStore } from '../../node/files/chunk-store.js';
 import { isChunk } from '../../node/files/chunks.js';
+import type { Place } from '../../node/files/places.js';
+import { stretchesOf } from '../../node/files/stretches.js';
 import { hashText } from '../../node/services/files/rows.js';
 import { makeDurableFolder } from '../../node/storage/folder.js';
 import { sha256 } from '../simulation/file-client.js';
@@ -217,6 +219,12 @@ describe('chunks on the disk of a node', () => {
     world.disk.faults.heal();
     expect(world.files()).to.deep.equal(['2']);
     for (const i of [0, 9, 20, 29]) expect(world.read(i)).to.deep.equal(chunk(i).data);
+  });
+
+  it('are read no more than 256 KiB at once, and from one file', () => {
+    const length = 100 << 10;
+    const places = [1, 1, 1, 2].map((number, i) => ({ pack: { number }, offset: i * length, length }) as Place);
+    expect(stretchesOf(places).map((stretch) => stretch.places.length)).to.deep.equal([2, 1, 1]);
   });
 
   it('move although a neighbour has rotted, or cannot be read', () => {
