@@ -162,6 +162,11 @@ export class Connection {
     return this.#socket?.remote ?? '';
   }
 
+  /** True until the network has made the connection. */
+  get connecting(): boolean {
+    return this.#state === 'connecting';
+  }
+
   /** True between `ready` and the first reason to close. */
   get open(): boolean {
     return this.#state === 'open';

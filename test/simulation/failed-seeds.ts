@@ -157,6 +157,10 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
       'the checks: an order was looked for in vain among those in which slow dequeues came before a size that counted their messages',
   },
   {
+    seed: 47_446,
+    found: 'a backup waited for TCP to repeat its call to a new leader, and died before it had written down a record',
+  },
+  {
     seed: 60_018,
     found: 'the checks: a removed node was told so in other words by a member that was reading its log anew',
   },

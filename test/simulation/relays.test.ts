@@ -31,6 +31,18 @@ describe('a simulated client that cannot reach the leader', () => {
     expect(client.members.find(({ id }) => id === leader)?.connected).to.equal(true);
   });
 
+  it('calls a new leader again at once, if its last call there was lost on the way', async () => {
+    const next = cluster.ids.find((id) => id !== leader) ?? '';
+    cutOff(next);
+    client = await cluster.result(cluster.client('client'));
+    await cluster.pass(200);
+    cluster.heal();
+    await lead(cluster, next, 's0');
+    const since = cluster.time.now();
+    await cluster.result(client.queue().enqueue(Buffer.from('x')));
+    expect(cluster.time.now() - since, 'TCP repeats the call a second after the first').to.be.below(200);
+  });
+
   /** An address that belongs to no member, but leads to one. */
   const tunnelTo = (id: string) => {
     const address = '127.0.0.1:9000';

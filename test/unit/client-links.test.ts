@@ -97,6 +97,28 @@ describe('client: links', () => {
     });
   });
 
+  it('give a call to a member far away its time, however often that member is elected', async () => {
+    world = new FakeWorld(53);
+    fake = new FakeCluster(world);
+    const { connect: call } = world.network;
+    const unheard: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
+    let calls = 0;
+    world.network.connect = (address, handlers) => {
+      if (address !== fake.node('n3').address) return call(address, handlers);
+      calls++;
+      return call(address, unheard);
+    };
+    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
+    const callsAfter = [];
+    for (const pause_ms of [10, 200, 200, 200]) {
+      await world.pass(pause_ms);
+      fake.elect('s0', 'n3');
+      await world.pass(10);
+      callsAfter.push(calls);
+    }
+    expect(callsAfter).to.deep.equal([1, 2, 2, 2]);
+  });
+
   it('learn the full name of a cluster that got its members after they were made', async () => {
     world = new FakeWorld(43);
     fake = new FakeCluster(world);

@@ -13,6 +13,8 @@ const REDIAL_FIRST_MS = 50;
 const REDIAL_LAST_MS = 2000;
 /** Time that a member has to welcome us, ms, where another member can lead to it instead. */
 const STRAIGHT_MS_MAX = 2000;
+/** A call that the network has not answered after this time, ms, may have been lost on the way. */
+const UNANSWERED_MS = 100;
 /** After a connection that held for this time the next pause is short again, ms. */
 const GOOD_MS = 1000;
 /** How often a link looks whether the node has said anything, ms. */
@@ -104,6 +106,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Why the member itself could not be reached, while another one leads to it; and how often others were asked to. */
   #roundabout: CloseReason | undefined;
   #ledTimes = 0;
+  /** From when on `hurry` gives up the present call. */
+  #overdue_ms = 0;
   #upSince_ms = 0;
   #heard = false;
   /** Bytes received by the last look: part of a long message is a sign of life too. */
@@ -153,8 +157,25 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (this.#closed || this.#connection !== undefined) return;
     this.#alarms.clear(this.#redial);
     this.#roundabout = undefined;
+    this.#overdue_ms = this.#alarms.now() + UNANSWERED_MS;
     this.#call(this.#address, '');
     if (this.#owner.way(this, 0) !== '') this.#alarms.set(this.#late, STRAIGHT_MS_MAX);
+  }
+
+  /**
+   * Others have just heard from the member: connects without a pause. A call that may have been lost is made anew, since TCP would repeat it only after a
+   * second or more. That happens once, so that the call to a member far away gets its time.
+   */
+  hurry(): void {
+    const call = this.#connection;
+    if (call?.connecting !== true || this.led || this.#alarms.now() < this.#overdue_ms) {
+      this.connect();
+      return;
+    }
+    this.#connection = undefined;
+    call.destroy();
+    this.connect();
+    this.#overdue_ms = Number.POSITIVE_INFINITY;
   }
 
   /** Calls another member that can lead to this one, which could not be reached. Returns false when there is no other to call. */

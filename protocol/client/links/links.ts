@@ -327,8 +327,7 @@ export class Links implements LinkOwner {
     for (const [group, term, leader] of groups) {
       if (!this.#leaders.learn(group, term, leader, link.node)) continue;
       changed.push(group);
-      // Another node has just heard of this leader, so connect to it now, without a pause.
-      if (leader !== '') this.#links.find((known) => known.node === leader)?.connect();
+      if (leader !== '') this.#links.find((known) => known.node === leader)?.hurry();
     }
     return changed;
   }
