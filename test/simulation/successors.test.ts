@@ -1,0 +1,15 @@
+/** Who leads after a leader of many groups has died. */
+import { expect } from 'chai';
+import { lead, leaderOf, running, SOON_MS } from './words.js';
+
+describe('the groups of a simulated node that is killed', () => {
+  it('are shared evenly among the nodes that are left', async () => {
+    const cluster = await running({ shards: 7 });
+    await lead(cluster, 'n1', ...cluster.groups);
+    await cluster.until(() => cluster.groups.every((group) => cluster.converged(group) !== null), SOON_MS);
+    cluster.kill('n1');
+    const leaders = () => cluster.groups.map((group) => leaderOf(cluster, group));
+    await cluster.until(() => !leaders().includes(''), SOON_MS);
+    expect(leaders().sort().join(' ')).to.equal('n2 n2 n2 n2 n3 n3 n3 n3');
+  });
+});
