@@ -8,6 +8,11 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
   { seed: 1, found: 'a rotten bit in identity.json went unnoticed: members refused each other for good' },
   { seed: 26, found: 'a node that stopped closed a file of its log while a run was read from it' },
   {
+    seed: 51,
+    found:
+      'the checks: a node that had the newest version of each file was taken to say that it has the older ones too',
+  },
+  {
     seed: 82,
     found: 'a client whose session took five seconds to open told its calls NOT_LEADER, however long they might wait',
   },

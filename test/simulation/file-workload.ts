@@ -105,13 +105,16 @@ export class FileWork implements Work {
     const end = cluster.time.now() + timeout_ms;
     const put = await this.#put(client, PATHS[0], '', timeout_ms);
     if (put !== 'ok') throw new BrokenPromise(`a healed cluster answers ${put}`);
+    // A node may get the newest version before older ones, and `verify` reads them all.
     for (const path of [...PATHS, LOG])
-      for (;;) {
-        const { missing = [] } = (await client.files.stat(path, { timeout_ms })) ?? {};
-        if (missing.length === 0) break;
-        if (cluster.time.now() > end) throw new BrokenPromise(`${missing.join()} lack ${path}, and nothing is wrong`);
-        await new Promise<void>((resolve) => cluster.time.add(LOOK_MS, resolve, cluster.tester));
-      }
+      for (const { version } of await client.files.versions(path, { timeout_ms }))
+        for (;;) {
+          const { missing = [] } = (await client.files.stat(path, { version, timeout_ms })) ?? {};
+          if (missing.length === 0) break;
+          if (cluster.time.now() > end)
+            throw new BrokenPromise(`${missing.join()} lack version ${version} of ${path}, and nothing is wrong`);
+          await new Promise<void>((resolve) => cluster.time.add(LOOK_MS, resolve, cluster.tester));
+        }
     for (const node of members()) {
       // Only the disk of the frail node loses anything by itself.
       const lost = node === this.#frail ? 0 : await this.#care(client, 'verify', node, timeout_ms);
