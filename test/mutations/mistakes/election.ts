@@ -190,7 +190,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
       {
         file: ELECTION,
         before: "  s.role = 'precandidate';\n",
-        after: '  if (s.attempts > 0) return runForOffice(s);\n',
+        after: '  if (s.attempts > 0) return becomeCandidate(s);\n',
       },
       { file: ELECTION, before: 'hearsLeader && !request.transfer;', after: 'false;' },
     ],

@@ -67,7 +67,7 @@ export const WORK_MISTAKES: readonly Mutation[] = [
       {
         file: ORDERS,
         before: 'if (release) this.stock.release(queue, spot, delay_ms ?? 0, at);',
-        after: 'if (release) this.stock.acknowledge(queue, spot);',
+        after: 'if (release) this.stock.acknowledge(queue, spot, at);',
       },
     ],
   },
