@@ -7,6 +7,8 @@ import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
 const BALANCER = 'balancer:7100';
+/** In place of a caller's handlers: its call is never answered. */
+const UNHEARD: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
 describe('client: links', () => {
   let world: FakeWorld;
@@ -101,12 +103,11 @@ describe('client: links', () => {
     world = new FakeWorld(53);
     fake = new FakeCluster(world);
     const { connect: call } = world.network;
-    const unheard: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
     let calls = 0;
     world.network.connect = (address, handlers) => {
       if (address !== fake.node('n3').address) return call(address, handlers);
       calls++;
-      return call(address, unheard);
+      return call(address, UNHEARD);
     };
     cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
     const callsAfter = [];
@@ -117,6 +118,27 @@ describe('client: links', () => {
       callsAfter.push(calls);
     }
     expect(callsAfter).to.deep.equal([1, 2, 2, 2]);
+  });
+
+  it('keep the connection to a member that is elected, and also a call that goes round by another', async () => {
+    world = new FakeWorld(59);
+    fake = new FakeCluster(world);
+    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
+    await world.pass(300);
+    const { connect: call } = world.network;
+    const [n1, , n3] = fake.addresses;
+    const called: string[] = [];
+    world.network.connect = (address, handlers) => {
+      called.push(address);
+      return address === n3 ? call('nowhere:1', handlers) : call(address, UNHEARD);
+    };
+    fake.node('n3').cut();
+    for (const id of ['n2', 'n3']) {
+      await world.pass(300);
+      fake.elect('s0', id);
+    }
+    await world.pass(10);
+    expect(called).to.deep.equal([n3, n1]);
   });
 
   it('learn the full name of a cluster that got its members after they were made', async () => {
