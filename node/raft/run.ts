@@ -37,7 +37,7 @@ const FORMAT = 1;
  * The newest version of entries that the state machines of this release understand. A run names the oldest version that has all of its entries: so a node that
  * does not know the version refuses the run, instead of applying it differently.
  */
-export const ENTRIES_VERSION = 3;
+export const ENTRIES_VERSION = 4;
 
 // Offsets from the end of the group's name.
 const TERM = 0;

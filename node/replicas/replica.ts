@@ -20,6 +20,7 @@ import { tickEntry } from '../services/entry.js';
 import { explainEntry } from '../services/explain.js';
 import type { Applied, GroupMachine } from '../services/group-machine.js';
 import type { Coming, LogPosition, Outcome } from '../services/machine.js';
+import { RULES_V4 } from '../services/rules.js';
 import { readArgument } from '../services/values.js';
 import { Attached } from './attached.js';
 import { DateTeller, type Told } from './date-teller.js';
@@ -281,8 +282,10 @@ export class Replica {
     this.#queue = [];
     this.#queuedBytes = 0;
     const date = this.#dateFor(isDue);
-    if (date !== undefined) queue.unshift({ proposal: proposalOf(this.#dates.entry(date), DATES_SINCE), waiter: null });
-    else if (isDue) queue.push({ proposal: proposalOf(tickEntry()), waiter: null });
+    if (date !== undefined) {
+      const version = this.outdated(RULES_V4) === '' ? RULES_V4 : DATES_SINCE;
+      queue.unshift({ proposal: proposalOf(this.#dates.entry(date), version), waiter: null });
+    } else if (isDue) queue.push({ proposal: proposalOf(tickEntry()), waiter: null });
     this.#tickProposed ||= isDue;
     const first = this.raft.propose(
       queue.map(({ proposal }) => proposal),
@@ -565,7 +568,9 @@ export class Replica {
   #dateFor(isDue: boolean): Told | undefined {
     if (!this.raft.leads) return undefined;
     const now = this.#look();
-    if (!isDue && !this.#dates.isWanted(now)) return undefined;
+    // The date entry also carries the switch to the newest rules.
+    const isSwitchDue = this.#machine.rules.version < RULES_V4 && this.outdated(RULES_V4) === '';
+    if (!isDue && !isSwitchDue && !this.#dates.isWanted(now)) return undefined;
     if (this.outdated(DATES_SINCE) === '') return now;
     this.#dates.misses();
     return undefined;

@@ -5,7 +5,7 @@
  */
 import { tuple, u53 } from '../../protocol/fields.js';
 import { numberKey } from './keys.js';
-import type { Instant, LogPosition } from './machine.js';
+import type { LogPosition } from './machine.js';
 import { plainRow } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
@@ -60,10 +60,6 @@ export class Dates {
     const [counted, since, , ahead] = line;
     const left = date - since;
     return counted + Math.min(Math.ceil((left * 5) / 4), left + ahead);
-  }
-
-  instant(time: number): Instant {
-    return { time, date: this.at(time), dated: this.dated };
   }
 
   /** The date at a counted time when the clocks of a majority say `wall` (0: not known). `last`: counted time of the last entry, as in `tell`. */

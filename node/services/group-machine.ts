@@ -29,6 +29,7 @@ import {
   type Unplanned,
 } from './machine.js';
 import { Operations } from './operations.js';
+import { Rules } from './rules.js';
 import type { Sessions } from './sessions.js';
 import { numberRow } from './stored-table.js';
 import type { Table } from './table.js';
@@ -82,6 +83,7 @@ export class GroupMachine {
   private readonly marks: Table<string, number>;
   /** The dates of the group. */
   readonly dates: Dates;
+  readonly rules: Rules;
   private readonly effects: Effects;
   private readonly laneOperations: Serving<typeof LANES> = {
     declaration: LANES,
@@ -118,6 +120,7 @@ export class GroupMachine {
     this.fencedWaits = new FencedWaits(tables);
     this.marks = tables.open('marks', stringKey, numberRow);
     this.dates = new Dates(tables);
+    this.rules = new Rules(tables);
     this.effects = {
       settle: (session, lane, outcome) => this.settle(session, lane, outcome),
       end: (session) => this.end(session),
@@ -144,6 +147,7 @@ export class GroupMachine {
   restored(time: number): void {
     this.time = time;
     this.dates.restored();
+    this.rules.restored();
     this.lanes.restored();
     this.fences.restored();
     this.fencedWaits.restored();
@@ -163,7 +167,9 @@ export class GroupMachine {
     // Field by field, because every command comes here: to spread two objects would take longer than all the rest.
     const { dates } = this;
     const { index, term, time, version = Number.POSITIVE_INFINITY } = position;
-    const at: Position = { index, term, time, version, date: dates.at(time), dated: dates.dated, moved: dates.moved };
+    const rules = this.rules.advance(position);
+    const { dated, moved } = dates;
+    const at: Position = { index, term, time, version, date: dates.at(time), dated, moved, rules };
     for (const service of this.services) if (isDue(service, at)) service.advance?.(at, this.effects);
     let session = 0;
     let lane = 0;
@@ -195,7 +201,7 @@ export class GroupMachine {
    */
   read(operation: number, body: Buffer, name = '', time = this.time, wall = 0): Outcome {
     const { dated } = this.dates;
-    const now = { time, date: this.dates.now(time, this.time, wall), dated };
+    const now = { time, date: this.dates.now(time, this.time, wall), dated, rules: this.rules.version };
     return this.operations.run('read', { operation, body, name }, now, this.effects, true);
   }
 

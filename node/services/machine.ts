@@ -26,6 +26,11 @@ export interface Instant {
   readonly date: number;
   /** The log of the group has had an entry with a date. All members know the rules of this release then. Until then the rules of the release before hold. */
   readonly dated: boolean;
+  /**
+   * The version of entries whose apply behaviour is active in the group (rules.ts). A change to the result of an
+   * existing entry must be conditional on it, so that a replayed log keeps its meaning.
+   */
+  readonly rules: number;
 }
 
 /** The place of an entry in the log, and its time. */

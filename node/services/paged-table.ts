@@ -26,7 +26,7 @@ const READ_MAX = 4096;
 /** Memory that a changed row takes besides its bytes, roughly. */
 const ROW_BYTES = 120;
 /** The version of rows that introduced the number of rows. */
-const COUNTED_SINCE = 4;
+export const COUNTED_SINCE = 4;
 const COUNT_KEY = Buffer.alloc(0);
 
 export class PagedTable<K, V> implements Index<K, V>, Part {

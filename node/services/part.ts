@@ -4,7 +4,7 @@
  * Versions of rows that can be read here. A checkpoint names the oldest version that has all of its rows. When a later version changes a format, rows change
  * one by one, whenever they are written anyway: so each part reads every format that its rows ever had, and each row shows which one it has.
  */
-export const ROWS_VERSION = { oldest: 2, newest: 4 } as const;
+export const ROWS_VERSION = { oldest: 2, newest: 5 } as const;
 
 /** Rows with a common name. They can be written as they were at one moment while they go on changing, and read back. */
 export interface Part {

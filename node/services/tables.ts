@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { encode } from '../../protocol/codec.js';
 import { Cut, prefixOf } from './cut.js';
 import { compareStrings, type KeyForm } from './keys.js';
-import { PagedTable } from './paged-table.js';
+import { COUNTED_SINCE, PagedTable } from './paged-table.js';
 import { type Part, ROWS_VERSION } from './part.js';
 import { type RowsBelow, RowsInMemory } from './rows-below.js';
 import { type RowForm, StoredTable } from './stored-table.js';
@@ -105,7 +105,7 @@ export class Tables {
   countRows(): void {
     const parts = [...this.parts.values()];
     const isMany = parts.some((part) => part.countRows !== undefined && part.size > READ_AT_START_MAX);
-    if (isMany || this.version === ROWS_VERSION.newest) for (const part of parts) part.countRows?.();
+    if (isMany || this.version >= COUNTED_SINCE) for (const part of parts) part.countRows?.();
   }
 
   /**

@@ -64,13 +64,13 @@ describe('a cluster with a member of the first release', () => {
   });
 });
 
-describe('a cluster with a member of the release before', () => {
+describe('a cluster with a member that supports entries up to version 2', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
   beforeEach(async () => {
     cluster = new SimulatedCluster(1);
-    cluster.machine('n3').entries = ENTRIES_VERSION - 1;
+    cluster.machine('n3').entries = 2;
     cluster.start(...cluster.ids);
     await lead(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('worker'));

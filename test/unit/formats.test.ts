@@ -1,7 +1,7 @@
 /** Versions of what is stored: older ones are read, newer ones are refused, and who uses nothing new can go back. */
 import { expect } from 'chai';
 import { decodeRun, ENTRIES_VERSION, eachEntry, encodeRun } from '../../node/raft/run.js';
-import { firstCommandEntry } from '../../node/services/entry.js';
+import { firstCommandEntry, tickEntry } from '../../node/services/entry.js';
 import { stringKey } from '../../node/services/keys.js';
 import { shardMachine } from '../../node/services/machines.js';
 import { ROWS_VERSION } from '../../node/services/part.js';
@@ -65,6 +65,19 @@ describe('the version of entries', () => {
   it('is refused when it is newer, rather than applied differently', () => {
     const { bytes } = encodeRun('s0', 1, 1, 0, [{ kind: 16, payload, version: ENTRIES_VERSION + 1 }]);
     expect(() => decodeRun(bytes ?? Buffer.alloc(0))).to.throw('run a newer version of Concord');
+  });
+
+  it('switches the rules of a group permanently at the first run of a newer version', () => {
+    const machine = shardMachine('s0');
+    const rulesAfter = (version: number, index: number) => {
+      machine.applyEntry(tickEntry(), { index, term: 1, time: 0, version });
+      return [machine.rules.version, machine.rowsVersion];
+    };
+    expect([3, 4, 1].map((version, i) => rulesAfter(version, i + 1))).to.deep.equal([
+      [3, oldest],
+      [4, 5],
+      [4, 5],
+    ]);
   });
 
   it('makes an operation that its leader did not know unknown to everybody', () => {

@@ -77,6 +77,6 @@ describe('a new cluster from a backup', () => {
     const configuration = { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] };
     const head = newHead({ space: 9, index: 40, term: 3, time: 1000, configuration, rows: 2 }, CLUSTER, 1);
     const alone = { voters: ['m1'], outgoing: [], learners: [] };
-    expect(head).to.deep.equal({ space: 1, index: LEAP + 40, term: 3, time: 1000, configuration: alone, rows: 4 });
+    expect(head).to.deep.equal({ space: 1, index: LEAP + 40, term: 3, time: 1000, configuration: alone, rows: 5 });
   });
 });

@@ -204,7 +204,7 @@ describe('the queues of a shard, whatever happens to them,', () => {
         let time = 0;
         list.forEach((step, i) => {
           const index = i + 1;
-          const at: Position = { index, term: 1, time, date: time, dated: false, moved: 0 };
+          const at: Position = { index, term: 1, time, date: time, dated: false, moved: 0, rules: 3 };
           real = [];
           expected = [];
           switch (step.do) {
