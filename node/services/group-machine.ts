@@ -151,7 +151,7 @@ export class GroupMachine {
     this.lanes.restored();
     this.fences.restored();
     this.fencedWaits.restored();
-    for (const service of this.services) service.restored?.();
+    for (const service of this.services) service.restored?.(time);
   }
 
   /** Applies one entry. Never throws: malformed entries have no effect. Indexes have to rise from call to call, and times must not fall. */

@@ -183,8 +183,11 @@ export interface Unplanned {
  * keeps what can be told from their rows, like indexes and counts. A service leaves out the methods that it does not need.
  */
 export interface Service<D extends ServiceDeclaration = ServiceDeclaration> extends Serving<D> {
-  /** Rows were read back into empty tables: makes indexes and counts from them. Called once at most, before any entry or read. */
-  restored?(): void;
+  /**
+   * Rows were read back into empty tables: makes indexes and counts from them. Called once at most, before any entry or read.
+   * `time`: cluster time of the last entry before the cut, ms.
+   */
+  restored?(time: number): void;
   readonly lender?: Lender;
   /** Applies an entry that no client has sent; false when the entry is not for this service. Never throws. */
   housekeep?(entry: Housekeeping, at: Position, effects: Effects): boolean;
