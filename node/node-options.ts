@@ -4,6 +4,7 @@ import type { Budgets } from './checkpoints/checkpoints.js';
 import type { FaultInjection } from './faults/injection.js';
 import type { FileSettings } from './files/settings.js';
 import type { RaftSettings } from './raft/types.js';
+import type { MachineLimits } from './services/machines.js';
 import type { Identity } from './storage/identity.js';
 
 /** The options of a node. */
@@ -24,6 +25,8 @@ export interface NodeOptions {
   readonly copies: number;
   /** Silence after which a member's replicas move to other members, ms. */
   readonly replace_ms: number;
+  /** Interval between comparisons of each Raft group's replicas, ms. Default, also for 0: only on demand. */
+  readonly compare_ms?: number;
   /** Addresses of members from the configuration. They take precedence over those that the cluster knows. */
   readonly members: ReadonlyMap<string, string>;
   readonly identity: Identity;
@@ -35,6 +38,8 @@ export interface NodeOptions {
   readonly cache?: CacheSettings;
   /** Default: FILE_SETTINGS. */
   readonly files?: FileSettings;
+  /** Lower limits for the state machines, for tests. All members must have the same limits. */
+  readonly limits?: MachineLimits;
   /** Only for a node that accepts fault injection. */
   readonly faults?: FaultInjection;
 }

@@ -17,6 +17,10 @@ import { FullDisk } from './groups/full-disk.js';
 import { Disk } from './groups/group-commit.js';
 import type { Found } from './groups/group-core.js';
 import { Groups } from './groups/groups.js';
+import type { IntegrityHost } from './integrity/host.js';
+import { Integrity } from './integrity/integrity.js';
+import { SkippedEntries } from './integrity/skipped-entries.js';
+import { stateCopier } from './integrity/state-copy.js';
 import { clusterName } from './network/bootstrap.js';
 import type { ClientConnection } from './network/clients.js';
 import { Network } from './network/network.js';
@@ -31,6 +35,7 @@ import { Layout } from './placement/layout.js';
 import { RunError } from './raft/run.js';
 import { ForgottenError, type PeerMessage } from './raft/types.js';
 import type { Replica } from './replicas/replica.js';
+import { stoppedError } from './replicas/stop.js';
 import { Admin } from './requests/admin.js';
 import { BackupWord } from './requests/backup.js';
 import { certificateWord } from './requests/certificate.js';
@@ -40,6 +45,7 @@ import { logIn } from './requests/login.js';
 import { Reads } from './requests/reads.js';
 import { Redirects } from './requests/redirects.js';
 import { type Serving, serve } from './requests/requests.js';
+import { RULES_V4 } from './services/rules.js';
 import { OlderCopyError, ReleasedError, StorageError } from './storage/errors.js';
 import type { Log, LogPlace } from './storage/log.js';
 import { Turn } from './turn.js';
@@ -75,6 +81,7 @@ export class Node {
   readonly #handlers: NodeHandlers;
   readonly #log: Log;
   readonly #keeper: StateKeeper;
+  readonly #integrity: Integrity;
   readonly #turn: Turn;
   readonly #network: Network;
   /** Public for tests and the simulator. */
@@ -121,6 +128,10 @@ export class Node {
     const lacksSpace = () => log.space() !== 'ok' || store.full;
     const notLeader = (replica: Replica) => this.#redirects.notLeader(replica);
     const replica = (group: string) => this.groups.replica(group);
+    const failed = (what: string, error: unknown) => this.#integrity.failed(what, error);
+    const skipped = new SkippedEntries(options.identity.skipped ?? [], (entries, done) =>
+      this.#network.members.saveSkipped(entries, done),
+    );
     this.groups = new Groups(
       {
         self: options.id,
@@ -132,7 +143,7 @@ export class Node {
         heads,
         repairing: options.identity.repairing,
         memory_budget: options.budgets.memory_budget,
-        limits: limitsFor(files),
+        limits: { ...limitsFor(files), ...options.limits },
       },
       {
         now,
@@ -143,6 +154,13 @@ export class Node {
         forgotten: (version) => this.files.forgotten(version),
         row: (group, key) => store.get(this.#keeper.checkpoints.of(group)?.space ?? 0, key),
         rowsBehind: (group, key) => rowsBehind(store, this.#keeper.checkpoints.of(group)?.space ?? 0, key),
+        integrity: {
+          failed,
+          stopped: (one, error) => this.#integrity.stops.stopped(one, error),
+          isSkipped: (group, { index, term }) => skipped.has(group, index, term),
+          digest: (one, at) => this.#integrity.comparisons.applied(one, at),
+          afterOperation: options.faults?.afterOperation,
+        },
       },
     );
     const isDamaged = options.identity.repairing.length > 0;
@@ -156,10 +174,14 @@ export class Node {
         reach: (to) => this.#network.peers.reach(to),
         members: () => this.#network.members.others(),
         event: handlers.event,
+        isRebuildSource: (group, member) => this.#integrity.stops.isRebuildSource(group, member),
+        rebuilt: (one) => this.#integrity.stops.rebuilt(one),
         repaired: (group, done) => this.#network.members.repaired(group, done),
         fatal: (error) => this.#fatal(error),
       },
     );
+    const copyState = stateCopier(world.files, store, options.data);
+    this.#integrity = new Integrity(this.#integrityHost(), skipped, copyState, options.compare_ms ?? 0);
     this.#fullDisk = new FullDisk(log, this.groups, options.raft.election_ms, {
       lacksSpace,
       withRoom: () => this.#network.members.withRoom(),
@@ -184,7 +206,7 @@ export class Node {
       this.groups,
       this.groups.coordination,
     );
-    const reads = new Reads(this.groups, { now, notLeader });
+    const reads = new Reads(this.groups, { now, notLeader, failed });
     const backup = new BackupWord(this.#keeper.backups, {
       replica,
       notLeader,
@@ -198,6 +220,9 @@ export class Node {
       notLeader,
       load: (run, done) => this.#readRun(run.place, done, () => done(null)),
       checkpoint: (group) => this.#keeper.checkpoints.index(group),
+      failed,
+      compare: (one, deadline, done) => this.#integrity.comparisons.request(one, deadline, done),
+      skip: (one, index, force, done) => this.#integrity.skip(one, index, force, done),
       status: () => this.state(),
       sessions: (after) => sessionRows(this.groups, options.id, after),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
@@ -216,7 +241,10 @@ export class Node {
       cluster: clusterName(options.identity.cluster),
       nodes: this.#redirects.members().map(([, address]) => address),
     }));
-    this.#status = new StatusFeed(() => this.state());
+    this.#status = new StatusFeed(
+      () => this.state(),
+      (error) => failed('status', error),
+    );
     this.cache = new NodeCache(options.id, world, options.cache ?? CACHE_SETTINGS, {
       nodes: () => [this.#network.own],
       peers: {
@@ -263,7 +291,7 @@ export class Node {
       cache: this.cache,
       files: this.files,
     };
-    this.#serving = { ...parts, unfit: () => this.#unfit(), unfitForFiles: () => this.#unfitForFiles() };
+    this.#serving = { ...parts, failed, unfit: () => this.#unfit(), unfitForFiles: () => this.#unfitForFiles() };
     this.#network = new Network(world, options, {
       bootstrapped: () => this.#begin(),
       remember: (identity, kept) =>
@@ -293,7 +321,7 @@ export class Node {
     });
     const known = {
       repairs: (id: string) => this.#keeper.repairs(id),
-      isStopping: (id: string) => this.cache.isStopping(id),
+      mustNotLead: (id: string) => this.cache.isStopping(id) || this.#integrity.stops.hasStoppedReplica(id),
     };
     this.#layout = new Layout(options.id, options, this.groups, this.#network, known, now);
     this.#redirects = new Redirects(options.id, this.groups, this.#network);
@@ -305,6 +333,7 @@ export class Node {
       disk: this.#disk,
       log,
       keeper: this.#keeper,
+      integrity: this.#integrity,
       network: this.#network,
       cache: this.cache.host.controller.history,
       files: this.files,
@@ -314,6 +343,26 @@ export class Node {
       now,
       uptime: () => now() - this.#startedAt,
     });
+  }
+
+  #integrityHost(): IntegrityHost {
+    const isUp = (peer: string) => this.#network.peers.isUp(peer);
+    const isCurrent = (peer: string) => this.#network.members.understands(peer, RULES_V4);
+    return {
+      self: this.#options.id,
+      groups: this.groups,
+      keeper: this.#keeper,
+      now: () => this.#world.scheduler.now(),
+      changed: () => {
+        this.#status.touch();
+        this.#turn.wake();
+      },
+      event: this.#handlers.event,
+      peers: () => [...this.#network.peers.ids()].filter((peer) => isUp(peer) && isCurrent(peer)),
+      isOutdated: (peer) => isUp(peer) && !isCurrent(peer),
+      send: (to, message) => isCurrent(to) && this.#network.peers.send(to, message),
+      fatal: (error) => this.#halted || this.#fatal(error),
+    };
   }
 
   /** Starts the node. `done` gets the address on which it listens, or the error of the port. */
@@ -382,6 +431,7 @@ export class Node {
   }
 
   #connected(peer: string, now: number): void {
+    this.#integrity.connected(peer);
     this.groups.multi.connected(peer, now, this.#network.members.electionOf(peer));
   }
 
@@ -416,7 +466,7 @@ export class Node {
     // The leader's status shows how far other members are, so it has changed.
     if (message.kind === 'append_reply') this.#status.touch();
     try {
-      if (!this.#keeper.receive(peer, message))
+      if (!this.#keeper.receive(peer, message) && !this.#integrity.receive(peer, message))
         this.groups.multi.receive(peer, message as PeerMessage, this.#world.scheduler.now());
     } catch (error) {
       if (error instanceof ForgottenError) {
@@ -449,7 +499,9 @@ export class Node {
     if (this.#stopping) return new ConcordError('STOPPING', `${this.#options.id} is stopping`);
     if (!this.#bootstrapped)
       return new ConcordError('NO_LEADER', `${this.#options.id} waits to meet every first member of its cluster`);
-    if (!this.groups.coordination.suspended) return null;
+    const { suspended, stopped, raft } = this.groups.coordination;
+    if (!suspended) return null;
+    if (stopped !== null) return stoppedError(raft.id, stopped, true);
     return new ConcordError('NO_LEADER', `${this.#options.id} is getting the state of the cluster`);
   }
 
@@ -512,7 +564,10 @@ export class Node {
     this.#keeper.take(output);
     this.#flush();
     this.#disk.pump(this.groups.busy());
-    for (const change of changes) this.#handlers.event('role', { ...change });
+    for (const change of changes) {
+      this.#handlers.event('role', { ...change });
+      this.#integrity.comparisons.leaderChanged(change.group);
+    }
     if (this.groups.apply()) this.#turn.wake();
     if (this.#network.members.isBehind && this.unready() === null) this.#network.members.caughtUp();
     const { raft, applied } = this.groups.coordination;
@@ -524,7 +579,7 @@ export class Node {
     this.#admin.turn(now);
     if (changes.length > 0 || othersCame) this.#announce();
     if (moved) this.#status.touch();
-    const wanted = this.#keeper.turn();
+    const wanted = Math.min(this.#integrity.turn(now), this.#keeper.turn());
     const ofRequests = Math.min(this.#commands.deadline(), this.#admin.deadline());
     return Math.min(wanted, ofRequests, this.groups.deadline(), this.#layout.deadline(), clocks.deadline());
   }
@@ -555,6 +610,7 @@ export class Node {
       version: this.#options.version,
       pid: this.#options.pid,
       members: this.#redirects.members(),
+      integrityOf: (replica) => this.#integrity.statusOf(replica),
       cache: this.cache.state,
       cached: this.cache.served,
       certificate_ends: endsSoon(this.#world),
@@ -569,6 +625,11 @@ export class Node {
     this.#turn.wake();
   }
 
+  /** Reports an exception in code outside of the node that reads its state, such as a metrics scrape. */
+  failed(what: string, error: unknown): void {
+    this.#integrity.failed(what, error);
+  }
+
   /** Why programs should not use this node yet, and no other node be stopped; null when it is ready. A missing leader is no reason: the remaining nodes stay ready. */
   unready(): string | null {
     // A replica that was removed while it was away never hears of that, if the log up to its removal is gone. The map knows.
@@ -577,18 +638,21 @@ export class Node {
       return placement?.settled === true && !placement.replicas.includes(this.#options.id);
     };
     const replicas = [...this.groups.replicas()].filter((one) => this.groups.takesPart(one) && !hasLeft(one));
+    // A node that a stopped replica made unready would receive no clients, although its other groups serve.
     return (
       this.#unfit()?.message ??
       behind(
         this.#keeper.repair !== null,
-        replicas.map(({ raft, applied, suspended }) => {
-          return {
-            group: raft.id,
-            applied,
-            told: raft.told,
-            installing: this.#keeper.isInstalling(raft.id) || suspended,
-          };
-        }),
+        replicas
+          .filter(({ stopped }) => stopped === null)
+          .map(({ raft, applied, suspended }) => {
+            return {
+              group: raft.id,
+              applied,
+              told: raft.told,
+              installing: this.#keeper.isInstalling(raft.id) || suspended,
+            };
+          }),
       )
     );
   }
@@ -619,6 +683,7 @@ export class Node {
   }
 
   #shut(done: () => void): void {
+    this.#integrity.comparisons.close();
     this.files.close(() => this.#network.close(() => this.#log.close(() => this.#keeper.close(done))));
   }
 }

@@ -26,6 +26,9 @@ function message<const F extends Record<string, Field<unknown>>>(
   return { number, sender, fields };
 }
 
+/** Skipped log entries that a node remembers. */
+export const SKIPPED_ENTRIES_MAX = 512;
+
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
 const correlation = u32;
@@ -308,6 +311,20 @@ export const MESSAGES = {
   stopping: message(62, 'peer', {}),
   /** That answer. */
   needed: message(63, 'peer', { needed: flag }),
+
+  // Stopped replicas and comparisons (node/integrity). Sent only to members that support entries of version 4.
+  /** The sender's replica is stopped, and asks for a `replica_state`. */
+  replica_stopped: message(64, 'peer', { group }),
+  /** The index up to which the sender has usable state (0: none), whether it is stopped, and the entry that threw (0: none). */
+  replica_state: message(65, 'peer', { group, applied: u53, stopped: flag, failed: u53 }),
+  /** Requests a snapshot as of `index` or later from any replica. The `snapshot_offer` that follows has term 0. */
+  rebuild_request: message(66, 'peer', { group, index: u53 }),
+  /** The leader of `term` instructs a replica that differs to rebuild its state from one of `sources`. */
+  rebuild: message(67, 'peer', { group, term: u53, sources: list(id, LIMITS.members_max) }),
+  /** Entries that an operator has skipped: [group, index, term] each. */
+  skipped: message(68, 'peer', { entries: list(tuple(group, u53, u53), SKIPPED_ENTRIES_MAX) }),
+  /** The sender's digest as of entry `index`: [table, hash] each. Version 0 means that it could not compute one. */
+  digest: message(69, 'peer', { group, index: u53, version: u32, tables: list(tuple(text(64), text(64)), 256) }),
 } as const;
 
 /** What becomes of a snapshot at its receiver: it comes in; it is in force; it is of no use or cannot go on, offer another. */

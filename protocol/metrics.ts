@@ -110,6 +110,23 @@ export const METRICS = {
     ['group'],
     'Index of the newest flushed checkpoint: it stands in for the entries that the log has no more.',
   ),
+  replica_stopped: gauge('', ['group'], '1 if this replica applies no entries because of a software fault.'),
+  replicas_differ: gauge('', ['group'], "1 if a comparison found that the Raft group's replicas have different state."),
+  replica_comparisons_total: counter(
+    'comparisons',
+    [],
+    'Comparisons of two or more replicas that this node took part in.',
+  ),
+  replica_rebuilds_total: counter(
+    'rebuilds',
+    [],
+    'Stopped replicas on this node that got their state from another node.',
+  ),
+  internal_errors_total: counter(
+    'errors',
+    [],
+    'Requests that failed with INTERNAL because of an exception on this node.',
+  ),
   repairing: gauge(
     '',
     ['group'],

@@ -33,6 +33,46 @@ export interface GroupState {
   readonly learners: readonly string[];
   /** On a leader that changes who votes: the voters to come. null while nothing changes. */
   readonly aim: readonly string[] | null;
+  /** Present while the replica applies no entries because of a software fault. */
+  readonly stopped?: ReplicaStop;
+  /** Present while the last comparisons that this replica took part in found a difference. */
+  readonly differs?: ReplicaDifference;
+}
+
+/** Why a replica applies no entries. It keeps its log and its vote. */
+export interface ReplicaStop {
+  /**
+   * `entry`: applying an entry threw. `rows`: a stored row has a valid checksum but does not decode. `state`: other
+   * code that uses the state threw, for example a checkpoint. `differs`: the state differs from that of the majority.
+   */
+  readonly cause: 'entry' | 'rows' | 'state' | 'differs';
+  /** The entry that threw. For other causes, the last entry that the state had. */
+  readonly index: number;
+  readonly term: number;
+  /** The operation in the entry that threw, or the entry's kind if it is not a command. '' for other causes. */
+  readonly operation: string;
+  /** The message of the exception. */
+  readonly error: string;
+}
+
+/** A difference between the replicas of a Raft group. */
+export interface ReplicaDifference {
+  /** The entry as of which the replicas were compared. */
+  readonly index: number;
+  /** Replicas that differ from the majority. If no majority agrees, all replicas that were compared. */
+  readonly nodes: readonly string[];
+  /** The majority of voters that agree; empty if there is none. */
+  readonly majority: readonly string[];
+  /** The tables that differ. */
+  readonly tables: readonly string[];
+}
+
+/** The result of one comparison of a Raft group's replicas. `nodes` is empty if all compared replicas are equal. */
+export interface ComparisonResult extends ReplicaDifference {
+  /** Replicas that took part. */
+  readonly compared: readonly string[];
+  /** Replicas that did not take part: they were down, stopped or busy, or have another digest version. */
+  readonly absent: readonly string[];
 }
 
 /** A snapshot that a replica got. */
@@ -63,7 +103,7 @@ export interface RepairState {
 /** A fault that is in force on a node because somebody has ordered it. Fields that do not belong to its kind are null. */
 export interface Fault {
   /** `slow` without a peer is the disk. */
-  readonly fault: 'partition' | 'slow' | 'lose' | 'fill';
+  readonly fault: 'partition' | 'slow' | 'lose' | 'fill' | 'throw';
   /** The member at the other end of the link. */
   readonly peer: string | null;
   /** partition: the direction in which messages are dropped, as this node sees it. */
@@ -72,6 +112,8 @@ export interface Fault {
   readonly ms: number | null;
   /** lose: share of the messages to the peer that are lost. */
   readonly percent: number | null;
+  /** throw: the operation that throws. Absent for other faults. */
+  readonly operation?: string;
 }
 
 /** A member of the cluster, as the node sees it. */

@@ -156,6 +156,14 @@ export const SETTINGS = {
     part: 'time',
     meaning: 'interval of heartbeats, a third of election_ms at most',
   },
+  compare_ms: {
+    kind: 'number',
+    default: 900_000,
+    min: 0,
+    max: 604_800_000,
+    part: 'time',
+    meaning: 'interval at which the replicas of each Raft group compare their state; 0: only on demand',
+  },
   segment_bytes: {
     kind: 'number',
     default: 16 * MIB,

@@ -5,6 +5,7 @@
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupId } from '../raft/types.js';
+import { isContainable } from '../replicas/stop.js';
 import { prefixOf } from '../services/cut.js';
 import { FILE_ROW, hashBytes } from '../services/files/rows.js';
 import { stringKey } from '../services/keys.js';
@@ -78,6 +79,7 @@ export class Backups {
     try {
       return this.#take(id, reading);
     } catch (error) {
+      if (isContainable(error)) throw error;
       this.#host.fatal(error as Error);
       throw new ConcordError('STOPPING', 'what this node has stored is damaged, and it begins anew');
     }

@@ -78,7 +78,11 @@ interface Writing {
   isComplete: boolean;
   /** True while the transaction is being committed. */
   committing: boolean;
+  readonly flushed: OnFlushed | undefined;
 }
+
+/** Within the call, the state store has exactly the rows of that checkpoint. null: the checkpoint failed. */
+type OnFlushed = (head: CheckpointHead | null) => void;
 
 export class Checkpoints {
   /** Checkpoints written since this node was started. */
@@ -106,11 +110,12 @@ export class Checkpoints {
   readonly #seen = new Map<GroupId, { readonly applied: number; readonly dirty: number; readonly at: number }>();
   /** The greatest number of a space that was ever used in the state store. */
   #space: number;
-  #writing: Writing | null = null;
+  /** Checkpoints that have begun, at most one per group. Only the first is being written. */
+  readonly #writings = new Map<GroupId, Writing>();
   /** Who waits for a checkpoint of a group that has everything up to an entry. */
   #wanted: { readonly group: GroupId; readonly index: number; readonly done: (head: CheckpointHead) => void }[] = [];
-  /** Called once the running checkpoint, which is of the same group, is flushed. */
-  #waiting: { readonly group: GroupId; readonly begin: () => void } | null = null;
+  /** Called once the running checkpoint of the group has ended. */
+  readonly #waiting = new Map<GroupId, () => void>();
 
   /** `heads`: those of the checkpoints in the state store. */
   constructor(
@@ -165,13 +170,28 @@ export class Checkpoints {
   /** Begins a checkpoint if one is due, and removes log that is no longer needed. */
   look(): void {
     if (this.isWanted) this.#tell();
-    this.#writing ??= this.#begin();
+    const due = this.#writings.size === 0 ? this.#due() : null;
+    if (due !== null) this.#begin(due);
     this.#giveBack();
   }
 
   /** Writes the next part of the running checkpoint. True when more is left for the next turn. */
   turn(): boolean {
-    return this.#writing !== null && this.#goOn(this.#writing);
+    const [writing] = this.#writings.values();
+    return writing !== undefined && this.#goOn(writing);
+  }
+
+  /** Begins a checkpoint of exactly the entries that the replica has applied. False if none can begin now. */
+  capture(replica: Replica, flushed: OnFlushed): boolean {
+    if (!this.#mayBegin(replica)) return false;
+    this.#begin(replica, flushed);
+    this.#host.moved();
+    return true;
+  }
+
+  /** True while the rows of the group in the state store are being changed by a checkpoint or a snapshot. */
+  isChanging(group: GroupId): boolean {
+    return this.#writings.has(group) || this.#locked.has(group);
   }
 
   /** Calls `begins` once no checkpoint of the group is being written. If it returns true, no checkpoint begins before `installed`. */
@@ -179,7 +199,7 @@ export class Checkpoints {
     const begin = () => {
       if (begins()) this.#locked.add(group);
     };
-    if (this.#writing?.replica.raft.id === group) this.#waiting = { group, begin };
+    if (this.#writings.has(group)) this.#waiting.set(group, begin);
     else begin();
   }
 
@@ -193,12 +213,10 @@ export class Checkpoints {
 
   /** Gives up the running checkpoint, unless it is being committed. */
   close(): void {
-    if (this.#writing !== null && !this.#writing.committing) this.#writing.write.abandon();
+    for (const { committing, write } of this.#writings.values()) if (!committing) write.abandon();
   }
 
-  #begin(): Writing | null {
-    const replica = this.#due();
-    if (replica === null) return null;
+  #begin(replica: Replica, flushed?: OnFlushed): void {
     const { raft, machine } = replica;
     const index = replica.applied;
     if (replica.outdated(COUNTING_SINCE) === '') machine.countRows();
@@ -214,14 +232,18 @@ export class Checkpoints {
     this.#begunAt.set(raft.id, { applied: replica.appliedBytes, at: since });
     const write = this.#store.begin();
     const cut = machine.cut();
-    return { replica, head, term: raft.term, since, cut, write, bytes: 0, isComplete: false, committing: false };
+    const progress = { bytes: 0, isComplete: false, committing: false };
+    this.#writings.set(raft.id, { replica, head, term: raft.term, since, cut, write, flushed, ...progress });
   }
 
   #tell(): void {
-    const met = this.#wanted.filter(
-      ({ group, index }) => this.index(group) >= index && this.#writing?.replica.raft.id !== group,
-    );
-    this.#wanted = this.#wanted.filter((one) => !met.includes(one));
+    const met = this.#wanted.filter(({ group, index }) => this.index(group) >= index && !this.#writings.has(group));
+    // A stopped replica may never get that far. The request that waits for it ends by its own timeout.
+    const isHopeless = ({ group, index }: { group: GroupId; index: number }) => {
+      const replica = this.#host.replica(group);
+      return replica?.stopped != null && replica.known < index;
+    };
+    this.#wanted = this.#wanted.filter((one) => !met.includes(one) && !isHopeless(one));
     for (const { group, done } of met) {
       const head = this.#flushed.get(group);
       if (head !== undefined) done(head);
@@ -284,16 +306,17 @@ export class Checkpoints {
 
   #mayBegin(replica: Replica): boolean {
     const group = replica.raft.id;
-    const free = !this.#locked.has(group) && this.#waiting?.group !== group && !replica.suspended;
+    const free = !this.isChanging(group) && !replica.suspended;
     return free && replica.applied > this.index(group);
   }
 
   /** Adds the next rows, or commits them when there are no more. True when more rows are left. */
   #goOn(writing: Writing): boolean {
-    const { cut, write, head, replica } = writing;
+    const { write, head, replica } = writing;
     if (writing.committing) return false;
     if (!writing.isComplete) {
-      const rows = cut.next(SLICE_BYTES, write.spare?.());
+      const rows = this.#nextRows(writing);
+      if (rows === undefined) return false;
       if (rows !== null && rows.length > 0) {
         writing.bytes += rows.length;
         write.add(head.space, rows);
@@ -312,16 +335,35 @@ export class Checkpoints {
     return false;
   }
 
-  #done(group: GroupId, { head, cut, since, bytes }: Writing): void {
+  /** Returns undefined if a row cannot be encoded, which abandons the checkpoint and stops the replica. */
+  #nextRows(writing: Writing): Buffer | null | undefined {
+    const { cut, write, replica } = writing;
+    try {
+      return cut.next(SLICE_BYTES, write.spare?.());
+    } catch (error) {
+      replica.fail('state', error);
+      write.abandon();
+      this.#end(writing, null);
+      return undefined;
+    }
+  }
+
+  #done(group: GroupId, writing: Writing): void {
+    const { head, cut, since, bytes } = writing;
     cut.flushed();
     this.written++;
     this.times.recordMs(this.#host.now() - since);
     this.sizes.record(bytes);
     this.#flushed.set(group, head);
-    this.#writing = null;
-    const waiting = this.#waiting;
-    this.#waiting = null;
-    waiting?.begin();
+    this.#end(writing, head);
+  }
+
+  #end({ replica: { raft }, flushed }: Writing, head: CheckpointHead | null): void {
+    this.#writings.delete(raft.id);
+    flushed?.(head);
+    const waiting = this.#waiting.get(raft.id);
+    this.#waiting.delete(raft.id);
+    waiting?.();
     this.#host.moved();
   }
 

@@ -8,8 +8,9 @@ import type { Found } from '../groups/group-core.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
+import { isContainable } from '../replicas/stop.js';
 import { SnapshotReceiver } from '../snapshots/receiver.js';
-import { SnapshotSender } from '../snapshots/sender.js';
+import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
 import type { CheckpointHead } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
@@ -47,6 +48,10 @@ export interface StateKeeperHost {
   /** All other members. */
   members(): readonly NodeId[];
   event(event: string, facts: Readonly<Record<string, unknown>>): void;
+  /** True if the group's replica is stopped, and has requested its state from that member. */
+  isRebuildSource(group: GroupId, member: NodeId): boolean;
+  /** A snapshot has replaced the state of a stopped replica. */
+  rebuilt(replica: Replica): void;
   /** Records that the group is no longer damaged. */
   repaired(group: GroupId, done: () => void): void;
   /** The node cannot go on. StorageError ROT means that its data is damaged. */
@@ -75,6 +80,8 @@ export class StateKeeper {
   /** By group, the snapshot that was installed last. */
   readonly #installed = new Map<GroupId, Installed>();
   readonly #loading: Loading;
+  /** Replicas whose machines are loading rows from the state store. */
+  readonly #restoring = new Set<Replica>();
   #repair: Repair | null = null;
   /** Members under repair: when each first asked for terms, and when last. */
   readonly #asking = new Map<NodeId, { readonly since: number; at: number }>();
@@ -133,9 +140,12 @@ export class StateKeeper {
       now,
       send,
       heard: (group, from, term) => raft(group)?.heartbeat(from, term, 0, 0, now()) === null,
-      wants: (group, index) => (raft(group)?.commit ?? index) < index && groups.replica(group)?.suspended === false,
-      mayInstall: (group, index, leaderTerm) =>
-        raft(group)?.mayInstall(index, leaderTerm) === true && groups.replica(group)?.suspended === false,
+      wants: (group, index) => (raft(group)?.commit ?? index) < index && this.#isReplaceable(group),
+      wantsRebuild: (group, from, index) =>
+        host.isRebuildSource(group, from) &&
+        index >= (groups.replica(group)?.applied ?? 0) &&
+        this.#isReplaceable(group),
+      mayInstall: (group, index, leaderTerm) => this.#mayInstall(group, index, leaderTerm),
       newSpace: () => this.checkpoints.newSpace(),
       whenQuiet: (group, begins) => this.checkpoints.whenQuiet(group, () => begins() && this.#pause(group)),
       installed: (group, head, leaderTerm, bytes, since) => this.#install(group, head, leaderTerm, bytes, since),
@@ -183,6 +193,7 @@ export class StateKeeper {
   /** True while a snapshot of the group is arriving or being installed. */
   isInstalling(group: GroupId): boolean {
     const replica = this.#groups.replica(group);
+    if (replica?.stopped != null) return false;
     const isFilling = replica?.suspended === true && !this.#loading.awaits(replica);
     return isFilling || this.receiver.isReceiving(group);
   }
@@ -201,6 +212,20 @@ export class StateKeeper {
     this.#loading.run((replica, head, filled) => this.#restore(replica, head, filled), done);
   }
 
+  /** True if neither a checkpoint nor a snapshot nor a load is using the replica's rows in the state store. */
+  isIdle(replica: Replica): boolean {
+    const isLoading = this.#restoring.has(replica) || this.#loading.awaits(replica);
+    return !isLoading && !this.checkpoints.isChanging(replica.raft.id);
+  }
+
+  /** Discards the state of an idle, stopped replica and loads its checkpoint. The replica then replays its log. */
+  reload(replica: Replica): void {
+    const head = this.checkpoints.of(replica.raft.id);
+    this.#groups.empty(replica);
+    if (head === undefined) replica.resume(0);
+    else this.#restore(replica, head, () => {});
+  }
+
   /** Takes from the cores' output what concerns snapshots and repair. */
   take({ snapshots, repaired, changes, moved }: GroupsOutput): void {
     if (moved) this.#isNews = true;
@@ -208,7 +233,7 @@ export class StateKeeper {
     for (const { group, role, term } of changes) {
       if (role !== 'leader') this.sender.stopped(group);
       // A snapshot that is being installed is not given up.
-      if (this.#groups.replica(group)?.suspended === false) this.receiver.overtaken(group, term);
+      if (this.#isReplaceable(group)) this.receiver.overtaken(group, term);
     }
     for (const { group, to } of snapshots) this.sender.begin(group, to);
     for (const group of repaired) this.#repair?.repaired(group);
@@ -304,6 +329,22 @@ export class StateKeeper {
     return coordination.suspended ? [] : map.removed();
   }
 
+  // A stopped replica may stay suspended indefinitely, and a snapshot is what ends that.
+  #isReplaceable(group: GroupId): boolean {
+    const replica = this.#groups.replica(group);
+    if (replica === undefined) return false;
+    return !replica.suspended || (replica.stopped !== null && this.isIdle(replica));
+  }
+
+  #mayInstall(group: GroupId, index: number, leaderTerm: number): boolean {
+    const replica = this.#groups.replica(group);
+    if (replica === undefined || !this.#isReplaceable(group)) return false;
+    const { raft, stopped, applied } = replica;
+    if (leaderTerm !== REBUILD_TERM) return raft.mayInstall(index, leaderTerm);
+    // The result must be what a checkpoint of this replica could have been: committed here, and in a durable term.
+    return stopped !== null && applied <= index && index <= raft.commit && raft.durableTerm === raft.term;
+  }
+
   // The rows of another state are on their way into the state store, so the machine must not apply anything meanwhile.
   #pause(group: GroupId): boolean {
     const replica = this.#groups.replica(group);
@@ -316,27 +357,37 @@ export class StateKeeper {
     if (replica === undefined) return;
     const { index, term, time, configuration } = head;
     const now = this.#world.scheduler.now();
-    if (!replica.raft.install({ index, term, time, configuration, leaderTerm }, now))
+    // A rebuild replaces only the state: the log already has all entries that the snapshot covers.
+    if (leaderTerm === REBUILD_TERM) replica.raft.applied(index);
+    else if (!replica.raft.install({ index, term, time, configuration, leaderTerm }, now))
       throw new Error(`a snapshot of ${group} as of ${index} came into the state store and is not wanted`);
     this.#groups.empty(replica);
     this.checkpoints.installed(group, head);
-    this.#restore(replica, head, () => {
+    const { stopped } = replica;
+    this.#restore(replica, head, (isLoaded) => {
+      if (!isLoaded) return;
+      if (stopped !== null) this.#host.rebuilt(replica);
+      if (leaderTerm === REBUILD_TERM) return;
       const ms = Math.round(this.#world.scheduler.now() - since);
       this.#installed.set(group, { index, bytes, ms });
       this.#host.event('snapshot installed', { group, index, bytes, ms });
     });
   }
 
-  #restore(replica: Replica, head: CheckpointHead, done: () => void): void {
+  #restore(replica: Replica, head: CheckpointHead, done: (isLoaded: boolean) => void): void {
     const { scheduler } = this.#world;
+    this.#restoring.add(replica);
     restore({ scheduler, store: this.store, closed: () => this.#closed }, replica.machine, head, (error) => {
-      if (error !== null) {
+      this.#restoring.delete(replica);
+      if (error !== null && !isContainable(error)) {
         this.#fatal(error);
         return;
       }
       replica.resume(head.index);
+      // A row with a valid checksum that does not decode may be the same on every replica, so the store is kept.
+      if (error !== null) replica.fail('rows', error);
       this.#groups.replaced();
-      done();
+      done(error === null);
     });
   }
 

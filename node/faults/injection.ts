@@ -7,6 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { type Field, FieldError, flag, list, text, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Fault } from '../../protocol/node-state.js';
+import { type Declared, OPERATIONS, type OperationName, operationOf } from '../../protocol/operations.js';
 import type { FaultyLinks } from '../network/faulty-links.js';
 import type { Files } from '../world/world.js';
 import type { FaultyFiles } from './disk.js';
@@ -16,7 +17,7 @@ import { flipBit } from './flip.js';
 const DELAY_MS_MAX = 600_000;
 
 /** The admin words that inject and remove faults. */
-export const FAULT_WORDS = ['partition', 'slow', 'lose', 'fill', 'heal', 'faults', 'flip'] as const;
+export const FAULT_WORDS = ['partition', 'slow', 'lose', 'fill', 'throw', 'heal', 'faults', 'flip'] as const;
 export type FaultWord = (typeof FAULT_WORDS)[number];
 
 /** True for an admin word about faults. */
@@ -44,6 +45,13 @@ export class FaultInjection {
   readonly #disk: FaultyFiles;
   readonly #files: Files;
   readonly #data: string;
+  /** The operation that throws, if any. */
+  #throwing: Declared | undefined;
+
+  /** For state machines: throws after the handler of the chosen operation has changed the state, as a bug might. */
+  readonly afterOperation = (number: number): void => {
+    if (number === this.#throwing?.operation.number) throw new Error(`injected exception in ${this.#throwing.name}`);
+  };
 
   constructor({ links, disk, files, data }: Breakable) {
     this.links = links;
@@ -57,6 +65,7 @@ export class FaultInjection {
     const rows: Fault[] = this.links.peers().flatMap((peer) => this.#linkFaults(peer));
     if (this.#disk.full) rows.push(row({ fault: 'fill' }));
     if (this.#disk.sync_ms > 0) rows.push(row({ fault: 'slow', ms: this.#disk.sync_ms }));
+    if (this.#throwing !== undefined) rows.push(row({ fault: 'throw', operation: this.#throwing.name }));
     return rows;
   }
 
@@ -74,6 +83,9 @@ export class FaultInjection {
         break;
       case 'fill':
         this.#disk.full = true;
+        break;
+      case 'throw':
+        this.#throw(argument);
         break;
       case 'heal':
         this.#heal(argument);
@@ -105,11 +117,19 @@ export class FaultInjection {
     for (const peer of this.#peers(argument)) this.links.set(peer, { loss_percent });
   }
 
+  #throw(argument: Argument): void {
+    const name = named('operation', text(LIMITS.name_length_max), argument);
+    if (!Object.hasOwn(OPERATIONS, name))
+      throw new FieldError(`there is no operation ${name}; expected a name such as queue.produce or lock.acquire`);
+    this.#throwing = operationOf(OPERATIONS[name as OperationName].number);
+  }
+
   #heal(argument: Argument): void {
     for (const peer of this.#peers(argument)) this.links.heal(peer);
     if (argument['peers'] != null) return;
     this.#disk.full = false;
     this.#disk.sync_ms = 0;
+    this.#throwing = undefined;
   }
 
   #flip(argument: Argument, answer: Answer): void {

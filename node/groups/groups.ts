@@ -14,7 +14,7 @@ import type { RaftGroup } from '../raft/group.js';
 import { MultiRaft } from '../raft/multi.js';
 import type { Run } from '../raft/run.js';
 import type { GroupId, NodeId, Outgoing, Role } from '../raft/types.js';
-import { Replica } from '../replicas/replica.js';
+import { type IntegrityHooks, Replica } from '../replicas/replica.js';
 import type { SlowCommand } from '../replicas/slow-command.js';
 import { VALUES_TABLE, Values } from '../services/cache/entries.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
@@ -53,13 +53,16 @@ const UNWRITTEN_SHARE_MAX = 1 / 2;
 /** That is looked at again when a group has applied entries of this share of those bytes: a look asks all its tables, and takes longer than a small entry. */
 const LOOK_SHARE = 1 / 1024;
 
+/** Delay before the watchers of a group run again after one of them has thrown, ms. */
+const WATCHER_RETRY_MS = 1000;
+
 /** What a node's groups are made from. */
 export interface GroupsOptions extends CoreOptions {
   /** Number of shards. */
   readonly shards: number;
   /** Bytes of messages in memory. */
   readonly memory_budget: number;
-  /** Limits for the state machine of `c`. */
+  /** Limits for the state machines. */
   readonly limits?: MachineLimits;
 }
 
@@ -79,6 +82,7 @@ export interface GroupsHost {
   rowsBehind(group: GroupId, key: Buffer): IterableIterator<StoredRow>;
   /** Called when a version of a file was removed. */
   forgotten(version: Version): void;
+  readonly integrity?: IntegrityHooks;
 }
 
 /** A replica has a new role, term or leader. */
@@ -99,6 +103,8 @@ interface Hosted {
   dueAt: number;
   /** Up to so many applied bytes, its changed rows are known not to take too much. */
   roomUntil: number;
+  /** The watchers do not run before this monotonic time, ms. */
+  watchFrom: number;
 }
 
 /** The output of a turn. */
@@ -321,13 +327,15 @@ export class Groups {
     let more = false;
     for (const one of later.length === 0 ? first : [...first, ...later]) {
       const { replica } = one;
-      const before = replica.applied;
-      if (before < replica.raft.commit && this.#hasTooMuch(one)) replica.hold();
+      const { applied: before, suspended: wasSuspended } = replica;
+      // No checkpoint can begin while a replica replays, so waiting for one would never end.
+      if (before < replica.raft.commit && !replica.suspended && this.#hasTooMuch(one)) replica.hold();
       else if (replica.apply(until)) {
         more = true;
-        if (replica.applied !== before) advanced.push(one);
+        if (replica.applied !== before || wasSuspended) advanced.push(one);
       }
       if (replica.applied !== before) this.#moved = true;
+      if (wasSuspended && !replica.suspended) this.replaced();
       this.#logCache.look(replica.raft);
     }
     // Whoever had time in this turn, and needs more, comes last in the next one.
@@ -351,14 +359,29 @@ export class Groups {
     if (this.#isAllDue || now >= this.#dueAt)
       for (const one of this.#hosted) if (this.#isAllDue || now >= one.dueAt) this.#busy.add(one);
     this.#isAllDue = false;
-    for (const { replica, watchers } of this.#busy) {
-      for (const watcher of watchers) watcher.turn(now);
+    for (const one of this.#busy) {
+      const { replica } = one;
+      this.#runWatchers(one, now);
       replica.expire(now);
       replica.flush();
     }
     const { nextRound } = this.multi;
     this.multi.beat(now, this.busy());
     this.#hasBeaten = this.multi.nextRound !== nextRound;
+  }
+
+  // Watchers only read the state, so an exception in one of them is no reason to stop the replica.
+  #runWatchers(one: Hosted, now: number): void {
+    if (one.replica.stopped !== null || now < one.watchFrom) return;
+    for (const watcher of one.watchers) {
+      try {
+        watcher.turn(now);
+      } catch (error) {
+        if (this.#host.integrity === undefined) throw error;
+        this.#host.integrity.failed(`a leader task of ${one.replica.raft.id}`, error);
+        one.watchFrom = now + WATCHER_RETRY_MS;
+      }
+    }
   }
 
   /** Takes the output of all cores, and passes on the results of reads and the runs to load. */
@@ -402,7 +425,8 @@ export class Groups {
     for (const one of this.#busy) {
       const { replica, watchers } = one;
       one.dueAt = replica.deadline();
-      for (const watcher of watchers) one.dueAt = Math.min(one.dueAt, watcher.deadline());
+      if (replica.stopped === null)
+        for (const watcher of watchers) one.dueAt = Math.min(one.dueAt, Math.max(one.watchFrom, watcher.deadline()));
       this.#dueAt = Math.min(this.#dueAt, one.dueAt, replica.raft.deadline());
       if (!replica.stirs) this.#busy.delete(one);
     }
@@ -439,6 +463,7 @@ export class Groups {
       nextRound: () => this.multi.nextRound,
       wall: (one) => this.#host.wall(one),
       outdated: (one, version) => this.#host.outdated(one, version),
+      integrity: this.#host.integrity,
       self: options.self,
       trip: (member) => this.multi.trip(member),
       slowest: this.#slowest,
@@ -447,7 +472,7 @@ export class Groups {
       },
     });
     this.#replicas.set(id, replica);
-    const hosted: Hosted = { replica, watchers: watchersOf(replica), dueAt: 0, roomUntil: 0 };
+    const hosted: Hosted = { replica, watchers: watchersOf(replica), dueAt: 0, roomUntil: 0, watchFrom: 0 };
     this.#hosted.push(hosted);
     stir();
     return replica;
@@ -482,7 +507,7 @@ export class Groups {
     const values = new Values(rowsOf(VALUES));
     this.#messages.set(id, [messages, values]);
     const tables = new Tables(undefined, (table) => new GroupRows(this.#host, id, prefixOf(table)));
-    return shardMachine(id, tables, {}, messages, values, this.counts);
+    return shardMachine(id, tables, this.#limits, messages, values, this.counts);
   }
 
   /** The lowest fencing token that any client can have, as far as this node knows. */

@@ -83,8 +83,9 @@ export class SessionWatch {
   /** Called at the end of each turn. */
   turn(): void {
     const { raft } = this.#replica;
-    if (!raft.settled || this.#replica.known < raft.commit) {
-      if (!raft.leads) this.#stop();
+    if (!raft.settled || this.#replica.known < raft.commit || this.#replica.stopped !== null) {
+      // A stopped replica accepts no keepalives, so all TTLs must begin again when it resumes.
+      if (!raft.leads || this.#replica.stopped !== null) this.#stop();
       return;
     }
     this.#begin();

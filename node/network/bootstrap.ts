@@ -15,7 +15,7 @@
  * their fellow members, with incarnations, from the cluster's own map (`learn`).
  */
 import { ConcordError } from '../../protocol/errors.js';
-import type { Identity } from '../storage/identity.js';
+import type { Identity, SkippedEntry } from '../storage/identity.js';
 
 /** What a peer tells about itself in its hello, welcome or introduction. */
 export interface Introduction {
@@ -85,6 +85,11 @@ export class Bootstrap {
   repaired(group: string): void {
     const { repairing } = this.#identity;
     this.#identity = { ...this.#identity, repairing: repairing.filter((one) => one !== group) };
+  }
+
+  /** Replaces the list of skipped log entries. */
+  skip(skipped: readonly SkippedEntry[]): void {
+    this.#identity = { ...this.#identity, skipped };
   }
 
   /** Notes the present start of a member. False when it is known already, or will be saved with the next step. */

@@ -201,7 +201,12 @@ export class ClientConnection implements Client {
     try {
       this.connection.send(message);
     } catch (error) {
-      if (!(error instanceof ConcordError) || !('correlation' in message)) throw error;
+      if (!(error instanceof ConcordError)) throw error;
+      // After a reconnect, the client requests the outcome that this push had, and gets the error as a response.
+      if (!('correlation' in message)) {
+        this.connection.refuse(error.code, error.message);
+        return;
+      }
       // A reply may be about a command that has taken effect.
       const definite = error.definite && message.kind !== 'reply';
       this.connection.send({ ...failureOf(error), kind: 'failure', correlation: message.correlation, definite });

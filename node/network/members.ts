@@ -7,7 +7,7 @@ import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/m
 import { ENTRIES_VERSION } from '../raft/run.js';
 import type { Newcomer } from '../services/entry.js';
 import { OlderCopyError } from '../storage/errors.js';
-import type { Identity } from '../storage/identity.js';
+import type { Identity, SkippedEntry } from '../storage/identity.js';
 import { isOlderCopy } from '../storage/starts.js';
 import type { World } from '../world/world.js';
 import { Bootstrap, type Introduction, isComplete, type MemberFacts } from './bootstrap.js';
@@ -286,6 +286,12 @@ export class Members {
   /** The data of a group is no longer damaged. `done` is called when that is recorded. */
   repaired(group: string, done: () => void): void {
     this.#bootstrap.repaired(group);
+    this.#remember(done);
+  }
+
+  /** Persists the list of skipped log entries, then calls `done`. */
+  saveSkipped(skipped: readonly SkippedEntry[], done: () => void): void {
+    this.#bootstrap.skip(skipped);
     this.#remember(done);
   }
 

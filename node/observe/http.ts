@@ -16,13 +16,16 @@ export interface Watched {
   readonly metrics: { readonly series: readonly Series[] };
   /** Why it is not ready; null when it is. */
   unready(): string | null;
+  /** Reports an exception. */
+  failed(what: string, error: unknown): void;
 }
 
 /** Starts the server. `node` returns null while the node is starting or stopping. If the port is taken, the server emits `error`. */
 export function serveHttp(address: string, node: () => Watched | null): Server {
   const limits = { requestTimeout: REQUEST_MS_MAX, headersTimeout: REQUEST_MS_MAX, connectionsCheckingInterval: 1000 };
   const server = createServer(limits, ({ method = '', url = '' }, response) => {
-    if (method === 'GET' || method === 'HEAD') answer(url, node(), response);
+    const watched = node();
+    if (method === 'GET' || method === 'HEAD') guarded(watched, response, () => answer(url, watched, response));
     else tell(response.setHeader('allow', 'GET, HEAD').setHeader('connection', 'close'), 405, 'only GET and HEAD');
   });
   server.maxConnections = CONNECTIONS_MAX;
@@ -38,7 +41,18 @@ function answer(url: string, node: Watched | null, response: ServerResponse): vo
     tell(response, unready === null ? 200 : 503, unready === null ? 'ok' : `not ready: ${unready}`);
   else if (path !== '/metrics') tell(response, 404, 'there are /metrics, /healthz and /readyz');
   else if (node === null) tell(response, 503, `no metrics: ${unready}`);
-  else tellInSlices(response.writeHead(200, { 'content-type': CONTENT_TYPE }), exposition(node.metrics.series));
+  else tellInSlices(node, response.setHeader('content-type', CONTENT_TYPE), exposition(node.metrics.series));
+}
+
+/** An exception fails only this request. A response that has begun is aborted, so that it is not taken for complete. */
+function guarded(node: Watched | null, response: ServerResponse, respond: () => void): void {
+  try {
+    respond();
+  } catch (error) {
+    node?.failed('an HTTP request', error);
+    if (response.headersSent) response.destroy();
+    else tell(response, 500, "INTERNAL: a bug in Concord failed this request; see the node's log");
+  }
 }
 
 function tell(response: ServerResponse, status: number, text: string): void {
@@ -47,7 +61,7 @@ function tell(response: ServerResponse, status: number, text: string): void {
 }
 
 /** Sends the metrics in parts, so that clients do not wait while thousands of values are formatted. */
-function tellInSlices(response: ServerResponse, parts: Iterator<string>): void {
+function tellInSlices(node: Watched, response: ServerResponse, parts: Iterator<string>): void {
   const end = performance.now() + SLICE_MS;
   let text = '';
   do {
@@ -60,6 +74,6 @@ function tellInSlices(response: ServerResponse, parts: Iterator<string>): void {
   } while (performance.now() < end);
   response.write(text);
   setImmediate(() => {
-    if (!response.destroyed) tellInSlices(response, parts);
+    if (!response.destroyed) guarded(node, response, () => tellInSlices(node, response, parts));
   });
 }

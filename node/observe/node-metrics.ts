@@ -9,6 +9,7 @@ import type { Histogram } from '../counts/histogram.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Disk } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
+import type { Integrity } from '../integrity/integrity.js';
 import type { Network } from '../network/network.js';
 import { HELD_KINDS } from '../raft/durability.js';
 import { lastOf } from '../raft/run.js';
@@ -38,6 +39,7 @@ export interface Parts {
   readonly disk: Disk;
   readonly log: Log;
   readonly keeper: StateKeeper;
+  readonly integrity: Integrity;
   readonly network: Network;
   readonly cache: History;
   readonly files: NodeFiles;
@@ -66,6 +68,7 @@ export function nodeMetrics(parts: Parts): Metrics {
     addHoldings(metrics, replica);
   }
   addKept(metrics, parts);
+  addIntegrity(metrics, parts);
   metrics.add('sessions_expired_total', {}, () => parts.groups.watch.expired);
   addLocks(metrics, parts.groups);
   addQueues(metrics, parts.groups);
@@ -250,6 +253,18 @@ function addKept(metrics: Metrics, { groups, keeper }: Parts): void {
   metrics.add('snapshot_received_bytes_total', {}, () => receiver.receivedBytes);
   for (const part of ['log', 'base'] as const)
     metrics.add('damage_found_total', { part }, () => damaged.filter((one) => one.part === part).length);
+}
+
+function addIntegrity(metrics: Metrics, { groups, integrity }: Parts): void {
+  for (const replica of groups.replicas()) {
+    const labels = { group: replica.raft.id };
+    const status = () => (groups.takesPart(replica) ? integrity.statusOf(replica) : {});
+    metrics.add('replica_stopped', labels, () => Number(status().stopped !== undefined));
+    metrics.add('replicas_differ', labels, () => Number(status().differs !== undefined));
+  }
+  metrics.add('replica_comparisons_total', {}, () => integrity.comparisons.completed);
+  metrics.add('replica_rebuilds_total', {}, () => integrity.stops.rebuilds);
+  metrics.add('internal_errors_total', {}, () => integrity.internalErrors);
 }
 
 function messageMemory(groups: Groups): number {

@@ -14,6 +14,7 @@ import type { StateKeeper } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Network } from '../network/network.js';
+import type { Replica } from '../replicas/replica.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { Queues } from '../services/queues/queues.js';
 import type { Sessions } from '../services/sessions.js';
@@ -29,6 +30,7 @@ export interface NodeFacts {
   readonly version: string;
   readonly pid: number;
   readonly members: readonly (readonly [id: string, address: string])[];
+  integrityOf(replica: Replica): Pick<GroupState, 'stopped' | 'differs'>;
   /** Since its start, ms. */
   readonly started_ms: number;
   readonly cache: CacheState;
@@ -91,6 +93,7 @@ export function nodeState(
       voters: configuration.voters,
       learners: configuration.learners,
       aim: aim?.voters ?? null,
+      ...facts.integrityOf(replica),
     };
   }
   const leadsC = groups.coordination.raft.leads;

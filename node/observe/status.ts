@@ -23,14 +23,20 @@ interface Subscriber {
 /** Keys that move with the clock alone: they ride along in a group that has news, but are no news by themselves. */
 const CLOCKS = new Set(['started_ms', 'since_ms']);
 
+/** Differs from the text of every value. */
+const NOT_SENT = '?';
+
 export class StatusFeed {
   readonly #snapshot: () => NodeState;
+  readonly #failed: (error: unknown) => void;
   readonly #subscribers = new Map<Watcher, Subscriber>();
   /** Something that the state shows may have changed, and no subscriber was told to look. */
   #touched = false;
 
-  constructor(snapshot: () => NodeState) {
+  /** `failed` is called with an exception that has prevented a push. */
+  constructor(snapshot: () => NodeState, failed: (error: unknown) => void = rethrow) {
     this.#snapshot = snapshot;
+    this.#failed = failed;
   }
 
   /** Begins, changes or (0) ends a subscription; the first push holds everything. */
@@ -63,12 +69,19 @@ export class StatusFeed {
     for (const [watcher, subscriber] of this.#subscribers) {
       if (!subscriber.behind || now < dueAt(subscriber)) continue;
       subscriber.behind = false;
-      parts ??= partsOf(this.#snapshot());
-      const delta = differences(parts, subscriber.sent);
-      if (Object.keys(delta).length === 0) continue;
-      const whole = subscriber.sequence === 0;
+      try {
+        parts ??= partsOf(this.#snapshot());
+        const delta = differences(parts, subscriber.sent);
+        if (Object.keys(delta).length === 0) continue;
+        const sequence = subscriber.sequence + 1;
+        watcher.send({ kind: 'status', sequence, whole: sequence === 1, state: delta });
+        subscriber.sequence = sequence;
+      } catch (error) {
+        // The next push must repeat what this one did not deliver. The keys stay, so that removed groups are noticed.
+        for (const key of subscriber.sent.keys()) subscriber.sent.set(key, NOT_SENT);
+        this.#failed(error);
+      }
       subscriber.sentAt = now;
-      watcher.send({ kind: 'status', sequence: ++subscriber.sequence, whole, state: delta });
     }
   }
 
@@ -79,6 +92,10 @@ export class StatusFeed {
       if (subscriber.behind) deadline = Math.min(deadline, dueAt(subscriber));
     return deadline;
   }
+}
+
+function rethrow(error: unknown): never {
+  throw error;
 }
 
 function dueAt({ sentAt, interval_ms }: Subscriber): number {

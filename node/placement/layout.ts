@@ -24,7 +24,7 @@ export class Layout {
     plan: MapPlan,
     groups: Groups,
     network: Network,
-    state: { repairs(id: NodeId): number; isStopping(id: NodeId): boolean },
+    state: { repairs(id: NodeId): number; mustNotLead(id: NodeId): boolean },
     now: () => number,
   ) {
     this.#self = self;
@@ -48,7 +48,7 @@ export class Layout {
       mayLead: (id) =>
         id === self ||
         (network.members.ready().includes(id) &&
-          !state.isStopping(id) &&
+          !state.mustNotLead(id) &&
           !groups.coordination.raft.isCutOff(id, now())),
       shards: () => groups.shards(),
       since: (group) => groups.since(group),

@@ -7,6 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { clip } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
+import type { ReplicaStop } from '../../protocol/node-state.js';
 import { CACHE } from '../../protocol/services/cache.js';
 import type { ReplicaCounts } from '../counts/replica-counts.js';
 import type { Slowest } from '../counts/slowest.js';
@@ -16,8 +17,8 @@ import type { RaftGroup } from '../raft/group.js';
 import { eachEntry, lastOf, type Run } from '../raft/run.js';
 import type { ReadResult } from '../raft/state.js';
 import type { Proposal } from '../raft/types.js';
-import { tickEntry } from '../services/entry.js';
-import { explainEntry } from '../services/explain.js';
+import { ENTRY_KINDS, tickEntry } from '../services/entry.js';
+import { explainEntry, operationNameOf } from '../services/explain.js';
 import type { Applied, GroupMachine } from '../services/group-machine.js';
 import type { Coming, LogPosition, Outcome } from '../services/machine.js';
 import { RULES_V4 } from '../services/rules.js';
@@ -27,6 +28,7 @@ import { DateTeller, type Told } from './date-teller.js';
 import { Gathering, type InHand } from './gathering.js';
 import { InOrder } from './in-order.js';
 import { isAwaited, type SlowCommand, slowWaits } from './slow-command.js';
+import { isContainable, stopOf, stoppedError } from './stop.js';
 import { Watchers } from './watchers.js';
 
 /** Entries that are applied in one turn. The rest waits for the next turn, so that heartbeats get through during a long replay. */
@@ -83,6 +85,20 @@ interface Confirmed extends Asked {
   readonly isLast: boolean;
 }
 
+/** What a replica reports to the modules in integrity/, and asks of them. */
+export interface IntegrityHooks {
+  /** The replica has stopped. `error` is the exception, if there was one. */
+  stopped(replica: Replica, error: unknown): void;
+  /** Reports an exception that has not changed any state. */
+  failed(what: string, error: unknown): void;
+  /** True if an operator has skipped that entry. */
+  isSkipped(group: string, at: LogPosition): boolean;
+  /** The replica has just applied a digest entry. */
+  digest(replica: Replica, at: LogPosition): void;
+  /** Fault injection: see `GroupMachine.afterOperation`. */
+  readonly afterOperation?: ((operation: number) => void) | undefined;
+}
+
 /** What a replica needs from its node. */
 export interface ReplicaHost {
   now(): number;
@@ -99,6 +115,8 @@ export interface ReplicaHost {
   outdated(raft: RaftGroup, version: number): string;
   /** An entry has been applied. */
   applied(replica: Replica, applied: Applied): void;
+  /** Events for stopped replicas and comparisons. */
+  readonly integrity?: IntegrityHooks | undefined;
   readonly self: string;
   /** How long a message to a member and its answer take together, ms. */
   trip(member: string): number;
@@ -116,6 +134,12 @@ export class Replica {
   appliedBytes = 0;
   /** True while the state machine gets another state: then the replica applies and answers nothing. */
   #suspended = false;
+  /** Set while the replica applies no new entries, answers no reads and accepts no proposals. */
+  #stop: ReplicaStop | null = null;
+  /** The last entry that a discarded state had. Until the machine has replayed up to it, its state must not be used. */
+  #replayTo = 0;
+  /** No entry is applied before this monotonic time, ms; 0 if there is no pause. */
+  #pausedUntil = 0;
   /** Runs that are being read from disk to be applied. */
   #loading = new Set<Run>();
   #queue: Queued[] = [];
@@ -147,17 +171,18 @@ export class Replica {
     this.#machine = machine;
     this.counts = counts;
     this.#host = host;
+    this.#injectFaults();
   }
 
   /** Index of the last applied entry. */
   get applied(): number {
-    return this.#applied;
+    return Math.max(this.#applied, this.#replayTo);
   }
 
   /** True when the replica has had an event that the end of the turn has to deal with. */
   get stirs(): boolean {
     const hasCome = this.#queue.length > 0 || this.#came.length > 0;
-    return hasCome || this.raft.stirred || this.#applied < this.raft.commit;
+    return hasCome || this.raft.stirred || this.#applied < this.#applyTo;
   }
 
   /** Commands that were proposed and not answered. */
@@ -193,17 +218,18 @@ export class Replica {
   suspend(machine: GroupMachine): void {
     this.#suspended = true;
     this.#machine = machine;
+    this.#injectFaults();
     // What is being read for the old machine may have been removed from the log: then it never arrives.
     this.#loading = new Set();
   }
 
   get suspended(): boolean {
-    return this.#suspended;
+    return this.#suspended || this.#applied < this.#replayTo;
   }
 
   /** The entry as of which the state may be read; 0 while it is being replaced. */
   get known(): number {
-    return this.#suspended ? 0 : this.#applied;
+    return this.suspended ? 0 : this.#applied;
   }
 
   /** The state machine has the state as of `index`. */
@@ -213,8 +239,69 @@ export class Replica {
     this.#host.wake();
   }
 
+  /** Why the replica is stopped; null if it is not. */
+  get stopped(): ReplicaStop | null {
+    return this.#stop;
+  }
+
+  /** Stops the state machine and fails all requests. The consensus core continues to replicate and to vote. */
+  stop(stop: ReplicaStop, error?: unknown): void {
+    this.#stop = stop;
+    this.#replayTo = this.applied;
+    const definite = stoppedError(this.raft.id, stop, true);
+    for (const { waiter } of this.#queue.splice(0)) if (waiter !== null) this.#giveUp(waiter, definite);
+    this.#queuedBytes = 0;
+    this.#dropClients(stoppedError(this.raft.id, stop, false));
+    const reads = [...this.#came.splice(0), ...[...this.#asked.values()].flat(), ...this.#confirmed.splice(0)];
+    this.#asked.clear();
+    this.#askedCount = 0;
+    for (const { done } of reads) done(definite);
+    this.#host.integrity?.stopped(this, error);
+    this.#host.wake();
+  }
+
+  /** Stops the replica because of an exception outside of an entry. Rethrows errors that must stop the node. */
+  fail(cause: 'rows' | 'state', error: unknown): void {
+    if (!isContainable(error)) throw error;
+    this.suspend(this.#machine);
+    this.stop(stopOf(cause, { index: this.applied, term: this.raft.log.termAt(this.applied) ?? 0 }, error), error);
+  }
+
+  /** Ends a stop, because the state was replaced or the entry is skipped. */
+  restart(): void {
+    this.#stop = null;
+    this.#host.wake();
+  }
+
+  /** Applies no entries until that monotonic time, ms. 0 ends the pause. */
+  pause(until: number): void {
+    this.#pausedUntil = until;
+    this.#host.wake();
+  }
+
+  /** The last entry that may be applied now. */
+  get #applyTo(): number {
+    return this.#stop === null ? this.raft.commit : this.#replayTo;
+  }
+
+  /** True while the state is complete and follows the log. */
+  get #isRunning(): boolean {
+    return this.#stop === null && !this.suspended;
+  }
+
+  #injectFaults(): void {
+    const inject = this.#host.integrity?.afterOperation;
+    if (inject === undefined) return;
+    // Entries that are replayed were applied before the fault was injected.
+    this.#machine.afterOperation = (operation) => this.suspended || inject(operation);
+  }
+
   /** Queues a proposal for the end of the turn. */
   propose(proposal: Proposal, waiter: Waiter | null): void {
+    if (this.#stop !== null) {
+      if (waiter !== null) this.#giveUp(waiter, stoppedError(this.raft.id, this.#stop, true));
+      return;
+    }
     this.#queue.push({ proposal, waiter });
     this.#queuedBytes += proposal.payload.length;
     if (waiter !== null && waiter.session !== 0) this.#attached.add(waiter.session, waiter.client);
@@ -223,7 +310,7 @@ export class Replica {
 
   /** A command has been proposed. Caches that hold lines which it needs are told before it is committed, so that they give them back meanwhile. */
   foretell(command: Coming): void {
-    if (this.raft.leads && !this.#suspended) this.#watchers.tell(this.#machine.foresee(command));
+    if (this.raft.leads && this.#isRunning) this.#watchers.tell(this.#machine.foresee(command));
   }
 
   /**
@@ -235,8 +322,12 @@ export class Replica {
       done(new ConcordError('OVERLOADED', `too many reads of ${this.raft.id} wait`));
       return;
     }
+    if (this.#stop !== null) {
+      done(stoppedError(this.raft.id, this.#stop, true));
+      return;
+    }
     // A leader is asked because nobody else may answer. All others answer sooner than a state is replaced.
-    if (this.#suspended && !this.raft.leads) {
+    if (this.suspended && !this.raft.leads) {
       done(new ConcordError('NO_LEADER', `this node does not have the state of ${this.raft.id} yet`));
       return;
     }
@@ -327,7 +418,7 @@ export class Replica {
       this.#askedCount -= asked.length;
       for (const one of asked) {
         if (refused) one.done(this.#unconfirmed(one.deadline));
-        else if (index <= this.#applied && !this.#suspended) one.done(null);
+        else if (index <= this.#applied && !this.suspended) one.done(null);
         else this.#catchUp(one, index);
       }
     }
@@ -343,14 +434,15 @@ export class Replica {
   /** Role, term or leader have changed. When this node has lost its leadership, clients that wait are told at once. */
   onChange(): void {
     const leads = this.raft.leads;
-    if (this.#led && !leads) {
-      const lost = new ConcordError('NOT_LEADER', undefined, { definite: false });
-      for (const waiter of this.#waiters.clear()) this.#giveUp(waiter, lost);
-      this.#attached.clear();
-      this.#watchers.clear();
-      this.#tickProposed = false;
-    }
+    if (this.#led && !leads) this.#dropClients(new ConcordError('NOT_LEADER', undefined, { definite: false }));
     this.#led = leads;
+  }
+
+  #dropClients(error: ConcordError): void {
+    for (const waiter of this.#waiters.clear()) this.#giveUp(waiter, error);
+    this.#attached.clear();
+    this.#watchers.clear();
+    this.#tickProposed = false;
   }
 
   /** Fails reads whose deadline has passed. */
@@ -382,13 +474,13 @@ export class Replica {
   /** Monotonic time at which this replica wants a turn: for the deadline of a read, or because cluster time makes something due. */
   deadline(): number {
     let deadline = this.#expireAt;
-    if (this.raft.leads && !this.#tickProposed && !this.#suspended) {
+    if (this.raft.leads && !this.#tickProposed && this.#isRunning) {
       const due = this.#dueAt();
       if (due < Number.POSITIVE_INFINITY)
         deadline = Math.min(deadline, this.#host.now() + Math.max(TICK_MS_MIN, due - this.time));
     }
     if (this.#queue.length > 0) deadline = Math.min(deadline, this.#gathering.until, this.#host.now() + TICK_MS_MIN);
-    return deadline;
+    return this.#pausedUntil > this.#host.now() ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
   /** A connection is closed: nothing more is sent to it. */
@@ -409,9 +501,9 @@ export class Replica {
       return false;
     }
     let budget = APPLY_ENTRIES_MAX;
-    const commit = this.raft.commit;
-    const now = this.#applied < commit ? this.#host.now() : 0;
-    while (this.#applied < commit && budget > 0 && this.#loading.size === 0 && this.#host.now() < until) {
+    const now = this.#applied < this.#applyTo ? this.#host.now() : 0;
+    if (now >= this.#pausedUntil) this.#pausedUntil = 0;
+    while (this.#canApply() && budget > 0 && this.#host.now() < until) {
       const run = this.raft.log.runAt(this.#applied + 1);
       if (run === undefined) break;
       if (run.bytes === null) {
@@ -419,19 +511,25 @@ export class Replica {
         break;
       }
       const from = this.#applied + 1;
-      const to = Math.min(commit, lastOf(run), from + Math.min(budget, APPLY_TOGETHER) - 1);
+      const to = Math.min(this.#applyTo, lastOf(run), from + Math.min(budget, APPLY_TOGETHER) - 1);
       const { term } = run;
-      eachEntry(run.bytes, from, to, (index, entry, time, version) =>
-        this.#applyEntry(entry, { index, term, time, version }, now),
-      );
-      const count = to - from + 1;
+      eachEntry(run.bytes, from, to, (index, entry, time, version) => {
+        // The previous entry may have stopped or paused the replica.
+        if (!this.#suspended && this.#pausedUntil === 0) this.#applyEntry(entry, { index, term, time, version }, now);
+      });
+      const count = this.#applied - from + 1;
       budget -= count;
       this.counts.applied += count;
       this.appliedBytes += (run.size * count) / run.count;
     }
     this.raft.applied(this.#applied);
-    this.#release();
-    return this.#applied < commit && this.#loading.size === 0;
+    if (this.#stop !== null && this.#applied === this.#replayTo) this.hold();
+    if (!this.suspended) this.#release();
+    return this.#canApply();
+  }
+
+  #canApply(): boolean {
+    return this.#applied < this.#applyTo && this.#loading.size === 0 && !this.#suspended && this.#pausedUntil === 0;
   }
 
   // Reads the run at `index`, and the next ones that are not in memory either: so a log of many small runs is soon applied.
@@ -448,10 +546,17 @@ export class Replica {
   }
 
   #applyEntry(entry: Buffer, at: LogPosition, now: number): void {
+    if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) {
+      this.#applied = at.index;
+      return;
+    }
+    const applied = this.#execute(entry, at);
+    if (applied === undefined) return;
     this.#applied = at.index;
-    if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) return;
-    const applied = this.#machine.applyEntry(entry, at);
+    // A replayed entry has had all its effects outside of the state machine.
+    if (at.index <= this.#replayTo) return;
     this.#tickProposed = false;
+    if (entry[0] === ENTRY_KINDS.digest) this.#host.integrity?.digest(this, at);
     // Tell the client that waited for a lock first: it can go on, while the other one only learns that the lock was given back.
     if (this.#led)
       for (const settled of applied.settled) {
@@ -475,6 +580,22 @@ export class Replica {
       this.#watchers.delete(session);
     }
     waiter?.client.letGo();
+  }
+
+  /** Applies an entry to the state machine. Returns undefined if that threw, which stops the replica. */
+  #execute(entry: Buffer, at: LogPosition): Applied | undefined {
+    const isSkipped = this.#host.integrity?.isSkipped(this.raft.id, at) === true;
+    try {
+      return isSkipped ? this.#machine.skipEntry(entry, at) : this.#machine.applyEntry(entry, at);
+    } catch (error) {
+      // Skipping cannot cure an entry that is skipped already, and must not undo one that has succeeded before.
+      if (isSkipped || at.index <= this.#replayTo || !isContainable(error)) this.fail('state', error);
+      else {
+        this.suspend(this.#machine);
+        this.stop(stopOf('entry', at, error, operationNameOf(entry)), error);
+      }
+      return undefined;
+    }
   }
 
   #noteSlow({ operation, session, since }: Waiter, entry: Buffer, index: number, now: number): void {
@@ -537,12 +658,17 @@ export class Replica {
     const isBehind = machine.dates.dated
       ? this.#dates.isSet
       : machine.waitsForDate && this.outdated(DATES_SINCE) === '';
-    return isBehind ? time : Math.min(machine.deadline(time, wall), machine.quietUntil());
+    try {
+      return isBehind ? time : Math.min(machine.deadline(time, wall), machine.quietUntil());
+    } catch (error) {
+      this.fail('state', error);
+      return Number.POSITIVE_INFINITY;
+    }
   }
 
   /** True when time alone has made something due, and no proposed entry covers it. */
   #isDue(): boolean {
-    if (!this.raft.settled || this.#tickProposed || this.#suspended || this.#applied < this.raft.commit) return false;
+    if (!this.raft.settled || this.#tickProposed || !this.#isRunning || this.#applied < this.raft.commit) return false;
     return this.#dueAt() <= this.time;
   }
 

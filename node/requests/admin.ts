@@ -1,9 +1,10 @@
-/** Questions to and orders for one node: `status`, `log`, `transfer`, `trace`, `sessions`, `metrics`, `ring`, `cache`, `lines`, `evict`, `verify`, `repair`, `scrub`, `backup`, `invited`, `certificate`. Not part of any replicated state. */
+/** Questions to and orders for one node: `status`, `log`, `transfer`, `trace`, `sessions`, `metrics`, `ring`, `cache`, `lines`, `evict`, `verify`, `repair`, `scrub`, `backup`, `invited`, `certificate`, `compare`, `skip`. Not part of any replicated state. */
 import { ConcordError } from '../../protocol/errors.js';
-import { FieldError, orNull, text, u53 } from '../../protocol/fields.js';
+import { FieldError, flag, orNull, text, u53 } from '../../protocol/fields.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { MessageOf } from '../../protocol/messages.js';
+import type { ComparisonResult } from '../../protocol/node-state.js';
 import type { Told } from '../../protocol/told.js';
 import { isCacheWord } from '../cache/orders.js';
 import { type FaultInjection, type FaultWord, isFaultWord } from '../faults/injection.js';
@@ -13,7 +14,9 @@ import { eachEntry, lastOf, type Run } from '../raft/run.js';
 import { CONFIGURATION, NOOP } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { explainEntry } from '../services/explain.js';
+import type { SkippedEntry } from '../storage/identity.js';
 import { INVITED } from './needs.js';
+import { withLeader } from './redirects.js';
 
 /** Rows of one `log` answer. */
 const LOG_ROWS_MAX = 500;
@@ -33,6 +36,16 @@ export interface AdminHost {
   load(run: Run, done: (bytes: Buffer | null) => void): void;
   /** Index of the newest flushed checkpoint of a group; 0 while there is none. */
   checkpoint(group: string): number;
+  /** Reports an exception, and returns the error for the request that caused it. */
+  failed(what: string, error: unknown): ConcordError;
+  /** Compares the replicas of a group that this node leads. `deadline`: monotonic ms. @throws ConcordError */
+  compare(
+    replica: Replica,
+    deadline: number,
+    done: (error: ConcordError | null, result: ComparisonResult | null) => void,
+  ): void;
+  /** Skips the entry at which the replicas of a group have stopped. @throws ConcordError INVALID */
+  skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void;
   status(): unknown;
   /** Rows of `sessions` whose ids are greater than `after`, as many as one answer holds; the leader of `c` knows them. */
   sessions(after: number): unknown;
@@ -124,6 +137,12 @@ export class Admin {
         case 'trace':
           this.#trace(client, correlation, argument);
           break;
+        case 'compare':
+          this.#compare(client, correlation, argument, message.deadline_ms);
+          break;
+        case 'skip':
+          this.#skip(client, correlation, argument);
+          break;
         case 'transfer':
           this.#transfer(client, correlation, argument, Math.min(message.deadline_ms, TRANSFER_MS_MAX));
           break;
@@ -160,7 +179,7 @@ export class Admin {
     if (error instanceof FieldError)
       fail(client, correlation, new ConcordError('INVALID', `${word}: ${error.message}`));
     else if (error instanceof ConcordError) fail(client, correlation, error);
-    else throw error;
+    else fail(client, correlation, this.#host.failed(word, error));
   }
 
   /** Looks at transfers that are under way. Called at the end of each turn. */
@@ -196,6 +215,27 @@ export class Admin {
       else client.answer({ kind: 'answer', correlation, value });
       this.#host.broken?.(word);
     });
+  }
+
+  #compare(client: Client, correlation: number, argument: Record<string, unknown>, deadline_ms: number): void {
+    const replica = this.#led(groupText.check(argument['group']));
+    const notLeader = () => this.#host.notLeader(replica);
+    this.#host.compare(replica, this.#host.now() + deadline_ms, (error, result) => {
+      if (error !== null) fail(client, correlation, withLeader(error, notLeader));
+      else client.answer({ kind: 'answer', correlation, value: { group: replica.raft.id, ...result } });
+    });
+  }
+
+  #skip(client: Client, correlation: number, argument: Record<string, unknown>): void {
+    const replica = this.#replica(groupText.check(argument['group']));
+    const operation = replica.stopped?.operation;
+    this.#host.skip(
+      replica,
+      u53.check(argument['index']),
+      flag.check(argument['force'] ?? false),
+      ([group, index, term]) =>
+        client.answer({ kind: 'answer', correlation, value: { group, index, term, operation } }),
+    );
   }
 
   #transfer(client: Client, correlation: number, argument: Record<string, unknown>, deadline_ms: number): void {

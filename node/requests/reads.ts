@@ -4,6 +4,7 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
+import { operationOf } from '../../protocol/operations.js';
 import { CACHE } from '../../protocol/services/cache.js';
 import { OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
@@ -20,6 +21,8 @@ const KEEPALIVE_MS_MAX = 5000;
 export interface ReadHost {
   now(): number;
   notLeader(replica: Replica): ConcordError;
+  /** Reports an exception, and returns the error for the request that caused it. */
+  failed(what: string, error: unknown): ConcordError;
 }
 
 export class Reads {
@@ -57,10 +60,22 @@ export class Reads {
     replica.confirm(since + message.deadline_ms, (error) => {
       const traced = client.traced(correlation);
       if (traced !== undefined) traced.by = this.#groups.confirmer(replica);
-      if (error !== null) refuse(this.#unconfirmed(replica, error));
-      else this.#groups.reads.count(operation, replica.answer(client, message) ? OUTCOMES.done : OUTCOMES.refused);
+      const failure = error === null ? this.#answer(replica, client, message) : this.#unconfirmed(replica, error);
+      if (failure !== undefined) refuse(failure);
       replica.counts.readTimes.recordMs(this.#host.now() - since);
     });
+  }
+
+  /** Returns the error for the client if the read has thrown. */
+  #answer(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
+    const { operation } = message;
+    try {
+      this.#groups.reads.count(operation, replica.answer(client, message) ? OUTCOMES.done : OUTCOMES.refused);
+      return undefined;
+    } catch (error) {
+      const { code, message: text } = this.#host.failed(operationOf(operation)?.name ?? 'a read', error);
+      return new ConcordError(code, text, { definite: true });
+    }
   }
 
   /** A client's session lives. */

@@ -23,6 +23,8 @@ export interface Serving {
   readonly status: { subscribe(connection: Connection, interval_ms: number): void };
   readonly cache: NodeCache;
   readonly files: NodeFiles;
+  /** Reports an exception, and returns the error for the request that caused it. */
+  failed(what: string, error: unknown): ConcordError;
   /** Why no group can be asked now, or null. */
   unfit(): ConcordError | null;
   /** Why files are better asked of another node, or null. */
@@ -76,6 +78,18 @@ export function serve(serving: Serving, client: ClientConnection, message: Messa
 }
 
 function carryOut(serving: Serving, client: ClientConnection, message: Message): void {
+  try {
+    dispatch(serving, client, message);
+  } catch (error) {
+    fail(
+      client,
+      'correlation' in message ? message.correlation : 0,
+      serving.failed(`a ${message.kind} request`, error),
+    );
+  }
+}
+
+function dispatch(serving: Serving, client: ClientConnection, message: Message): void {
   const { groups, reads, commands, admin, status } = serving;
   const refused = client.login && 'correlation' in message ? refusalOf(groups, client.login, message) : null;
   if (refused !== null && 'correlation' in message) {

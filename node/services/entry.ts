@@ -22,6 +22,8 @@ export const ENTRY_KINDS = {
   date: 22,
   /** Next times of schedules with cron expressions: [date, [[queue, name, `made`, next date or 0 for never]...]], dates in ms since 1970. In shards. Version 3. */
   plan: 23,
+  /** Has no content: every replica computes a digest of its state as of this entry (digest.ts). Version 4. */
+  digest: 24,
   /** The cluster has its first members: [full name, number of shards, copies of each, [newcomers]]. This and the following in group `c`. */
   found: 32,
   /** Shards should have other replicas: [moves]. */
@@ -53,7 +55,7 @@ export type Entry =
   | { readonly kind: 'firstCommand'; readonly alive: number; readonly envelope: Envelope }
   | { readonly kind: 'sweep'; readonly horizon: number; readonly sessions: readonly number[] }
   | { readonly kind: 'expire'; readonly sessions: readonly number[] }
-  | { readonly kind: 'tick' }
+  | { readonly kind: 'tick' | 'digest' }
   | { readonly kind: 'fences'; readonly floor: number }
   | { readonly kind: 'date'; readonly wall: number; readonly set: boolean }
   | { readonly kind: 'plan'; readonly wall: number; readonly plans: readonly Plan[] }
@@ -85,6 +87,7 @@ const PLACE = list(tuple(group, u53, list(id, LIMITS.members_max), id), LIMITS.s
 const SETTLED = list(tuple(group, u53), LIMITS.shards_max);
 const GONE = list(tuple(id, u53), LIMITS.members_max);
 const TICK: Entry = { kind: 'tick' };
+const DIGEST: Entry = { kind: 'digest' };
 
 /** The entry of a command. `envelope`: the bytes that came from the client. */
 export function commandEntry(envelope: Buffer): Buffer {
@@ -111,6 +114,11 @@ export function expireEntry(sessions: readonly number[]): Buffer {
 /** The entry that only lets cluster time pass. */
 export function tickEntry(): Buffer {
   return Buffer.from([ENTRY_KINDS.tick]);
+}
+
+/** The entry at which the replicas compare their state. */
+export function digestEntry(): Buffer {
+  return Buffer.from([ENTRY_KINDS.digest]);
 }
 
 /** The entry after which a shard refuses tokens below `floor`, and forgets them. */
@@ -174,6 +182,8 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
         return { kind: 'expire', sessions: EXPIRE.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.tick:
         return bytes.length === 1 ? TICK : undefined;
+      case ENTRY_KINDS.digest:
+        return bytes.length === 1 ? DIGEST : undefined;
       case ENTRY_KINDS.fences: {
         const [floor] = FENCES.check(decode(bytes.subarray(1)));
         return { kind: 'fences', floor };

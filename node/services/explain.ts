@@ -36,6 +36,8 @@ export function explainEntry(bytes: Buffer): Explanation {
       return explain('expire', 0, `expire ${countOf(entry.sessions.length)}: ${entry.sessions.slice(0, 16).join(' ')}`);
     case 'tick':
       return explain('tick', 0, 'tick');
+    case 'digest':
+      return explain('digest', 0, 'compare replicas');
     case 'fences':
       return explain('fences', 0, `tokens below ${entry.floor} are nobody's`);
     case 'date':
@@ -57,6 +59,13 @@ export function explainEntry(bytes: Buffer): Explanation {
     case undefined:
       return explain('unknown', 0, `unknown entry of kind ${bytes[0] ?? 'none'}`);
   }
+}
+
+/** The name of the operation in an entry, or the kind of an entry that is not a command. Contains no user data. */
+export function operationNameOf(bytes: Buffer): string {
+  const entry = decodeEntry(bytes);
+  if (entry === undefined || !('envelope' in entry)) return entry?.kind ?? 'unknown';
+  return operationOf(entry.envelope.operation)?.name ?? 'unknown';
 }
 
 function commandText(envelope: Envelope): string {

@@ -5,6 +5,7 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import { LANES } from '../../protocol/services/lanes.js';
 import type { Cut } from './cut.js';
 import { Dates } from './dates.js';
+import { StateDigest } from './digest.js';
 import { decodeEntry, type Housekeeping } from './entry.js';
 import { FencedWaits } from './fenced-waits.js';
 import { Fences, fenced } from './fences.js';
@@ -64,12 +65,18 @@ const OPEN = OPERATIONS['session.open'].number;
 const CLOSE = OPERATIONS['session.close'].number;
 
 const EXPIRED = refusal('SESSION_EXPIRED');
+const SKIPPED = refusal(
+  'INTERNAL',
+  'the command hit a bug in Concord and an operator skipped it: it had no effect; do not send it again until the bug is fixed',
+);
 
 /** The state machine of one group. All its state is in tables. */
 export class GroupMachine {
   readonly group: string;
   /** Entries since this process began that had no effect, because their kind is unknown or their bytes are malformed. */
   ignored = 0;
+  /** Fault injection: called after the handler of each operation has run, and may throw. */
+  afterOperation: ((operation: number) => void) | undefined;
   /** The fencing tokens that this group has seen. */
   readonly fences: Fences;
   private readonly fencedWaits: FencedWaits;
@@ -154,7 +161,10 @@ export class GroupMachine {
     for (const service of this.services) service.restored?.(time);
   }
 
-  /** Applies one entry. Never throws: malformed entries have no effect. Indexes have to rise from call to call, and times must not fall. */
+  /**
+   * Applies one entry. Malformed entries have no effect. Indexes must rise from call to call, and times must not fall.
+   * An exception is a bug, and leaves the state unusable.
+   */
   applyEntry(bytes: Buffer, position: LogPosition): Applied {
     this.settled = [];
     this.ended = [];
@@ -186,6 +196,29 @@ export class GroupMachine {
     return { session, lane, outcome, settled: this.settled, ended: this.ended, notices: this.notices };
   }
 
+  /**
+   * Applies an entry that an operator has skipped because it throws. No service runs. A command consumes its sequence
+   * number and gets INTERNAL as its cached response, so that the session's later commands can run.
+   */
+  skipEntry(bytes: Buffer, position: LogPosition): Applied {
+    this.time = position.time;
+    this.rules.advance(position);
+    const entry = decodeEntry(bytes);
+    const nothing = { session: 0, lane: 0, outcome: undefined, settled: [], ended: [], notices: [] };
+    if (entry === undefined || !('envelope' in entry)) return nothing;
+    const { session, lane: number, confirmed } = entry.envelope;
+    if (session === 0 || number === 0) return { ...nothing, outcome: SKIPPED };
+    const known = this.lanes.find(session);
+    const refused = known ? undefined : this.whyNoLane(session, entry.kind === 'command' ? undefined : entry.alive);
+    if (refused !== undefined) return { ...nothing, session, lane: number, outcome: refused };
+    const lane = known ?? this.lanes.start(session);
+    const recorded = this.lanes.admit(lane, number, confirmed, true);
+    if (recorded === undefined) this.lanes.record(lane, SKIPPED);
+    // The cached response of a retried delivery is not in the lane, so the client must retry once more to get it.
+    const outcome = recorded === undefined ? SKIPPED : refusal('RETRY', 'an operator skipped this attempt');
+    return { ...nothing, session, lane: number, outcome };
+  }
+
   /** What caches will be told because of a command that is not applied yet. */
   foresee(command: Coming): readonly Notice[] {
     for (const service of this.services) {
@@ -202,7 +235,9 @@ export class GroupMachine {
   read(operation: number, body: Buffer, name = '', time = this.time, wall = 0): Outcome {
     const { dated } = this.dates;
     const now = { time, date: this.dates.now(time, this.time, wall), dated, rules: this.rules.version };
-    return this.operations.run('read', { operation, body, name }, now, this.effects, true);
+    const outcome = this.operations.run('read', { operation, body, name }, now, this.effects, true);
+    this.afterOperation?.(operation);
+    return outcome;
   }
 
   /** The outcome of a command that was applied, so that a repeat can be answered without a new entry; undefined when the command was not applied. */
@@ -313,10 +348,16 @@ export class GroupMachine {
     return this.tables.fingerprint();
   }
 
+  /** An empty digest, to be fed with the stored rows of a checkpoint of this group. */
+  newDigest(): StateDigest {
+    return new StateDigest(this.tables);
+  }
+
   /** Applies an entry that no client has sent; false when the entry has no meaning here. */
   private housekeeping(entry: Housekeeping, at: Position): boolean {
     switch (entry.kind) {
       case 'tick':
+      case 'digest':
       case 'date':
         return true;
       case 'sweep':
@@ -382,7 +423,7 @@ export class GroupMachine {
       return refusal('INVALID', 'a command needs a session');
     }
     const fence = this.fenceOf(envelope, at);
-    return isOutcome(fence) ? fence : this.operations.run('command', envelope, at, this.effects, at.dated);
+    return isOutcome(fence) ? fence : this.execute(envelope, at, false);
   }
 
   private run(envelope: Envelope, at: Position): Outcome {
@@ -398,7 +439,9 @@ export class GroupMachine {
     const { since = 1, form = 'command' } = this.operations.find(envelope.operation) ?? {};
     if (at.version !== undefined && since > at.version) return refusal('UNKNOWN_COMMAND');
     // A value that is read before a token was seen could still change. So a fenced read takes its place in the log, like a write.
-    return this.operations.run(isFenced ? form : 'command', envelope, at, this.effects, at.dated);
+    const outcome = this.operations.run(isFenced ? form : 'command', envelope, at, this.effects, at.dated);
+    this.afterOperation?.(envelope.operation);
+    return outcome;
   }
 
   /** The session has received the outcomes of these commands. */

@@ -10,8 +10,8 @@
  */
 import { decode, encode } from '../../protocol/codec.js';
 import { type ErrorDetails, isErrorCode } from '../../protocol/errors.js';
+import { any, text, tuple } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { REFUSAL } from '../../protocol/operations.js';
 import { LANES } from '../../protocol/services/lanes.js';
 import { type ValuesOf, valuesOf } from '../../protocol/services/service.js';
 import { numberKey, pairKey } from './keys.js';
@@ -47,11 +47,19 @@ const NO_BYTES = Buffer.alloc(0);
 /** Bytes that a refusal counts for. */
 const REFUSAL_BYTES = 128;
 
+/** Release 0.2.0 stored messages that are longer than a response may be. */
+const STORED_REFUSAL = tuple(text(32), text(Number.POSITIVE_INFINITY), any);
+
 const LANE_ROW: RowForm<number, Lane> = {
   pack: ({ replies }) => replies.pack(),
   unpack: (packed, session) => laneOf(session, Replies.unpack(packed)),
+  logical: ({ replies }) => [replies.last, replies.confirmed, logicalRecords(replies)],
 };
-const OUTCOME_ROW: RowForm<unknown, Outcome> = { pack: packOutcome, unpack: unpackOutcome };
+const OUTCOME_ROW: RowForm<unknown, Outcome> = {
+  pack: packOutcome,
+  unpack: unpackOutcome,
+  logical: (outcome) => packOutcome(withoutWording(outcome)),
+};
 
 export const FORGOTTEN = refusal('LANE_FORGOTTEN');
 export const VOIDED = refusal('VOID');
@@ -267,8 +275,21 @@ function valueBytes({ value }: ErrorDetails): number {
 }
 
 function refusalOf(packed: unknown): Outcome {
-  const [code, message, details] = REFUSAL.check(packed);
+  const [code, message, details] = STORED_REFUSAL.check(packed);
   return refusal(isErrorCode(code) ? code : 'INTERNAL', message, details as Record<string, unknown>);
+}
+
+/** Releases may word the same error differently, so replicas are compared without the message. */
+function withoutWording(outcome: Outcome): Outcome {
+  return outcome.form === 'refusal' ? { ...outcome, message: '' } : outcome;
+}
+
+function logicalRecords(replies: Replies): unknown[] {
+  return Array.from({ length: replies.size }, (_, i) => {
+    const kind = replies.kindOf(replies.confirmed + 1 + i);
+    const bytes = replies.bytesOf(replies.confirmed + 1 + i);
+    return [kind, kind === REFUSED ? encode(packOutcome(withoutWording(refusalOf(decode(bytes))))) : bytes];
+  });
 }
 
 function packOutcome(outcome: Outcome): unknown {

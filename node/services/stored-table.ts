@@ -20,6 +20,8 @@ export interface RowForm<K, V> {
   pack(value: V): unknown;
   /** Converts it back. @throws when the packed value is invalid */
   unpack(packed: unknown, key: K): V;
+  /** What a digest compares of a value, if not all that `pack` returns: replicas may differ in the rest. */
+  logical?(value: V): unknown;
   /** The version of rows that introduced this table; default: the oldest. */
   readonly since?: number;
 }

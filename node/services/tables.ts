@@ -11,16 +11,19 @@ import type { Index, Table } from './table.js';
 
 export type MakeTable = <K, V>(key: KeyForm<K>, row: RowForm<K, V>) => Table<K, V> & Part;
 
+/** The formats of a table's keys and values. */
+export interface TableForm {
+  readonly key: KeyForm<unknown>;
+  readonly row: RowForm<unknown, unknown>;
+}
+
 /** Thrown for a row that belongs to no table, or that its table cannot read. */
 export class BadRow extends Error {
   override readonly name = 'BadRow';
   readonly code = 'BAD_ROW';
 
   constructor(what: string) {
-    super(
-      `${what}: the state store was damaged, or written by another version of Concord. ` +
-        'Set it aside and start again: the node then takes the state of the group from its other members.',
-    );
+    super(`${what}: its checksum is valid, so this is a bug in Concord and not disk corruption`);
   }
 }
 
@@ -33,6 +36,7 @@ const END_OF_ROWS = Buffer.from([0xff]);
 
 export class Tables {
   private readonly parts = new Map<string, Part>();
+  private readonly forms = new Map<string, TableForm>();
   private readonly make: MakeTable;
   private readonly below: (name: string) => RowsBelow;
   /** The cut that is not flushed yet. */
@@ -53,6 +57,7 @@ export class Tables {
     if (known !== undefined) return known as Part & Table<K, V>;
     const table = this.make(key, row);
     this.add(name, table);
+    this.forms.set(name, { key, row } as TableForm);
     return table;
   }
 
@@ -65,6 +70,7 @@ export class Tables {
   ): Index<K, V> & { readonly counted: boolean } {
     const table = new PagedTable(key, row, this.below(name), derived);
     this.add(name, table);
+    this.forms.set(name, { key, row } as TableForm);
     return table;
   }
 
@@ -72,6 +78,11 @@ export class Tables {
   add(name: string, part: Part): void {
     if (this.parts.has(name) || name.includes('\0')) throw new Error(`there cannot be a table ${name}`);
     this.parts.set(name, part);
+  }
+
+  /** The part with that name. `form` is undefined for a store with a row format of its own. */
+  describe(name: string): { readonly part: Part | undefined; readonly form: TableForm | undefined } {
+    return { part: this.parts.get(name), form: this.forms.get(name) };
   }
 
   /** Bytes changed since the last cut, roughly. */

@@ -9,6 +9,7 @@ import { type CheckpointHead, decodeHead, encodeHead } from '../storage/checkpoi
 import type { StateStore, StoreWrite } from '../world/state-store.js';
 import type { Done } from '../world/world.js';
 import { Joiner } from './chunks.js';
+import { REBUILD_TERM } from './sender.js';
 
 /** Bytes of rows in one transaction. */
 const WRITE_BYTES = 4 << 20;
@@ -23,6 +24,8 @@ export interface ReceiverHost {
   heard(group: GroupId, from: NodeId, term: number): boolean;
   /** True when the group could use a state as of `index`. */
   wants(group: GroupId, index: number): boolean;
+  /** True if the group's replica is stopped, and has requested such a state from that member. */
+  wantsRebuild(group: GroupId, from: NodeId, index: number): boolean;
   /** True when such a state, from a leader of that term, may replace the group's own now that its rows are here. */
   mayInstall(group: GroupId, index: number, leaderTerm: number): boolean;
   /** The number of an empty space of the state store. */
@@ -43,7 +46,7 @@ export interface ReceiverHost {
 interface Incoming {
   readonly group: GroupId;
   readonly from: NodeId;
-  /** The term in which `from` leads. */
+  /** The term in which `from` leads, or REBUILD_TERM. */
   readonly term: number;
   readonly transfer: number;
   readonly space: number;
@@ -91,7 +94,8 @@ export class SnapshotReceiver {
   }
 
   onOffer(from: NodeId, { group, term, transfer, index }: MessageOf<'snapshot_offer'>): void {
-    if (!this.#host.heard(group, from, term)) return;
+    const isRebuild = term === REBUILD_TERM;
+    if (!isRebuild && !this.#host.heard(group, from, term)) return;
     const known = this.#incoming.get(group);
     // A leader numbers its transfers from 1 after each start, but then it leads in another term.
     if (known?.from === from && known.term === term && known.transfer === transfer) {
@@ -99,7 +103,11 @@ export class SnapshotReceiver {
       if (!known.owed) this.#acknowledge(known, true);
       return;
     }
-    if (!this.#host.wants(group, index)) {
+    // A snapshot from the leader has priority, because it also replaces log entries that the replica lacks.
+    const isWanted = isRebuild
+      ? (known?.term ?? REBUILD_TERM) === REBUILD_TERM && this.#host.wantsRebuild(group, from, index)
+      : this.#host.wants(group, index);
+    if (!isWanted) {
       this.#decline(from, group, transfer);
       return;
     }
@@ -150,7 +158,13 @@ export class SnapshotReceiver {
   /** The group is now in that term: leaders of earlier terms send nothing more. */
   overtaken(group: GroupId, term: number): void {
     const incoming = this.#incoming.get(group);
-    if (incoming !== undefined && incoming.term < term) this.#giveUp(incoming, false);
+    if (incoming !== undefined && incoming.term !== REBUILD_TERM && incoming.term < term) this.#giveUp(incoming, false);
+  }
+
+  /** Discards a rebuild that is no longer needed. It must not be in its final transaction. */
+  cancelRebuild(group: GroupId): void {
+    const incoming = this.#incoming.get(group);
+    if (incoming?.term === REBUILD_TERM) this.#giveUp(incoming);
   }
 
   close(): void {

@@ -8,6 +8,9 @@ import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
 import { Chunks } from './chunks.js';
 
+/** The term in an offer that answers a `rebuild_request`. Its sender need not be the leader. */
+export const REBUILD_TERM = 0;
+
 /** Messages of rows on their way to one member. */
 export const CHUNKS_IN_FLIGHT_MAX = 8;
 /** Snapshots that a node sends at the same time; other members wait. */
@@ -50,6 +53,7 @@ interface Transfer {
   readonly id: number;
   readonly group: GroupId;
   readonly to: NodeId;
+  readonly isRebuild: boolean;
   /** The head of the checkpoint that is being sent. */
   readonly head: CheckpointHead;
   readonly chunks: Chunks;
@@ -114,7 +118,7 @@ export class SnapshotSender {
   }
 
   /** A member needs a snapshot, or is connected again while one was being sent. */
-  begin(group: GroupId, to: NodeId): void {
+  begin(group: GroupId, to: NodeId, isRebuild = false): void {
     const known = this.#transfers.get(key(group, to));
     if (known !== undefined) {
       this.#offer(known);
@@ -130,6 +134,7 @@ export class SnapshotSender {
       id: ++this.#id,
       group,
       to,
+      isRebuild,
       head,
       chunks: new Chunks(this.#store.read(head.space, null)),
       since: now,
@@ -178,7 +183,8 @@ export class SnapshotSender {
 
   /** This node no longer leads the group. */
   stopped(group: GroupId): void {
-    for (const transfer of [...this.#transfers.values()]) if (transfer.group === group) this.#giveUp(transfer);
+    for (const transfer of [...this.#transfers.values()])
+      if (transfer.group === group && !transfer.isRebuild) this.#giveUp(transfer);
   }
 
   /** Sends what may be sent now. Returns when to call it again, monotonic ms. */
@@ -244,12 +250,12 @@ export class SnapshotSender {
     }
   }
 
-  #offer({ id, group, to, head }: Transfer): void {
+  #offer({ id, group, to, isRebuild, head }: Transfer): void {
     const { index, term: indexTerm } = head;
     this.#host.send(to, {
       kind: 'snapshot_offer',
       group,
-      term: this.#host.term(group),
+      term: isRebuild ? REBUILD_TERM : this.#host.term(group),
       transfer: id,
       index,
       indexTerm,

@@ -8,7 +8,6 @@ import { isComplete } from '../network/bootstrap.js';
 import { Node } from '../node.js';
 import type { NodeHandlers } from '../node-options.js';
 import type { RaftSettings } from '../raft/types.js';
-import { BadRow } from '../services/tables.js';
 import { OlderCopyError } from '../storage/errors.js';
 import { type Identity, readIdentity, writeIdentity } from '../storage/identity.js';
 import type { Opening } from '../storage/opening-guard.js';
@@ -36,6 +35,7 @@ export interface BootOptions {
   /** As in NodeOptions. */
   readonly copies: number;
   readonly replace_ms: number;
+  readonly compare_ms?: number;
   readonly raft: RaftSettings;
   /** Length of a log segment, bytes. */
   readonly segment_bytes: number;
@@ -119,7 +119,7 @@ function openNode(world: World, options: BootOptions, own: Own, handlers: BootHa
 
 /** True when data on the node's disk is damaged, or is an older copy. */
 export function isDamage(error: Error): boolean {
-  return error instanceof BadRow || error instanceof OlderCopyError || (error as FileError).code === 'ROT';
+  return error instanceof OlderCopyError || (error as FileError).code === 'ROT';
 }
 
 /** Prepares a repair. Damaged rows of the state store are found only when they are read, so the store is set aside: the next start must not read them again. */

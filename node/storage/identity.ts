@@ -2,6 +2,7 @@
 import { crc32 } from 'node:zlib';
 import { type Field, FieldError, flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
 import { inOrder } from '../world/done.js';
 import type { Done, Files } from '../world/world.js';
 import { StorageError } from './errors.js';
@@ -31,12 +32,16 @@ export interface Identity {
   readonly starts: readonly string[];
   /** The newest start of each other member that this node has met. */
   readonly met: Readonly<Record<string, string>>;
+  /** Log entries that an operator has skipped. Absent if there are none. */
+  readonly skipped?: readonly SkippedEntry[];
 }
+
+export type SkippedEntry = readonly [group: string, index: number, term: number];
 
 const NAME = 'identity.json';
 const VERSION = 4;
 /** A longer file cannot be an identity. */
-const BYTES_MAX = 64 << 10;
+const BYTES_MAX = 128 << 10;
 const START_LENGTH_MAX = 32;
 
 const id = text(LIMITS.id_length_max);
@@ -48,6 +53,8 @@ const ADDRESSES = list(tuple(id, text(LIMITS.address_length_max)), LIMITS.member
 const STARTS = list(text(START_LENGTH_MAX), STARTS_MAX);
 const MET = list(tuple(id, text(START_LENGTH_MAX)), LIMITS.members_max);
 
+const SKIPPED = list(tuple(text(LIMITS.group_length_max), u53, u53), SKIPPED_ENTRIES_MAX);
+
 /** The identity as the file has it. Two fields have the names that the first release gave them. */
 type Stored = Omit<Identity, 'bootstrapped' | 'firstMembers'> & {
   readonly born: boolean;
@@ -55,7 +62,7 @@ type Stored = Omit<Identity, 'bootstrapped' | 'firstMembers'> & {
 };
 
 /** What a file may hold. Release b0681a1 does not know about starts: it reads all other fields, which `crc` covers, and drops the starts when it writes. */
-type Written = Partial<Record<keyof Stored | 'version' | 'crc' | 'starts_crc', unknown>>;
+type Written = Partial<Record<keyof Stored | 'version' | 'crc' | 'starts_crc' | 'skipped_crc', unknown>>;
 
 /** The identity of a node with an empty data folder. */
 export function newIdentity(cluster: string, node: string, incarnation: string): Identity {
@@ -84,7 +91,7 @@ export function readIdentity(files: Files, folder: string, done: Done<Identity |
 export function writeIdentity(files: Files, folder: string, identity: Identity, done: Done): void {
   const path = `${folder}/${NAME}`;
   const temporary = `${path}.tmp`;
-  const checks = { crc: crcOf(identity), starts_crc: startsCrcOf(identity) };
+  const checks = { crc: crcOf(identity), starts_crc: startsCrcOf(identity), skipped_crc: skippedCrcOf(identity) };
   const { bootstrapped: born, firstMembers: founders, ...others } = identity;
   const stored: Stored = { ...others, born, founders };
   const bytes = Buffer.from(`${JSON.stringify({ version: VERSION, ...stored, ...checks }, null, 2)}\n`);
@@ -122,7 +129,7 @@ function decode(bytes: Buffer, path: string): Identity | StorageError {
   if (typeof version !== 'number') return rot('the file is no identity of a node');
   const identity = identityIn(value);
   // A checksum that fits shows that only the version number is damaged: a file of another format would not pass as a whole one of this format.
-  if (!(identity instanceof FieldError) && value.crc === crcOf(identity) && areStartsWhole(value, identity))
+  if (!(identity instanceof FieldError) && hasValidChecksums(value, identity))
     return version === VERSION ? identity : rot(`the identity has format ${VERSION}, and says ${version}`);
   if (version !== VERSION)
     return new StorageError('FORMAT', path, 0, `the identity has format ${version}, known is ${VERSION}`);
@@ -144,6 +151,7 @@ function identityIn(value: Written): Identity | FieldError {
       repairing: checked('repairing', GROUPS, value.repairing),
       starts: checked('starts', STARTS, value.starts ?? []),
       met: Object.fromEntries(checked('met', MET, Object.entries(Object(value.met)))),
+      ...(value.skipped !== undefined && { skipped: checked('skipped', SKIPPED, value.skipped) }),
     };
   } catch (error) {
     if (error instanceof FieldError) return error;
@@ -165,9 +173,15 @@ function startsCrcOf({ starts, met }: Identity): number {
   return crc32(JSON.stringify([starts, Object.entries(met)]));
 }
 
-function areStartsWhole({ starts, met, starts_crc }: Written, identity: Identity): boolean {
-  const isWithout = starts === undefined && met === undefined && starts_crc === undefined;
-  return isWithout || starts_crc === startsCrcOf(identity);
+function skippedCrcOf({ skipped }: Identity): number | undefined {
+  return skipped && crc32(JSON.stringify(skipped));
+}
+
+// Fields that were added later have checksums of their own, so that earlier releases can still verify theirs.
+function hasValidChecksums({ crc, starts, met, starts_crc, skipped_crc }: Written, identity: Identity): boolean {
+  const hasNoStarts = starts === undefined && met === undefined && starts_crc === undefined;
+  const hasValidStarts = hasNoStarts || starts_crc === startsCrcOf(identity);
+  return crc === crcOf(identity) && hasValidStarts && skipped_crc === skippedCrcOf(identity);
 }
 
 /** @throws FieldError that names the field */

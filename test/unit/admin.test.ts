@@ -47,6 +47,11 @@ describe('admin words', () => {
       invited: () => {},
       certificate: () => {},
       backup: () => {},
+      compare: () => {},
+      skip: () => {},
+      failed: (_, error) => {
+        throw error;
+      },
       self,
       now: () => world.now,
       replica: (group) => world.node(self).replica(group),

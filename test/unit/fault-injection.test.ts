@@ -44,6 +44,11 @@ describe('fault injection', () => {
       invited: () => {},
       certificate: () => {},
       backup: () => {},
+      compare: () => {},
+      skip: () => {},
+      failed: (_, error) => {
+        throw error;
+      },
       self: 'n1',
       now: () => 0,
       replica: () => undefined,

@@ -136,7 +136,10 @@ export class GroupsWorld {
 
   /** What answers reads and keepalives at a node. */
   reads(id: string): Reads {
-    const host = { now: () => this.now, notLeader: (replica: Replica) => this.notLeader(replica) };
+    const failed = (_: string, error: unknown) => {
+      throw error;
+    };
+    const host = { now: () => this.now, notLeader: (replica: Replica) => this.notLeader(replica), failed };
     const reads = this.#reads.get(id) ?? new Reads(this.node(id), host);
     this.#reads.set(id, reads);
     return reads;

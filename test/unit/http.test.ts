@@ -83,6 +83,7 @@ describe('a node', () => {
 describe('the HTTP port of a node', () => {
   let node: Watched | null;
   let unready: string | null;
+  let failures: unknown[];
   let server: ReturnType<typeof serveHttp>;
   const ask = async (path: string, method = 'GET') => {
     const response = await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}${path}`, { method });
@@ -92,7 +93,8 @@ describe('the HTTP port of a node', () => {
   beforeEach(async () => {
     const metrics = new Metrics();
     metrics.add('up', {}, () => 1);
-    node = { metrics, unready: () => unready };
+    node = { metrics, unready: () => unready, failed: (_, error) => failures.push(error) };
+    failures = [];
     unready = null;
     server = serveHttp('127.0.0.1:0', () => node);
     await once(server, 'listening');
@@ -110,6 +112,18 @@ describe('the HTTP port of a node', () => {
     unready = 'it is catching up in c';
     expect(await ask('/readyz?verbose')).to.equal('503 not ready: it is catching up in c\n');
     expect(await ask('/healthz'), 'to start it again would not help').to.equal('200 ok\n');
+  });
+
+  it('fails only the scrape if reading a metric throws', async () => {
+    const bug = new Error('a bug');
+    const metrics = new Metrics();
+    metrics.add('up', {}, () => {
+      throw bug;
+    });
+    node = node && { ...node, metrics };
+    expect(await ask('/metrics')).to.match(/^500 INTERNAL/);
+    expect(failures).to.deep.equal([bug]);
+    expect(await ask('/healthz')).to.equal('200 ok\n');
   });
 
   it('answers while there is no node yet', async () => {

@@ -81,6 +81,7 @@ describe('a snapshot on its way', () => {
       send: (_, message) => toSender.push(message),
       heard: () => true,
       wants: () => true,
+      wantsRebuild: () => false,
       mayInstall: () => true,
       newSpace: () => ++space,
       whenQuiet: (_, begins) => begins(),

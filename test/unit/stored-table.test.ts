@@ -308,7 +308,7 @@ describe('the tables of a group', () => {
       row('t\0x\0', [0xff]),
       row('t\0x\0', [1, 1]),
     ])
-      expect(bad).to.throw(BadRow, 'Set it aside and start again');
+      expect(bad).to.throw(BadRow, 'a bug in Concord and not disk corruption');
     row('t\0x\0', [1])();
   });
 });

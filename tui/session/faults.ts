@@ -12,7 +12,7 @@ export function faultWords(faults: readonly Fault[]): string[] {
 }
 
 /** Ends where the peers follow, if the fault has any. */
-function phraseOf({ fault, peer, way, ms, percent }: Fault): string {
+function phraseOf({ fault, peer, way, ms, percent, operation }: Fault): string {
   switch (fault) {
     case 'partition':
       return way === 'both' ? 'cut off from' : way === 'out' ? 'not heard by' : 'deaf to';
@@ -22,5 +22,7 @@ function phraseOf({ fault, peer, way, ms, percent }: Fault): string {
       return `loses ${percent}% to`;
     case 'fill':
       return 'disk filled up';
+    case 'throw':
+      return `throws in ${operation}`;
   }
 }

@@ -1,0 +1,118 @@
+/**
+ * Computes the digest of a replica as of a digest entry. The replica begins a checkpoint at exactly that entry and
+ * continues to apply entries. Once the checkpoint is flushed, its rows are read from a snapshot of the state store and
+ * hashed in small slices, so the event loop is never blocked.
+ */
+import type { GroupId } from '../raft/types.js';
+import type { Replica } from '../replicas/replica.js';
+import { isContainable } from '../replicas/stop.js';
+import type { StateDigest, TableHashes } from '../services/digest.js';
+import type { RowReader } from '../world/state-store.js';
+import type { IntegrityHost } from './host.js';
+
+/** Maximum time for which a replica pauses at a digest entry until its previous checkpoint is flushed, ms. */
+const PAUSE_MS_MAX = 250;
+/** One slice of this size is hashed every SLICE_MS, on the whole node: at most 16 MB/s. */
+const SLICE_BYTES = 32 << 10;
+const SLICE_MS = 2;
+/** Digests that a node computes concurrently. Each holds a reader of the state store. */
+const RUNNING_MAX = 16;
+
+/** Receives a digest, or null if the replica could not compute one. */
+export type OnDigest = (replica: Replica, index: number, tables: TableHashes | null) => void;
+
+interface Job {
+  readonly replica: Replica;
+  readonly index: number;
+  readonly digest: StateDigest;
+  /** Until the checkpoint has begun: the end of the replica's pause, monotonic ms. */
+  pausedUntil: number | undefined;
+  reader: RowReader | undefined;
+}
+
+export class Digests {
+  readonly #host: IntegrityHost;
+  readonly #done: OnDigest;
+  readonly #jobs = new Map<GroupId, Job>();
+  #sliceAt = 0;
+
+  constructor(host: IntegrityHost, done: OnDigest) {
+    this.#host = host;
+    this.#done = done;
+  }
+
+  get isIdle(): boolean {
+    return this.#jobs.size === 0;
+  }
+
+  /** The replica has just applied the digest entry at `index`. An earlier digest of its group is cancelled. */
+  begin(replica: Replica, index: number): void {
+    const { id: group } = replica.raft;
+    this.#jobs.get(group)?.reader?.close();
+    const pausedUntil = this.#host.now() + PAUSE_MS_MAX;
+    const job: Job = { replica, index, digest: replica.machine.newDigest(), pausedUntil, reader: undefined };
+    this.#jobs.set(group, job);
+    if (this.#jobs.size > RUNNING_MAX) this.#end(job, null);
+    else if (!this.#capture(job)) replica.pause(pausedUntil);
+  }
+
+  /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
+  turn(now: number): number {
+    let next = Number.POSITIVE_INFINITY;
+    for (const job of [...this.#jobs.values()]) {
+      const { replica, pausedUntil, reader } = job;
+      if (pausedUntil !== undefined) {
+        if (this.#capture(job)) replica.pause(0);
+        else if (now >= pausedUntil) this.#end(job, null);
+        else next = Math.min(next, pausedUntil);
+      } else if (reader !== undefined) {
+        if (now >= this.#sliceAt) this.#hashSlice(job, reader, now);
+        next = Math.min(next, this.#sliceAt);
+      }
+    }
+    return next;
+  }
+
+  close(): void {
+    for (const { reader } of this.#jobs.values()) reader?.close();
+    this.#jobs.clear();
+  }
+
+  #capture(job: Job): boolean {
+    const { replica, index } = job;
+    const { checkpoints, store } = this.#host.keeper;
+    const hasBegun =
+      replica.applied === index &&
+      checkpoints.capture(replica, (head) => {
+        if (this.#jobs.get(replica.raft.id) !== job) return;
+        if (head === null) this.#end(job, null);
+        else job.reader = store.read(head.space, null);
+      });
+    if (hasBegun) job.pausedUntil = undefined;
+    return hasBegun;
+  }
+
+  #hashSlice(job: Job, reader: RowReader, now: number): void {
+    try {
+      const rows = reader.next(SLICE_BYTES);
+      let bytes = 0;
+      for (const { key, value } of rows) {
+        job.digest.add(key, value);
+        bytes += key.length + value.length;
+      }
+      this.#sliceAt = now + Math.max(1, (SLICE_MS * bytes) / SLICE_BYTES);
+      if (rows.length === 0) this.#end(job, job.digest.finish());
+      // The job moves to the end, so that a large group does not delay the digests of small ones.
+      else if (this.#jobs.delete(job.replica.raft.id)) this.#jobs.set(job.replica.raft.id, job);
+    } catch (error) {
+      this.#end(job, null);
+      if (!isContainable(error)) this.#host.fatal(error as Error);
+    }
+  }
+
+  #end({ replica, index, reader }: Job, tables: TableHashes | null): void {
+    this.#jobs.delete(replica.raft.id);
+    reader?.close();
+    this.#done(replica, index, tables);
+  }
+}

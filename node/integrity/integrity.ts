@@ -1,0 +1,127 @@
+/** Contains software faults on a node: routes events, messages and admin requests to the modules of this directory. */
+import { ConcordError } from '../../protocol/errors.js';
+import type { Message } from '../../protocol/messages.js';
+import type { GroupState } from '../../protocol/node-state.js';
+import type { GroupId, NodeId } from '../raft/types.js';
+import type { Replica } from '../replicas/replica.js';
+import { errorText, isContainable } from '../replicas/stop.js';
+import type { SkippedEntry } from '../storage/identity.js';
+import { Comparisons } from './comparisons.js';
+import type { IntegrityHost } from './host.js';
+import type { SkippedEntries } from './skipped-entries.js';
+import type { CopyState } from './state-copy.js';
+import { StoppedReplicas } from './stopped-replicas.js';
+
+/** At most one exception of a request is logged in this time, ms: a client could otherwise flood the log. */
+const LOG_MS = 1000;
+
+export class Integrity {
+  readonly stops: StoppedReplicas;
+  readonly comparisons: Comparisons;
+  /** Exceptions that have failed a request since the node was started. */
+  internalErrors = 0;
+  readonly #host: IntegrityHost;
+  readonly #skipped: SkippedEntries;
+  #loggedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: CopyState, compare_ms: number) {
+    this.#host = host;
+    this.#skipped = skipped;
+    this.stops = new StoppedReplicas(host, skipped, copyState);
+    this.comparisons = new Comparisons(host, compare_ms, (group) => this.stops.stoppedPeers(group));
+  }
+
+  /** Reports an exception that has not changed any replicated state. Returns the error for the request that caused it. */
+  failed(what: string, error: unknown): ConcordError {
+    const { self } = this.#host;
+    if (!isContainable(error)) {
+      this.#host.fatal(error as Error);
+      return new ConcordError('STOPPING', `${self} is stopping: ${errorText(error)}`, { definite: false });
+    }
+    this.internalErrors++;
+    if (this.#host.now() >= this.#loggedAt + LOG_MS) {
+      this.#loggedAt = this.#host.now();
+      this.#host.event('internal error', { what, err: error });
+    }
+    return new ConcordError('INTERNAL', `${what} failed on ${self} because of a bug in Concord: ${errorText(error)}`);
+  }
+
+  /** The fields that a replica's status has only while something is wrong. */
+  statusOf({ raft, stopped }: Replica): Pick<GroupState, 'stopped' | 'differs'> {
+    const differs = this.comparisons.differenceOf(raft.id);
+    return { ...(stopped && { stopped }), ...(differs && { differs }) };
+  }
+
+  /** Skips the entry at which all replicas of a group have stopped. `done` is called once that is durable here. */
+  skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void {
+    const entry = this.stops.entryToSkip(replica, index, force);
+    const added = this.#skipped.add([entry], () => {
+      this.#publishSkipped();
+      done(entry);
+    });
+    if (added.length === 0) done(entry);
+  }
+
+  /** A link to a member has come up. Must be called before any Raft message is sent over it (skipped-entries.ts). */
+  connected(peer: NodeId): void {
+    const entries = [...this.#skipped.all];
+    if (entries.length > 0) this.#host.send(peer, { kind: 'skipped', entries });
+  }
+
+  /** Handles a message from a member. Returns false if it is meant for another module. */
+  receive(from: NodeId, message: Message): boolean {
+    switch (message.kind) {
+      case 'replica_stopped':
+        return this.#withReplica(message.group, (replica) =>
+          this.stops.onPoll(from, replica, this.#isTrusted(replica)),
+        );
+      case 'replica_state':
+        this.stops.onReport(from, message);
+        return true;
+      case 'rebuild_request':
+        return this.#withReplica(message.group, (replica) => this.stops.onRebuildRequest(from, replica, message.index));
+      case 'rebuild':
+        return this.#withReplica(message.group, (replica) => {
+          const { leader, term } = replica.raft;
+          if (leader === from && term === message.term) this.stops.outvote(replica, message.sources);
+        });
+      case 'skipped':
+        this.#learnSkipped(from, message.entries);
+        return true;
+      case 'digest':
+        this.comparisons.onDigest(from, message);
+        return true;
+      default:
+        return false;
+    }
+  }
+
+  /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
+  turn(now: number): number {
+    return Math.min(this.stops.turn(now), this.comparisons.turn(now));
+  }
+
+  #learnSkipped(from: NodeId, entries: readonly SkippedEntry[]): void {
+    for (const [group, index] of this.#skipped.add(entries, () => this.#publishSkipped()))
+      this.#withReplica(group, (replica) => {
+        // The entry was skipped with --force while this node was down, after it had been applied here.
+        if (replica.applied >= index) this.stops.outvote(replica, [from]);
+      });
+  }
+
+  #publishSkipped(): void {
+    for (const peer of this.#host.peers()) this.connected(peer);
+    this.#host.changed();
+  }
+
+  #isTrusted({ raft }: Replica): boolean {
+    const { majority = [], nodes = [] } = this.comparisons.differenceOf(raft.id) ?? {};
+    return majority.length === 0 || !nodes.includes(this.#host.self);
+  }
+
+  #withReplica(group: GroupId, handle: (replica: Replica) => void): true {
+    const replica = this.#host.groups.replica(group);
+    if (replica !== undefined) handle(replica);
+    return true;
+  }
+}

@@ -1,0 +1,67 @@
+/**
+ * Log entries that an operator has skipped. Every node persists the whole list and sends it first on every new link.
+ * A member that was down, or that joins later, therefore learns of a skipped entry before it learns that the entry is
+ * committed, and skips it even if it runs a release in which the entry no longer throws.
+ */
+import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
+import type { SkippedEntry } from '../storage/identity.js';
+
+export type SaveSkipped = (entries: readonly SkippedEntry[], done: () => void) => void;
+
+export class SkippedEntries {
+  #entries: readonly SkippedEntry[];
+  #keys: ReadonlySet<string>;
+  #durableKeys: ReadonlySet<string>;
+  readonly #save: SaveSkipped;
+
+  constructor(stored: readonly SkippedEntry[], save: SaveSkipped) {
+    this.#entries = stored;
+    this.#keys = this.#durableKeys = new Set(stored.map(keyOf));
+    this.#save = save;
+  }
+
+  get all(): readonly SkippedEntry[] {
+    return this.#entries;
+  }
+
+  has(group: string, index: number, term: number): boolean {
+    return this.#keys.size > 0 && this.#keys.has(keyOf([group, index, term]));
+  }
+
+  isDurable(entry: SkippedEntry): boolean {
+    return this.#durableKeys.has(keyOf(entry));
+  }
+
+  /** Adds entries, and returns those that are new. If there are any, `saved` is called once they are durable. */
+  add(entries: readonly SkippedEntry[], saved: () => void): SkippedEntry[] {
+    const merged = withinLimit([...new Map([...this.#entries, ...entries].map((one) => [keyOf(one), one])).values()]);
+    const added = merged.filter((one) => !this.#keys.has(keyOf(one)));
+    if (added.length === 0) return added;
+    const keys = new Set(merged.map(keyOf));
+    this.#entries = merged;
+    this.#keys = keys;
+    this.#save(merged, () => {
+      this.#durableKeys = keys;
+      saved();
+    });
+    return added;
+  }
+}
+
+function keyOf(entry: SkippedEntry): string {
+  return entry.join(' ');
+}
+
+/** Drops the oldest entries of the groups that have the most. The result does not depend on the order of arrival. */
+function withinLimit(entries: readonly SkippedEntry[]): SkippedEntry[] {
+  const counts = new Map<string, number>();
+  const ranked = entries
+    .toSorted((a, b) => b[1] - a[1])
+    .map((entry) => {
+      const rank = counts.get(entry[0]) ?? 0;
+      counts.set(entry[0], rank + 1);
+      return { entry, rank };
+    });
+  ranked.sort((a, b) => a.rank - b.rank || (a.entry[0] < b.entry[0] ? -1 : 1));
+  return ranked.slice(0, SKIPPED_ENTRIES_MAX).map(({ entry }) => entry);
+}

@@ -1,0 +1,68 @@
+/**
+ * Saves the checkpoint of a replica to a file before a rebuild replaces it, as evidence for a bug report. The file has
+ * the length of the checkpoint's head (u32, big-endian), the head, and the rows in the format of world/packed-rows.ts.
+ * A node keeps the first and the latest copy of each group, so that repeated rebuilds cannot fill the disk.
+ */
+import { Chunks } from '../snapshots/chunks.js';
+import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
+import { inOrder, type Step } from '../world/done.js';
+import type { StateStore } from '../world/state-store.js';
+import type { Done, File, Files } from '../world/world.js';
+
+/** `done` gets the path of the copy. */
+export type CopyState = (group: string, head: CheckpointHead, done: Done<string>) => void;
+
+export function stateCopier(files: Files, store: StateStore, data: string): CopyState {
+  const directory = `${data}/replaced`;
+  return (group, head, done) => {
+    const chunks = new Chunks(store.read(head.space, null));
+    const temporary = `${directory}/${group}.tmp`;
+    let name = `${group}.first.rows`;
+    const chooseName: Step = (next) =>
+      files.list(directory, (error, names) => {
+        if (error === null && names.includes(name)) name = `${group}.last.rows`;
+        next(error);
+      });
+    const write: Step = (next) =>
+      files.open(temporary, { exclusive: true }, (openError, file) => {
+        if (openError !== null) return next(openError);
+        writeAll(file, 0, headerOf(head), chunks, (error) => file.close((closeError) => next(error ?? closeError)));
+      });
+    const steps: Step[] = [
+      (next) => files.makeFolder(directory, next),
+      chooseName,
+      (next) => files.remove(temporary, () => next(null)),
+      write,
+      (next) => files.rename(temporary, `${directory}/${name}`, next),
+      (next) => files.syncFolder(directory, next),
+      (next) => files.syncFolder(data, next),
+    ];
+    inOrder(steps, (error) => {
+      chunks.close();
+      if (error === null) done(null, `${directory}/${name}`);
+      else files.remove(temporary, () => done(error, ''));
+    });
+  };
+}
+
+function headerOf(head: CheckpointHead): Buffer {
+  const bytes = encodeHead(head);
+  const length = Buffer.alloc(4);
+  length.writeUInt32BE(bytes.length);
+  return Buffer.concat([length, bytes]);
+}
+
+/** Writes `bytes` and then all remaining chunks, and syncs the file. */
+function writeAll(file: File, offset: number, bytes: Buffer, chunks: Chunks, done: Done): void {
+  file.write(offset, bytes, (error) => {
+    if (error !== null) return done(error);
+    let next: Buffer | null;
+    try {
+      next = chunks.take();
+    } catch (readError) {
+      return done(readError as Error);
+    }
+    if (next === null) file.sync(done);
+    else writeAll(file, offset + bytes.length, next, chunks, done);
+  });
+}

@@ -1,0 +1,278 @@
+/**
+ * Recovery of replicas that a software fault has stopped (replicas/stop.ts). A stopped replica keeps its log and its
+ * vote, and polls the other replicas of its group. If one of them has the state that it lacks, it transfers its
+ * leadership, saves a copy of its checkpoint and installs that replica's snapshot. If all of them have stopped at the
+ * same entry, it waits until an operator skips that entry.
+ */
+import { ConcordError } from '../../protocol/errors.js';
+import type { MessageOf } from '../../protocol/messages.js';
+import type { ReplicaStop } from '../../protocol/node-state.js';
+import type { GroupId, NodeId } from '../raft/types.js';
+import type { Replica } from '../replicas/replica.js';
+import { isContainable, stopOf } from '../replicas/stop.js';
+import type { SkippedEntry } from '../storage/identity.js';
+import { isFull } from '../world/done.js';
+import { type IntegrityHost, otherMembers } from './host.js';
+import type { SkippedEntries } from './skipped-entries.js';
+import type { CopyState } from './state-copy.js';
+
+/** Interval at which a stopped replica polls the other replicas, ms. */
+const POLL_MS = 250;
+/** A report of another replica is ignored once it is this old, ms. */
+const FRESH_MS = 2000;
+/**
+ * Backoff between rebuilds of one replica, ms: the next snapshot may have the same unreadable row, or the next entry
+ * may hit the same bug. The backoff is reset when the replica has run for the maximum without a stop.
+ */
+const BACKOFF_MS_MIN = 1000;
+const BACKOFF_MS_MAX = 600_000;
+/** Delay before a copy of the old state that has failed is retried, ms. */
+const COPY_RETRY_MS = 10_000;
+
+interface PeerReport extends MessageOf<'replica_state'> {
+  /** When the report arrived, monotonic ms. */
+  readonly at: number;
+}
+
+interface Recovery {
+  readonly replica: Replica;
+  readonly stop: ReplicaStop;
+  /** The only members from which the replica may be rebuilt; undefined for any member. */
+  readonly sources: readonly NodeId[] | undefined;
+  readonly reports: Map<NodeId, PeerReport>;
+  /** True until the state as of the previous entry is being restored. */
+  needsReload: boolean;
+  copy: 'due' | 'running' | 'done';
+  /** The member from which a snapshot was requested, or ''. */
+  source: NodeId;
+  /** Monotonic times, ms. */
+  pollAt: number;
+  rebuildAt: number;
+}
+
+export class StoppedReplicas {
+  /** Rebuilds since the node was started. */
+  rebuilds = 0;
+  readonly #host: IntegrityHost;
+  readonly #skipped: SkippedEntries;
+  readonly #copyState: CopyState;
+  readonly #recoveries = new Map<GroupId, Recovery>();
+  /** Replicas that are to be stopped and rebuilt from these members as soon as they are running. */
+  readonly #outvoted = new Map<Replica, readonly NodeId[]>();
+  /** By group, the current backoff and when the last rebuild began, ms. */
+  readonly #backoffs = new Map<GroupId, { readonly ms: number; readonly at: number }>();
+  /** By group and member, when the member last reported that its replica is stopped, monotonic ms. */
+  readonly #stoppedPeers = new Map<GroupId, Map<NodeId, number>>();
+
+  constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: CopyState) {
+    this.#host = host;
+    this.#skipped = skipped;
+    this.#copyState = copyState;
+  }
+
+  /** A replica has stopped. */
+  stopped(replica: Replica, error: unknown): void {
+    const { raft, stopped: stop } = replica;
+    if (stop === null) return;
+    const now = this.#host.now();
+    const { ms = 0, at = Number.NEGATIVE_INFINITY } = this.#backoffs.get(raft.id) ?? {};
+    if (now > at + ms + BACKOFF_MS_MAX) this.#backoffs.delete(raft.id);
+    // Status and metrics still read the machine, and a half-changed one could throw.
+    if (replica.suspended) this.#host.groups.empty(replica);
+    this.#recoveries.set(raft.id, {
+      replica,
+      stop,
+      sources: this.#outvoted.get(replica),
+      reports: new Map(),
+      needsReload: stop.cause === 'entry',
+      copy: 'due',
+      source: '',
+      pollAt: now,
+      rebuildAt: at + ms,
+    });
+    this.#outvoted.delete(replica);
+    this.#host.event('replica stopped', { group: raft.id, ...stop, ...(error instanceof Error && { err: error }) });
+    this.#host.changed();
+  }
+
+  /** The replica's state is known to be wrong: stops the replica, and rebuilds it from one of `sources`. */
+  outvote(replica: Replica, sources: readonly NodeId[]): void {
+    if (replica.stopped === null) this.#outvoted.set(replica, sources);
+    this.#host.changed();
+  }
+
+  /** A snapshot has replaced the state of a stopped replica. */
+  rebuilt(replica: Replica): void {
+    const { id: group } = replica.raft;
+    const recovery = this.#recoveries.get(group);
+    if (recovery === undefined) return;
+    this.rebuilds++;
+    this.#host.event('replica rebuilt', { group, index: replica.applied, from: recovery.source });
+    this.#end(recovery);
+  }
+
+  isRebuildSource(group: GroupId, member: NodeId): boolean {
+    return this.#recoveries.get(group)?.source === member;
+  }
+
+  /** Other members that have recently reported a stopped replica of the group. */
+  stoppedPeers(group: GroupId): NodeId[] {
+    const since = this.#host.now() - FRESH_MS;
+    return [...(this.#stoppedPeers.get(group) ?? [])].filter(([, at]) => at > since).map(([id]) => id);
+  }
+
+  /** True if the member has recently reported any stopped replica. */
+  hasStoppedReplica(member: NodeId): boolean {
+    return [...this.#stoppedPeers.keys()].some((group) => this.stoppedPeers(group).includes(member));
+  }
+
+  /** Responds to the poll of a stopped replica. `isTrusted`: this replica is not known to differ from a majority. */
+  onPoll(from: NodeId, { raft, stopped, known }: Replica, isTrusted: boolean): void {
+    const peers = this.#stoppedPeers.get(raft.id) ?? new Map<NodeId, number>();
+    this.#stoppedPeers.set(raft.id, peers.set(from, this.#host.now()));
+    this.#host.send(from, {
+      kind: 'replica_state',
+      group: raft.id,
+      applied: isTrusted && stopped?.cause !== 'differs' ? known : 0,
+      stopped: stopped !== null,
+      failed: stopped?.cause === 'entry' ? stopped.index : 0,
+    });
+  }
+
+  onReport(from: NodeId, report: MessageOf<'replica_state'>): void {
+    const recovery = this.#recoveries.get(report.group);
+    if (recovery === undefined) return;
+    recovery.reports.set(from, { ...report, at: this.#host.now() });
+    // Clients wait for as long as a stopped replica leads.
+    this.#transferLeadership(recovery);
+  }
+
+  onRebuildRequest(from: NodeId, replica: Replica, index: number): void {
+    const { checkpoints, sender } = this.#host.keeper;
+    const { id: group } = replica.raft;
+    if (replica.known >= index) checkpoints.want(group, index, () => sender.begin(group, from, true));
+  }
+
+  /**
+   * The entry that an operator wants to skip, if that is safe: no replica has applied it.
+   * @throws ConcordError INVALID
+   */
+  entryToSkip(replica: Replica, index: number, force: boolean): SkippedEntry {
+    const { self } = this.#host;
+    const { id: group } = replica.raft;
+    const recovery = this.#recoveries.get(group);
+    const reject = (reason: string) => new ConcordError('INVALID', `cannot skip entry ${index} of ${group}: ${reason}`);
+    if (recovery?.stop.cause !== 'entry' || recovery.stop.index !== index)
+      throw reject(`the replica on ${self} is not stopped at that entry; \`health\` lists the stopped replicas`);
+    const reports = this.#freshReports(recovery);
+    const [ahead] = [...reports].find(([, { applied }]) => applied >= index) ?? [];
+    if (ahead !== undefined)
+      throw reject(`${ahead} has applied it, and the stopped replicas will be rebuilt from ${ahead}`);
+    const unknown = otherMembers(replica, self).filter((id) => reports.get(id)?.failed !== index);
+    if (unknown.length === 0) return [group, index, recovery.stop.term];
+    const names = unknown.join(', ');
+    if (!replica.raft.canDecide((id) => !unknown.includes(id)))
+      throw reject(
+        `a majority of its replicas must be up and stopped at it; start ${names}, or wait for it to catch up`,
+      );
+    if (force) return [group, index, recovery.stop.term];
+    throw reject(`${names} may have applied it; start ${names}, or use --force to discard the entry's effect there`);
+  }
+
+  /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
+  turn(now: number): number {
+    for (const replica of this.#outvoted.keys()) {
+      const { raft, stopped, suspended, applied: index } = replica;
+      if (stopped === null && !suspended)
+        replica.stop(stopOf('differs', { index, term: raft.log.termAt(index) ?? 0 }, ''));
+    }
+    let next = Number.POSITIVE_INFINITY;
+    for (const recovery of this.#recoveries.values()) {
+      this.#advance(recovery, now);
+      next = Math.min(next, recovery.pollAt);
+    }
+    return next;
+  }
+
+  #advance(recovery: Recovery, now: number): void {
+    const { replica, stop } = recovery;
+    const { keeper, groups, self } = this.#host;
+    const { id: group } = replica.raft;
+    // With the state as of the previous entry, a stopped `c` can still authenticate the operator.
+    if (recovery.needsReload && keeper.isIdle(replica)) {
+      recovery.needsReload = false;
+      keeper.reload(replica);
+    }
+    if (stop.cause === 'entry' && !recovery.needsReload && this.#skipped.isDurable([group, stop.index, stop.term])) {
+      this.#host.event('entry skipped', { group, index: stop.index, term: stop.term, operation: stop.operation });
+      this.#end(recovery);
+      return;
+    }
+    if (now < recovery.pollAt) return;
+    recovery.pollAt = now + POLL_MS;
+    if (!groups.takesPart(replica)) return;
+    for (const peer of otherMembers(replica, self)) this.#host.send(peer, { kind: 'replica_stopped', group });
+    this.#transferLeadership(recovery);
+    if (now >= recovery.rebuildAt) this.#rebuild(recovery, now);
+  }
+
+  #transferLeadership(recovery: Recovery): void {
+    const { raft } = recovery.replica;
+    if (!raft.leads) return;
+    const reports = this.#freshReports(recovery);
+    // An earlier release crashes on an exception, so a member of such a release that is connected is not stopped.
+    const isRunning = (id: NodeId) =>
+      this.#host.isOutdated(id) || (reports.get(id)?.stopped === false && this.#hasState(recovery, id));
+    const now = this.#host.now();
+    const target = raft.transferTarget(now, isRunning);
+    if (target !== '' && raft.transfer(target, now)) this.#host.changed();
+  }
+
+  #rebuild(recovery: Recovery, now: number): void {
+    const { replica, sources = otherMembers(replica, this.#host.self) } = recovery;
+    const { id: group } = replica.raft;
+    // Keep the current source if possible: a change would restart a running transfer.
+    const source = [recovery.source, ...sources].find((id) => this.#hasState(recovery, id));
+    if (source === undefined) return;
+    if (recovery.copy === 'due' && this.#host.keeper.isIdle(replica)) this.#copy(recovery);
+    if (recovery.copy !== 'done') return;
+    if (recovery.source === '') {
+      const { ms = 0 } = this.#backoffs.get(group) ?? {};
+      this.#backoffs.set(group, { ms: Math.min(Math.max(2 * ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX), at: now });
+    }
+    recovery.source = source;
+    this.#host.send(source, { kind: 'rebuild_request', group, index: recovery.stop.index });
+  }
+
+  #copy(recovery: Recovery): void {
+    const { id: group } = recovery.replica.raft;
+    const head = this.#host.keeper.checkpoints.of(group);
+    // Without a checkpoint, the log has the whole history.
+    recovery.copy = head === undefined ? 'done' : 'running';
+    if (head === undefined) return;
+    this.#copyState(group, head, (error, path) => {
+      recovery.copy = error === null ? 'done' : 'due';
+      recovery.rebuildAt = error === null ? 0 : this.#host.now() + COPY_RETRY_MS;
+      if (error === null) this.#host.event('state copied', { group, index: head.index, path });
+      else if (isFull(error) || isContainable(error)) this.#host.event('state not copied', { group, err: error });
+      else this.#host.fatal(error);
+    });
+  }
+
+  #hasState(recovery: Recovery, member: NodeId): boolean {
+    return (this.#freshReports(recovery).get(member)?.applied ?? 0) >= Math.max(1, recovery.stop.index);
+  }
+
+  #freshReports({ reports }: Recovery): Map<NodeId, PeerReport> {
+    const since = this.#host.now() - FRESH_MS;
+    return new Map([...reports].filter(([, { at }]) => at > since));
+  }
+
+  #end({ replica }: Recovery): void {
+    const { keeper } = this.#host;
+    this.#recoveries.delete(replica.raft.id);
+    if (keeper.isIdle(replica)) keeper.receiver.cancelRebuild(replica.raft.id);
+    replica.restart();
+    this.#host.changed();
+  }
+}

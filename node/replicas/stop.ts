@@ -1,0 +1,39 @@
+/** Which exceptions stop only one replica or request, and how a stopped replica describes itself. */
+import { ConcordError } from '../../protocol/errors.js';
+import { clip } from '../../protocol/fields.js';
+import type { ReplicaStop } from '../../protocol/node-state.js';
+import { InvariantError } from '../raft/types.js';
+import type { LogPosition } from '../services/machine.js';
+import { StorageError } from '../storage/errors.js';
+
+/** The message of an exception is truncated to this many characters in status and errors. The node's log has all of it. */
+const ERROR_LENGTH_MAX = 200;
+
+/** False for disk errors, corruption and violated Raft invariants: after those, no Raft group on the node can be trusted. */
+export function isContainable(error: unknown): boolean {
+  if (error instanceof ConcordError) return true;
+  // The operating system reports codes such as EIO, and LMDB reports numbers.
+  const { code } = Object(error);
+  const isDiskError = error instanceof StorageError || typeof code === 'number' || /^E[A-Z]+$/.test(code);
+  return !isDiskError && !(error instanceof InvariantError);
+}
+
+export function errorText(error: unknown): string {
+  return clip(error instanceof Error ? error.message : String(error), ERROR_LENGTH_MAX);
+}
+
+export function stopOf(
+  cause: ReplicaStop['cause'],
+  { index, term }: Pick<LogPosition, 'index' | 'term'>,
+  error: unknown,
+  operation = '',
+): ReplicaStop {
+  return { cause, index, term, operation, error: errorText(error) };
+}
+
+/** The error for requests to a stopped replica. Clients of every release retry NO_LEADER, also on other nodes. */
+export function stoppedError(group: string, { index, operation }: ReplicaStop, definite: boolean): ConcordError {
+  const entry = `entry ${index}${operation === '' ? '' : ` (${operation})`}`;
+  const message = `the replica of ${group} is stopped at ${entry} by a software fault: run \`concord health\``;
+  return new ConcordError('NO_LEADER', message, { definite });
+}

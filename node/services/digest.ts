@@ -1,0 +1,101 @@
+/**
+ * A digest of a group's logical state, computed incrementally from the stored rows of a checkpoint. Replicas that have
+ * applied the same entries get the same digest, even though their stores differ: they split messages into pages at
+ * different points, keep rows in the formats of earlier releases, and may word errors differently.
+ */
+import { createHash, type Hash } from 'node:crypto';
+import { decode, encodeBorrowed } from '../../protocol/codec.js';
+import { Messages } from './messages/messages.js';
+import { BodiesRow, CHUNK_KEY, eachState, KIND } from './messages/rows.js';
+import { GONE, NEW } from './messages/states.js';
+import type { Tables } from './tables.js';
+
+/** Raise this when the same logical state gets another digest: only digests of equal versions are compared. */
+export const DIGEST_VERSION = 1;
+
+/** The hash of each table that has rows, ordered by name. */
+export type TableHashes = readonly (readonly [table: string, hash: string])[];
+
+const HASH_LENGTH = 32;
+
+/** A stored page of messages whose row of states, if it has one, is the next row. */
+interface MessagePage {
+  readonly table: string;
+  readonly backlog: string;
+  readonly base: number;
+  readonly row: BodiesRow;
+}
+
+export class StateDigest {
+  readonly #tables: Tables;
+  readonly #hashes = new Map<string, Hash>();
+  readonly #length = Buffer.alloc(4);
+  #page: MessagePage | undefined;
+
+  /** `tables` provides only the row formats, so its contents may change meanwhile. */
+  constructor(tables: Tables) {
+    this.#tables = tables;
+  }
+
+  /** Adds a row of the state store. Rows must come in ascending order of their keys. */
+  add(storedKey: Buffer, value: Buffer): void {
+    const end = storedKey.indexOf(0);
+    const table = storedKey.toString('utf8', 0, Math.max(0, end));
+    const key = storedKey.subarray(end + 1);
+    const { part, form } = this.#tables.describe(table);
+    // The empty key holds a table's row count, which is derived too.
+    if (part?.derived === true || key.length === 0) return;
+    try {
+      if (part instanceof Messages) this.#addMessages(table, key, value);
+      else if (form === undefined) this.#hash(table, key, value);
+      else {
+        const { logical = form.row.pack } = form.row;
+        this.#hash(table, key, encodeBorrowed(logical(form.row.unpack(decode(value), form.key.decode(key)))));
+      }
+    } catch {
+      // A row that does not decode has no logical value. Its bytes still show whether the replicas differ.
+      this.#hash(table, key, value);
+    }
+  }
+
+  finish(): TableHashes {
+    this.#endPage();
+    return [...this.#hashes]
+      .map(([table, hash]) => [table, hash.digest('hex').slice(0, HASH_LENGTH)] as const)
+      .sort(([a], [b]) => (a < b ? -1 : 1));
+  }
+
+  #addMessages(table: string, key: Buffer, value: Buffer): void {
+    const [backlog, base, kind] = CHUNK_KEY.decode(key);
+    if (kind === KIND.states) {
+      this.#endPage(value);
+      return;
+    }
+    this.#endPage();
+    this.#page = { table, backlog, base, row: new BodiesRow(value) };
+  }
+
+  /** Hashes the messages of the pending page one by one. Without `states`, all of them are new. */
+  #endPage(states?: Buffer): void {
+    if (this.#page === undefined) return;
+    const { table, backlog, base, row } = this.#page;
+    this.#page = undefined;
+    let at = 0;
+    const visit = (slot: number, ...state: [bits: number, due: number, holder: number, end: number]) => {
+      const body = row.bodies.subarray(at, at + row.length(slot));
+      at += body.length;
+      if (state[0] !== GONE) this.#hash(table, encodeBorrowed([backlog, base + row.offset(slot), ...state]), body);
+    };
+    if (states !== undefined) eachState(states, row.count, visit);
+    else for (let slot = 0; slot < row.count; slot++) visit(slot, NEW, 0, 0, 0);
+  }
+
+  #hash(table: string, ...fields: readonly Buffer[]): void {
+    const hash = this.#hashes.get(table) ?? createHash('sha256');
+    this.#hashes.set(table, hash);
+    for (const field of fields) {
+      this.#length.writeUInt32BE(field.length);
+      hash.update(this.#length).update(field);
+    }
+  }
+}

@@ -1,0 +1,198 @@
+/** A bug in one operation stops only the replicas that hit it, and the cluster recovers without losing data. */
+import { expect } from 'chai';
+import { encode } from '../../protocol/codec.js';
+import type { ConcordError } from '../../protocol/errors.js';
+import { SoftwareFaults } from './software-faults.js';
+import { agreed, drained, failure, Load, leaderOf, SMALL, SOON_MS } from './words.js';
+
+const ALL = ['n1', 'n2', 'n3'];
+
+describe('an exception during apply', () => {
+  let faults: SoftwareFaults;
+  const queue = (group = 's0') => faults.client.queue(faults.queueIn(group));
+  const run = <T>(call: Promise<T>) => faults.cluster.result(call);
+  /** Sends a command that throws, and resolves to its error or to 'done'. */
+  const poison = () =>
+    queue()
+      .produce('poison', { timeout_ms: 60_000 })
+      .then(
+        () => 'done',
+        (error: ConcordError) => error.code,
+      );
+
+  beforeEach(async () => {
+    faults = await SoftwareFaults.start();
+    await run(queue().enqueue('in the checkpoint'));
+    await faults.compare('s0');
+    await run(queue().enqueue('in the log'));
+  });
+
+  describe('on every replica', () => {
+    let outcome: Promise<string>;
+
+    beforeEach(async () => {
+      faults.throwIn('queue.produce', ...ALL);
+      outcome = poison();
+      await faults.untilStopped('s0', ...ALL);
+    });
+
+    it('stops that group and reports the entry, while the other groups keep serving', async () => {
+      const { stopped, commit } = faults.status('n2', 's0') ?? {};
+      expect(stopped).to.include({ cause: 'entry', index: commit, operation: 'queue.produce', error: 'a bug' });
+      await run(queue('s1').enqueue('elsewhere'));
+      await run(faults.client.lock('deploy').acquire());
+      const error = await failure(faults.cluster, queue().size({ timeout_ms: 2000 }));
+      expect(error.message).to.contain(`s0 is stopped at entry ${commit} (queue.produce)`);
+    });
+
+    it('is cured by a skip, after which the command has had no effect and later commands of its session run', async () => {
+      const later = queue().enqueue('later', { timeout_ms: 60_000 });
+      await faults.skip('s0', 'n2');
+      expect(await run(outcome)).to.equal('INTERNAL');
+      await run(later);
+      expect(await agreed(faults.cluster)).to.equal(true);
+      expect(await drained(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'later']);
+    });
+
+    it('stays skipped after a power cut, even if the entry no longer throws', async () => {
+      await faults.skip('s0', 'n1');
+      await faults.untilStopped('s0');
+      faults.fixBug();
+      for (const id of ALL) faults.cluster.cutPower(id);
+      faults.cluster.start(...ALL);
+      expect(await drained(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log']);
+    });
+
+    it('lets the stopped replicas elect a leader', async () => {
+      faults.cluster.kill('n1');
+      await faults.cluster.until(() => !['', 'n1'].includes(leaderOf(faults.cluster)), SOON_MS);
+    });
+
+    it('is skipped without a replica that is down only with force, and that replica skips it when it returns', async () => {
+      faults.cluster.kill('n3');
+      const error = await failure(faults.cluster, faults.skip('s0', 'n1'));
+      expect(error.message).to.contain('n3 may have applied it');
+      await faults.skip('s0', 'n1', true);
+      await faults.untilStopped('s0');
+      faults.fixBug();
+      faults.cluster.start('n3');
+      await faults.cluster.pass(3000);
+      expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ALL });
+    });
+
+    it('is not skipped by a minority, even with force', async () => {
+      faults.cluster.kill('n2');
+      faults.cluster.kill('n3');
+      expect((await failure(faults.cluster, faults.skip('s0', 'n1', true))).message).to.contain('a majority');
+    });
+
+    it('is skipped by a member that joins later and replays the log without the bug', async () => {
+      await faults.skip('s0', 'n1');
+      faults.fixBug();
+      faults.cluster.join('n4');
+      await faults.cluster.until(() => faults.cluster.machine('n4').identity()?.skipped?.length === 1, SOON_MS);
+    });
+  });
+
+  for (const ids of [['n2'], ['n1'], ['n1', 'n2']])
+    it(`on ${ids.join(' and ')} is cured by a rebuild from a replica that has applied the entry`, async () => {
+      const { cluster } = faults;
+      faults.throwIn('queue.produce', ...ids);
+      const outcome = poison();
+      await faults.untilStopped('s0', ...ids);
+      const { first = 0 } = faults.status(ids[0] ?? '', 's0') ?? {};
+      await faults.untilStopped('s0');
+      expect(await run(outcome)).to.equal('done');
+      expect(await agreed(cluster)).to.equal(true);
+      expect(faults.status(ids[0] ?? '', 's0')).to.include({ first, repairing: false });
+      expect(await drained(cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'poison']);
+    });
+
+  it('cannot be skipped if a replica has applied the entry', async () => {
+    faults.throwIn('queue.produce', 'n2');
+    // The rebuild cannot save its copy of the old state, so the replica stays stopped.
+    faults.cluster.disk('n2').faults.leave(0);
+    void poison();
+    await faults.untilStopped('s0', 'n2');
+    expect((await failure(faults.cluster, faults.skip('s0', 'n2', true))).message).to.contain('has applied it');
+  });
+
+  it('in `c` leaves the shards serving the sessions that they know, and expires no session', async () => {
+    await run(queue('s1').enqueue('before'));
+    const { id } = faults.client.session;
+    faults.throwIn('sem.set', ...ALL);
+    const outcome = faults.client.command('sem.set', ['pool', 3], { timeout_ms: 60_000 }).catch(({ code }) => code);
+    await faults.untilStopped('c', ...ALL);
+    await run(queue('s1').enqueue('meanwhile'));
+    await faults.cluster.pass(30_000);
+    await faults.skip('c', 'n3');
+    await run(outcome);
+    await faults.untilStopped('c');
+    await run(faults.client.lock('deploy').acquire());
+    expect(faults.cluster.node('n1').groups.sessions.alive(id)).to.equal(true);
+    expect(await agreed(faults.cluster, 'c')).to.equal(true);
+  });
+});
+
+describe('repeated exceptions on one node under load', () => {
+  it('lose and duplicate nothing while the log is compacted', async () => {
+    const faults = await SoftwareFaults.start(SMALL);
+    const { cluster, client } = faults;
+    const group = client.groupOf('default');
+    const load = new Load(cluster, client);
+    for (const id of ['n3', 'n1', 'n1']) {
+      await load.flows(100);
+      faults.throwIn('queue.enqueue', id);
+      await faults.untilStopped(group, id);
+      await load.flows(100);
+      faults.fixBug();
+      await faults.untilStopped(group);
+    }
+    await load.stop();
+    expect(await faults.compare(group)).to.deep.include({ nodes: [], compared: ALL });
+    expect(load.failures).to.deep.equal([]);
+    expect(await drained(cluster, client.queue())).to.have.members(load.acknowledged);
+  });
+});
+
+describe('an exception in a read', () => {
+  it('fails only that request, with INTERNAL', async () => {
+    const faults = await SoftwareFaults.start();
+    faults.throwIn('queue.size', ...ALL);
+    const error = await failure(faults.cluster, faults.client.queue().size());
+    expect(error).to.include({ code: 'INTERNAL', definite: true });
+    expect(error.message).to.contain('queue.size failed');
+    await faults.cluster.result(faults.client.queue().enqueue(1));
+    expect(faults.stopped(faults.client.groupOf('default'))).to.deep.equal([]);
+  });
+});
+
+describe('a row with a valid checksum that does not decode', () => {
+  let faults: SoftwareFaults;
+  const makeUnreadable = (ids: readonly string[]) =>
+    faults.restartAltered(ids, 's0', 'queues.ids', () => encode('not a number'));
+
+  beforeEach(async () => {
+    faults = await SoftwareFaults.start();
+    for (const group of ['s0', 's1'])
+      await faults.cluster.result(faults.client.queue(faults.queueIn(group)).enqueue(group));
+    await faults.compare('s0');
+  });
+
+  it('on every replica stops only its group, and no node discards its data', async () => {
+    await makeUnreadable(ALL);
+    for (const id of ALL) {
+      expect(faults.status(id, 's0')?.stopped).to.include({ cause: 'rows' });
+      expect(faults.cluster.machine(id).stores.folders()).to.deep.equal([`/${id}/base`]);
+      expect(faults.cluster.machine(id).identity()?.repairing).to.deep.equal([]);
+    }
+    expect(await drained(faults.cluster, faults.client.queue(faults.queueIn('s1')))).to.deep.equal(['s1']);
+  });
+
+  it('on a majority is replaced by the rows of the remaining replica', async () => {
+    await makeUnreadable(['n1', 'n2']);
+    await faults.untilStopped('s0');
+    expect(await agreed(faults.cluster)).to.equal(true);
+    expect(await drained(faults.cluster, faults.client.queue(faults.queueIn('s0')))).to.deep.equal(['s0']);
+  });
+});

@@ -1,0 +1,94 @@
+/** A simulated cluster into which tests inject software faults: operations that throw, and rows that are wrong. */
+import type { Replica } from '../../node/replicas/replica.js';
+import type { Cluster } from '../../protocol/client/types.js';
+import type { ComparisonResult, GroupState } from '../../protocol/node-state.js';
+import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { alterRow } from '../stored-rows.js';
+import type { SimulatedCluster } from './cluster.js';
+import type { SimulationOptions } from './nodes.js';
+import { lead, led, running, SOON_MS } from './words.js';
+
+export class SoftwareFaults {
+  readonly cluster: SimulatedCluster;
+  readonly client: Cluster;
+  /** By node, the operation that throws there. */
+  readonly #throwing = new Map<string, number>();
+
+  private constructor(cluster: SimulatedCluster, client: Cluster) {
+    this.cluster = cluster;
+    this.client = client;
+    // A replica gets a new machine when it reloads its state, so the fault is installed again after every event.
+    cluster.looked = (node) => {
+      for (const replica of node.groups.replicas()) this.#install(node.groups.multi.self, replica);
+    };
+  }
+
+  /** Two shards, all groups led by n1. */
+  static async start(options: SimulationOptions = {}): Promise<SoftwareFaults> {
+    const cluster = await running({ shards: 2, ...options });
+    await lead(cluster, 'n1', 's1');
+    return new SoftwareFaults(cluster, await cluster.result(cluster.client('app')));
+  }
+
+  /** The name of a queue in that shard. */
+  queueIn(group: string): string {
+    return ['a', 'b', 'c', 'd', 'e', 'f'].find((name) => this.client.groupOf(name) === group) ?? '';
+  }
+
+  /** From now on the operation throws on these nodes, after it has changed the state. */
+  throwIn(operation: OperationName, ...ids: readonly string[]): void {
+    for (const id of ids) this.#throwing.set(id, OPERATIONS[operation].number);
+  }
+
+  fixBug(): void {
+    this.#throwing.clear();
+  }
+
+  status(id: string, group: string): GroupState | undefined {
+    return this.cluster.machine(id).node?.state().groups[group];
+  }
+
+  /** The nodes whose replica of the group is stopped. */
+  stopped(group: string): string[] {
+    return this.cluster.ids.filter((id) => this.cluster.replica(id, group)?.stopped != null);
+  }
+
+  async untilStopped(group: string, ...ids: readonly string[]): Promise<void> {
+    await this.cluster.until(() => this.stopped(group).join() === ids.join(), SOON_MS);
+  }
+
+  async compare(group: string): Promise<ComparisonResult> {
+    const node = await led(this.cluster, group);
+    return (await this.cluster.result(this.client.admin('compare', { group }, { node }))).value as ComparisonResult;
+  }
+
+  /** Skips the entry at which the replica on `node` is stopped, once it has polled the other replicas. */
+  async skip(group: string, node: string, force = false): Promise<void> {
+    await this.cluster.pass(3000);
+    const index = this.status(node, group)?.stopped?.index;
+    await this.cluster.result(this.client.admin('skip', { group, index, force }, { node }));
+  }
+
+  /** Restarts nodes with a changed row in their checkpoints. A comparison has to have written these checkpoints. */
+  async restartAltered(
+    ids: readonly string[],
+    group: string,
+    table: string,
+    alter: (value: Buffer, id: string) => Buffer,
+  ) {
+    const { cluster } = this;
+    for (const id of ids) cluster.kill(id);
+    for (const id of ids) {
+      const stores = cluster.machine(id).stores.mount((task) => cluster.tester.defer(task));
+      await cluster.result(alterRow(stores, `/${id}`, { group, table }, (value) => alter(value, id)));
+    }
+    cluster.start(...ids);
+    await cluster.pass(3000);
+  }
+
+  #install(id: string, replica: Replica): void {
+    replica.machine.afterOperation ??= (operation) => {
+      if (operation === this.#throwing.get(id) && !replica.suspended) throw new Error('a bug');
+    };
+  }
+}

@@ -1,0 +1,32 @@
+/** Changes rows in the state store of a stopped node. The rows get valid checksums, as if a bug had written them. */
+import { promisify } from 'node:util';
+import { prefixOf } from '../node/services/cut.js';
+import { headsOf } from '../node/storage/checkpoint-head.js';
+import { RowPacker } from '../node/world/packed-rows.js';
+import { rowsBehind, type StateStores } from '../node/world/state-store.js';
+
+/** Replaces the value of the first row of a table in the checkpoint of a group. `data`: the node's data directory. */
+export async function alterRow(
+  stores: StateStores,
+  data: string,
+  { group, table }: { readonly group: string; readonly table: string },
+  alter: (value: Buffer) => Buffer,
+): Promise<void> {
+  const store = await promisify(stores.open.bind(stores))(`${data}/base`);
+  const space = store && headsOf(store).get(group)?.space;
+  if (store == null || space == null) throw new Error(`${data} has no checkpoint of ${group}`);
+  const prefix = prefixOf(table);
+  const [row] = rowsBehind(store, space, prefix);
+  if (!row?.key.subarray(0, prefix.length).equals(prefix)) throw new Error(`${group} has no row in ${table}`);
+  const packer = new RowPacker(1);
+  packer.put(row.key, alter(Buffer.from(row.value)));
+  const write = store.begin();
+  write.add(space, packer.take());
+  await promisify(write.commit.bind(write))(null);
+  await promisify(store.close.bind(store))();
+}
+
+/** For the table `messages`: changes the last byte of the last body in the row. */
+export function alterLastByte(value: Buffer): Buffer {
+  return Buffer.concat([value.subarray(0, -1), Buffer.from([(value.at(-1) ?? 0) ^ 1])]);
+}
