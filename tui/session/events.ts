@@ -4,6 +4,7 @@ import { size, some, spell } from '../spelling.js';
 import { faultWords } from './faults.js';
 import { leadsText } from './feed.js';
 import { groupsOf } from './groups.js';
+import { reasonOf } from './integrity.js';
 import { locksOf, YOU } from './locks.js';
 import { outageEvents } from './outage-words.js';
 import { deaths } from './queues.js';
@@ -26,7 +27,13 @@ export function eventsBetween(before: ScreenState, after: ScreenState): NewEvent
 
 function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
   if (old === node) return [];
-  return [...failures(old, node), ...spaceEvents(old, node), ...repairEvents(old, node), ...copies(old, node)];
+  return [
+    ...failures(old, node),
+    ...spaceEvents(old, node),
+    ...repairEvents(old, node),
+    ...copies(old, node),
+    ...stops(old, node),
+  ];
 }
 
 /** A process that ended before it ever answered. */
@@ -120,6 +127,15 @@ function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEve
   if (is === null) return [event('good', `${id} has refilled and votes again`)];
   const waits = waitText(is);
   return [{ ...event('warn', `${id} ${damageText(is)}${waits === '' ? '' : `; it ${waits}`}`), cause: `repair ${id}` }];
+}
+
+/** Replicas that a software fault has stopped, or that have resumed. */
+function stops(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[] {
+  return Object.entries(groups).flatMap(([group, { stopped }]) => {
+    const wasStopped = old?.groups[group]?.stopped !== undefined;
+    if (stopped === undefined) return wasStopped ? [event('good', `${id} has resumed its replica of ${group}`)] : [];
+    return wasStopped ? [] : [event('warn', `${id} has stopped its replica of ${group}: ${reasonOf(stopped)}`)];
+  });
 }
 
 /** Groups of which a node gets a copy in place of entries that the others have no more. What was over before this terminal came is no news. */

@@ -8,7 +8,8 @@ export function underWay(
 ): string {
   const refilled = replicas.filter(({ state }) => state.repairing).map(({ id }) => `${id} refills`);
   const installing = replicas.filter(({ state }) => state.installing).map(({ id }) => `${id} gets a snapshot`);
-  return [...(leader === undefined ? [] : changes(leader)), ...installing, ...refilled].join(', ');
+  const stopped = replicas.filter(({ state }) => state.stopped !== undefined).map(({ id }) => `${id} is stopped`);
+  return [...(leader === undefined ? [] : changes(leader)), ...installing, ...refilled, ...stopped].join(', ');
 }
 
 function changes({ aim, voters, match, commit }: GroupState): string[] {

@@ -2,20 +2,13 @@
 import { someOf } from '../names.js';
 import { spell } from '../spelling.js';
 import { faultWords } from './faults.js';
+import { integrityProblems } from './integrity.js';
+import type { Problem } from './problem.js';
 import { damageText, waitText } from './repairs.js';
 import { type Fragile, riskOf } from './risk.js';
 import { standingOf } from './standing.js';
-import { absentFor, type Survey, type Surveyed } from './survey.js';
+import { absentFor, replicasIn, type Survey, type Surveyed } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
-
-/** Something that is not as it should be. */
-export interface Problem {
-  readonly what: string;
-  /** What to do about it. */
-  readonly mend: string;
-  /** Something stands still because of it. */
-  readonly stops?: true;
-}
 
 /** All problems in words. */
 export function problemsOf(found: Survey): string[] {
@@ -30,6 +23,7 @@ export function mendableOf(found: Survey): Problem[] {
     ...found.members.flatMap((member) => nodeProblems(found, member, up, stray.get(member.id) ?? [])),
     ...clockProblems(found),
     ...certificateProblems(found),
+    ...found.groups.flatMap((group) => integrityProblems(group, replicasIn(found, group))),
     ...groupProblems(found, up, stray),
   ];
 }

@@ -96,7 +96,7 @@ const ROUTINE: ReadonlySet<string> = new Set([
   'sessions',
   'files',
 ]);
-const ROLE = ['role', 'term', 'leader', 'repairing', 'installing', 'installed', 'aim'] as const;
+const ROLE = ['role', 'term', 'leader', 'repairing', 'installing', 'installed', 'aim', 'stopped', 'differs'] as const;
 
 /** True for news of a busy cluster in which nothing happens: entries are committed, messages come and go. */
 function isRoutine({ nodes, outages }: ScreenState, news: Observation): boolean {

@@ -1,6 +1,8 @@
 /** The state of the whole cluster in one sentence, and what to type to mend it. Pure. */
-import { listOf } from '../names.js';
+import type { GroupState } from '../../protocol/node-state.js';
+import { listOf, someOf } from '../names.js';
 import { groupsOf, isCutOff } from './groups.js';
+import { isStopped } from './integrity.js';
 import { mendOf } from './mending.js';
 import { namesIn, riskIn, type Safety, safetyOf, spare } from './safety.js';
 import { absenceOf, counts, faultsOf, isLive, nodesInOrder } from './selectors.js';
@@ -25,6 +27,8 @@ export function verdictOf(state: ScreenState): Verdict {
   if (nodes.length > 0 && nodes.every(({ link }) => link === 'down')) return silence(state, nodes);
   if (safety.level === 'unknown') return { ...CONNECTING, word: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
   if (safety.level === 'lost') return stopped(state, safety, missing);
+  const integrity = integrityVerdict(state);
+  if (integrity !== undefined) return integrity;
   const leaderless = groupsOf(state).filter(({ id, leader }) => leader === '' && !isHandedOver(state, id)).length;
   if (leaderless > 0) return electing(state, leaderless);
   return working(state, safety, missing);
@@ -56,6 +60,25 @@ function stopped(state: ScreenState, safety: Safety, missing: readonly NodeView[
     texts: [isAll ? without : `${without}: ${namesIn(state, safety)}`, without, ''],
     command: mendOfAll(state, missing),
   };
+}
+
+/** The verdict while a software fault has stopped a replica or made replicas differ; otherwise undefined. */
+function integrityVerdict(state: ScreenState): Verdict | undefined {
+  const live = nodesInOrder(state).filter((node) => isLive(state, node));
+  const hasFault = ({ stopped, differs }: GroupState) => stopped !== undefined || differs !== undefined;
+  const faulty = new Set(
+    live.flatMap(({ groups }) => Object.entries(groups).flatMap(([id, one]) => (hasFault(one) ? [id] : []))),
+  );
+  if (faulty.size === 0) return undefined;
+  const replicasOf = (group: string) =>
+    live.flatMap(({ id, groups }) => (groups[group] === undefined ? [] : [{ id, state: groups[group] }]));
+  const stopped = [...faulty].filter((group) => isStopped(replicasOf(group)));
+  if (stopped.length > 0) {
+    const texts = [`: a bug has stopped ${someOf(stopped)}`, ' by a bug', ''] as const;
+    return { level: 'bad', word: 'PARTLY STOPPED', texts, command: 'health' };
+  }
+  const texts = [`, but a replica of ${someOf([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
+  return { level: 'warn', word: 'WORKS', texts, command: 'health' };
 }
 
 /** Leaders hand groups to each other so that each has its share: between two of them is a moment that nobody notices, ms. */

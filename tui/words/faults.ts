@@ -92,6 +92,26 @@ export const FAULT_WORDS = {
     run: ({ arguments: { node } }, call) => breaking('fill', [node], call, [{ node, argument: {} }]),
     said: inForceText,
   }),
+  throw: row({
+    section: 'nodes',
+    arguments: [
+      { name: 'operation', kind: 'text', help: 'an operation of the protocol, such as queue.produce' },
+      { ...node, help: 'only on this node (default: all nodes that are up)', optional: true },
+    ],
+    flags: [],
+    effect: 'changes',
+    returns: '{faults}',
+    help: 'make an operation throw an exception, as a bug would',
+    text: `A read fails with INTERNAL. A command stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS}`,
+    examples: ['throw queue.produce', 'throw lock.acquire n2'],
+    shown: FAULTS,
+    async run({ arguments: { operation, node } }, call) {
+      const nodes = node === undefined ? takingFaults(await survey(call)).map(({ id }) => id) : [node];
+      const orders = nodes.map((id) => ({ node: id, argument: { operation } }));
+      return breaking('throw', nodes, call, orders);
+    },
+    said: inForceText,
+  }),
   heal: row({
     section: 'nodes',
     otherNames: ['reconnect', 'unpartition', 'mend'],
@@ -113,7 +133,7 @@ export const FAULT_WORDS = {
     effect: 'reads',
     returns: '{faults}',
     help: 'the faults that are in force',
-    text: 'A row for each: {node, fault, peer, way, ms, percent}. A slow without a peer is the disk.',
+    text: 'A row for each: {node, fault, peer, way, ms, percent, operation}. A slow without a peer is the disk.',
     examples: ['faults', 'faults n2'],
     shown: FAULTS,
     async run({ arguments: { node } }, call) {
@@ -129,8 +149,9 @@ export const FAULT_WORDS = {
 } as const;
 
 /** A row of `faults`. */
-interface FaultRow extends Fault {
+interface FaultRow extends Omit<Fault, 'operation'> {
   readonly node: string;
+  readonly operation: string | null;
 }
 
 /** An order to one node. */
@@ -238,5 +259,13 @@ function inForce({ state }: Surveyed): readonly Fault[] {
 }
 
 function rows(node: string, faults: readonly Fault[]): FaultRow[] {
-  return faults.map(({ fault, peer, way, ms, percent }) => ({ node, fault, peer, way, ms, percent }));
+  return faults.map(({ fault, peer, way, ms, percent, operation = null }) => ({
+    node,
+    fault,
+    peer,
+    way,
+    ms,
+    percent,
+    operation,
+  }));
 }

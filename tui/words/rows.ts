@@ -5,6 +5,7 @@ import { CLUSTER_WORDS } from './cluster.js';
 import { FAULT_WORDS } from './faults.js';
 import { FILE_CARE_WORDS } from './file-care.js';
 import { FILE_WORDS } from './files.js';
+import { INTEGRITY_WORDS } from './integrity.js';
 import { KEY_WORDS } from './keys.js';
 import { LOCK_WORDS } from './locks.js';
 import { NODE_WORDS } from './nodes.js';
@@ -27,6 +28,7 @@ export const WORDS = {
   ...FILE_WORDS,
   ...FILE_CARE_WORDS,
   ...CLUSTER_WORDS,
+  ...INTEGRITY_WORDS,
   ...TRACE_WORDS,
   ...USER_WORDS,
   ...BACKUP_WORDS,

@@ -1,0 +1,68 @@
+/** Recovery from bugs on real nodes, with the commands that the manual gives. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { lmdbStores } from '../../node/storage/lmdb-store.js';
+import { realFiles } from '../../node/world/real-files.js';
+import { alterLastByte, alterRow } from '../stored-rows.js';
+import { type TestCluster, useClusters } from './cluster.js';
+import { Program } from './program.js';
+import { until } from './until.js';
+
+const CLI = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+
+async function concord(cluster: TestCluster, ...args: readonly string[]): Promise<string> {
+  const program = new Program(CLI, '--connect', cluster.addresses.join(), ...args);
+  return `${await program.ended} ${program.said}${program.complaints}`.trim();
+}
+
+describe('a real cluster with a software fault', () => {
+  const make = useClusters();
+
+  it('keeps serving its other groups after an exception during apply, and recovers by `skip`', async () => {
+    const cluster = await make({ shards: 2, election_ms: null, flags: ['--faults'] });
+    await cluster.start();
+    const client = await cluster.client({ timeout_ms: 50_000 });
+    const [jobs, other] = [client.queue('a'), client.queue('d')];
+    const group = client.groupOf('a');
+    expect(client.groupOf('d')).not.to.equal(group);
+    await jobs.enqueue('before');
+    await concord(cluster, 'throw', 'queue.produce');
+    const outcome = jobs.produce('poison').catch(({ code }) => code);
+    const stops = () => Promise.all(['n1', 'n2', 'n3'].map(async (id) => (await cluster.replica(group, id)).stopped));
+    await until('all replicas are stopped', async () => (await stops()).every(Boolean));
+    const index = (await stops())[0]?.index;
+
+    await other.enqueue('served');
+    expect(await concord(cluster, 'health')).to.contain(
+      `${group} is stopped on n1, n2 and n3: entry ${index} (queue.produce) threw "injected exception in queue.produce"`,
+    );
+    expect(await concord(cluster, 'skip', group, '1', '--yes')).to.contain(`it is stopped at entry ${index}`);
+    expect(await concord(cluster, 'skip', group, `${index}`, '--yes')).to.match(/^0 .*resumed n1,n2,n3$/);
+    expect(await outcome).to.equal('INTERNAL');
+
+    // After a restart the entry no longer throws, so only the durable record keeps it skipped.
+    await cluster.kill();
+    await cluster.start();
+    expect((await jobs.peek({ n: 5 })).map(({ body }) => body)).to.deep.equal(['before']);
+  });
+
+  it('finds an altered row by its periodic comparison, and rebuilds that replica', async () => {
+    const cluster = await make({ election_ms: null, flags: ['--compare-ms', '1000'] });
+    await cluster.start();
+    const client = await cluster.client({ timeout_ms: 50_000 });
+    await client.queue().enqueue(20);
+    expect(await concord(cluster, 'compare')).to.equal('0 replicas are equal in 2 of 2 groups');
+    const node = (await cluster.leader('s0')) === 'n3' ? 'n2' : 'n3';
+    const { data } = cluster.node(node).plan;
+    await cluster.stop(node);
+    await alterRow(lmdbStores(realFiles), data, { group: 's0', table: 'messages' }, alterLastByte);
+    await cluster.start(node);
+
+    await until('the difference is reported', async () => (await cluster.replica('s0', node)).differs !== undefined);
+    await until('the difference is repaired', async () => (await cluster.replica('s0', node)).differs === undefined);
+    expect((await client.queue().peek({ node })).map(({ body }) => body)).to.deep.equal([20]);
+    expect(existsSync(join(data, 'replaced', 's0.first.rows'))).to.equal(true);
+  });
+});

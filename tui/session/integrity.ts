@@ -1,0 +1,72 @@
+/** Describes stopped replicas and replicas that differ, with the remedy for each. Pure. */
+import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
+import { listOf } from '../names.js';
+import type { Problem } from './problem.js';
+
+/** The replicas of one Raft group that have reported their state. */
+export type Replicas = readonly { readonly id: string; readonly state: GroupState }[];
+
+const REPORT = 'report the bug with node.log';
+
+export function integrityProblems(group: string, replicas: Replicas): Problem[] {
+  return [...stopProblems(group, replicas), ...differenceProblems(group, replicas)];
+}
+
+/** True if the group serves nothing, because all its replicas are stopped. */
+export function isStopped(replicas: Replicas): boolean {
+  return replicas.length > 0 && replicas.every(({ state }) => state.stopped !== undefined);
+}
+
+function stopProblems(group: string, replicas: Replicas): Problem[] {
+  const byReason = new Map<string, { readonly stop: ReplicaStop; readonly nodes: string[] }>();
+  for (const { id, state } of replicas) {
+    if (state.stopped === undefined) continue;
+    const reason = reasonOf(state.stopped);
+    byReason.set(reason, { stop: state.stopped, nodes: [...(byReason.get(reason)?.nodes ?? []), id] });
+  }
+  return [...byReason].map(([reason, { stop, nodes }]): Problem => {
+    const what = `${group} is stopped on ${listOf(nodes)}: ${reason}`;
+    const hasSource = replicas.some(({ state }) => state.stopped === undefined);
+    if (hasSource) return { what, mend: `wait: it is rebuilt from another replica automatically; ${REPORT}` };
+    if (stop.cause !== 'entry')
+      return { what, mend: `keep the data directories, ${REPORT}, and run a release that fixes it`, stops: true };
+    const skip = `\`skip ${group} ${stop.index}\``;
+    return { what: `${what}; ${skip} resumes it`, mend: `run ${skip}, and ${REPORT}`, stops: true };
+  });
+}
+
+export function reasonOf({ cause, index, operation, error }: ReplicaStop): string {
+  switch (cause) {
+    case 'entry':
+      return `entry ${index} (${operation}) threw "${error}"`;
+    case 'rows':
+      return `its checkpoint at entry ${index} does not load (${error})`;
+    case 'state':
+      return `its state as of entry ${index} is unusable (${error})`;
+    case 'differs':
+      return 'its state differs from that of the other replicas';
+  }
+}
+
+function differenceProblems(group: string, replicas: Replicas): Problem[] {
+  const [newest] = replicas.flatMap(({ state }) => state.differs ?? []).sort((a, b) => b.index - a.index);
+  if (newest === undefined) return [];
+  const { index, nodes, majority, tables } = newest;
+  const where = `at entry ${index}, in ${tables.join(', ')}`;
+  const [target] = majority;
+  if (target === undefined) {
+    const what = `the replicas of ${group} on ${listOf(nodes)} differ ${where}, and no majority agrees`;
+    const mend = `start any replica that is down; if all differ, \`remove\` the wrong nodes or restore a backup; ${REPORT}`;
+    return [{ what, mend }];
+  }
+  const what = `the replica of ${group} on ${listOf(nodes)} differs from ${listOf(majority)} ${where}`;
+  const leader = replicas.find(({ id, state }) => state.role === 'leader' && nodes.includes(id));
+  if (leader === undefined) return [{ what, mend: `wait: it is rebuilt automatically; ${REPORT}` }];
+  const transfer = `\`transfer ${target} --group ${group}\``;
+  return [
+    {
+      what: `${what}; ${leader.id} leads, so it is rebuilt only after ${transfer}`,
+      mend: `run ${transfer}, and ${REPORT}`,
+    },
+  ];
+}

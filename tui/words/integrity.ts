@@ -1,0 +1,118 @@
+/** Commands for software faults: comparing replicas, and skipping an entry that stops them. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ConcordError } from '../../protocol/errors.js';
+import type { ComparisonResult } from '../../protocol/node-state.js';
+import { listOf } from '../names.js';
+import { type Answer, answerOf, type Call } from '../session/call.js';
+import { groupNamed } from '../session/focus.js';
+import { replicasIn, survey } from '../session/survey.js';
+import { some } from '../spelling.js';
+import { row } from './row.js';
+import { table } from './table.js';
+
+/** Default time limit for the comparison of one Raft group, ms. A node hashes at most 16 MB/s. */
+const COMPARE_MS = 600_000;
+/** Interval at which `skip` checks whether the replicas have resumed, ms. */
+const POLL_MS = 100;
+
+export const INTEGRITY_WORDS = {
+  compare: row({
+    section: 'cluster',
+    arguments: [{ name: 'group', kind: 'group', help: 'compare only this Raft group (default: all)', optional: true }],
+    flags: [],
+    effect: 'changes',
+    returns: '[{group, result, index, compared, absent, differ, tables}]',
+    help: 'check that the replicas of each Raft group are equal',
+    text: 'result is equal, differs, or unknown if fewer than two replicas took part. absent: replicas that were down, stopped or busy. differ: replicas that disagree with the majority, or all if there is none. A follower that differs twice is rebuilt automatically; `health` shows what remains.',
+    unwell: 'replicas differ',
+    examples: ['compare', 'compare s0'],
+    shown: { is: 'a table of the groups that need attention, and a summary', text: comparisonText },
+    async run({ arguments: { group } }, call) {
+      const groups = group === undefined ? (await call.cluster()).groups : [await groupNamed(group, call)];
+      const result: Compared[] = [];
+      for (const one of groups) result.push(await compare(one, call));
+      return { result, ...(result.some((one) => one.result === 'differs') && { unwell: true }) };
+    },
+    said: (result) => (result.every(isClean) ? comparisonText(result) : ''),
+    screen: (result) => (result.every(isClean) ? result : { text: comparisonText(result) }),
+  }),
+  skip: row({
+    section: 'cluster',
+    arguments: [
+      { name: 'group', kind: 'group', help: 'the Raft group that `health` reports as stopped' },
+      { name: 'index', kind: 'index', help: 'the log entry that threw' },
+    ],
+    flags: [{ name: 'force', kind: 'switch', help: 'skip although a replica is down and may have applied the entry' }],
+    effect: 'destroys',
+    returns: '{group, index, term, operation, resumed}',
+    help: 'skip a log entry that has stopped every replica',
+    text: 'Every replica records the entry durably and applies it as an INTERNAL error, so its command has no effect. The command is rejected if a replica has applied the entry. resumed: the replicas that have passed the entry.',
+    examples: ['skip s3 1042 --yes'],
+    shown: 'record',
+    run: ({ arguments: { group, index }, flags }, call) => skip(group, index, flags.force === true, call),
+    said: ({ group, index, operation, resumed }) =>
+      `skipped entry ${index} (${operation}) of ${group}${resumed.length > 0 ? ` on ${listOf(resumed)}` : ''}: check \`health\``,
+  }),
+} as const;
+
+interface Compared extends Pick<ComparisonResult, 'index' | 'compared' | 'absent' | 'tables'> {
+  readonly group: string;
+  readonly result: 'equal' | 'differs' | 'unknown';
+  readonly differ: readonly string[];
+}
+
+async function compare(group: string, call: Call): Promise<Compared> {
+  const cluster = await call.cluster();
+  const giveUpAt = performance.now() + call.timeout_ms;
+  for (;;) {
+    const options = call.asking(cluster.leaderOf(group) || undefined, call.allowed_ms === undefined ? COMPARE_MS : 0);
+    try {
+      const { value } = await cluster.admin('compare', { group }, options);
+      const { index, compared, absent, nodes: differ, tables } = value as ComparisonResult;
+      const result = differ.length > 0 ? 'differs' : compared.length > 1 ? 'equal' : 'unknown';
+      return { group, result, index, compared, absent, differ, tables };
+    } catch (error) {
+      const isElection = error instanceof ConcordError && ['NOT_LEADER', 'NO_LEADER'].includes(error.code);
+      if (!isElection || performance.now() > giveUpAt) throw error;
+      await call.untilAborted(sleep(POLL_MS), false);
+    }
+  }
+}
+
+function isClean({ result, absent }: Compared): boolean {
+  return result === 'equal' && absent.length === 0;
+}
+
+function comparisonText(results: readonly Compared[]): string {
+  const equal = results.filter(({ result }) => result === 'equal').length;
+  const summary = `replicas are equal in ${equal} of ${some(results.length, 'group')}`;
+  return results.every(isClean) ? summary : `${table(results.filter((one) => !isClean(one)))}\n${summary}`;
+}
+
+interface Skipped {
+  readonly group: string;
+  readonly index: number;
+  readonly term: number;
+  readonly operation: string;
+  readonly resumed: readonly string[];
+}
+
+async function skip(name: string, index: number, force: boolean, call: Call): Promise<Answer<Skipped>> {
+  const group = await groupNamed(name, call);
+  const stopped = replicasIn(await survey(call), group).filter(({ state }) => state.stopped?.cause === 'entry');
+  const node = stopped.find(({ state }) => state.stopped?.index === index)?.id;
+  if (node === undefined) {
+    const at = stopped[0]?.state.stopped?.index;
+    const reason = at === undefined ? 'no replica is stopped at an entry' : `it is stopped at entry ${at}`;
+    throw new ConcordError('INVALID', `cannot skip entry ${index} of ${group}: ${reason}; see \`health\``);
+  }
+  const receipt = await (await call.cluster()).admin('skip', { group, index, force }, call.asking(node));
+  const giveUpAt = performance.now() + call.timeout_ms;
+  for (;;) {
+    const replicas = replicasIn(await survey(call), group);
+    const resumed = replicas.filter(({ state }) => state.applied >= index).map(({ id }) => id);
+    if (resumed.length === replicas.length || performance.now() > giveUpAt)
+      return answerOf(receipt, { ...(receipt.value as Omit<Skipped, 'resumed'>), resumed });
+    await call.untilAborted(sleep(POLL_MS), false);
+  }
+}
