@@ -53,6 +53,8 @@ ca: /etc/concord/ca.pem
 #election_ms: 1000
 # interval of heartbeats, a third of election_ms at most, 5 to 10000
 #heartbeat_ms: 100
+# interval at which the replicas of each Raft group compare their state; 0: only on demand, 0 to 604800000
+#compare_ms: 900000
 
 # --- memory and disk ---
 # length of a log segment: small ones are given back sooner, large ones cost less, 65536 to 1073741824

@@ -51,6 +51,9 @@ tests:
       - { series: 'concord_disk_sync_seconds_bucket{job="concord", cluster="a", node="n1", instance="1", le="0.262144"}', values: "0+100x80" }
       - { series: 'concord_disk_sync_seconds_bucket{job="concord", cluster="a", node="n1", instance="1", le="+Inf"}', values: "0+100x80" }
       - { series: 'concord_repairing{job="concord", cluster="a", node="n1", instance="1", group="s1"}', values: "1x80" }
+      - { series: 'concord_replica_stopped{job="concord", cluster="a", node="n1", instance="1", group="s1"}', values: "1x80" }
+      - { series: 'concord_replicas_differ{job="concord", cluster="a", node="n1", instance="1", group="s2"}', values: "1x80" }
+      - { series: 'concord_replica_rebuilds_total{job="concord", cluster="a", node="n1", instance="1"}', values: "0x40 1x40" }
       - { series: 'concord_queue_states{job="concord", cluster="a", node="n1", instance="1", state="dead"}', values: "3x80" }
       - { series: 'concord_client_connections{job="concord", cluster="a", node="n1", instance="1"}', values: "900x80" }
       - { series: 'concord_client_connections_limit{job="concord", cluster="a", node="n1", instance="1"}', values: "1000x80" }
@@ -69,3 +72,6 @@ tests:
           - { labels: '{alertname="ConcordLoginsFailed"}', value: 1 }
           - { labels: '{alertname="ConcordNearLimit", of="client_connections"}', value: 1 }
           - { labels: '{alertname="ConcordRepairing"}', value: 1 }
+          - { labels: '{alertname="ConcordReplicaStopped"}', value: 1 }
+          - { labels: '{alertname="ConcordReplicasDiffer"}', value: 1 }
+          - { labels: '{alertname="ConcordSoftwareFault"}', value: 1 }

@@ -75,6 +75,36 @@ groups:
           description: >-
             It needs the others for that: start those that are down. If they are all up, see in its node.log for whom it waits, and test its disk.
 
+      - alert: ConcordReplicaStopped
+        expr: concord_replica_stopped{job="concord"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A software fault has stopped the replica of {{ $labels.group }} on {{ $labels.node }}"
+          description: >-
+            Run concord health: it names the log entry and the operation. If every replica is stopped, the group is unavailable until
+            you run the skip command that health prints. See node/software-faults.md.
+
+      - alert: ConcordReplicasDiffer
+        expr: max by (cluster, group) (concord_replicas_differ{job="concord"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The replicas of {{ $labels.group }} in {{ $labels.cluster }} have different state"
+          description: >-
+            The difference was not repaired automatically. Run concord health: it names the replicas and the next step. See
+            node/software-faults.md.
+
+      # An automatic repair can finish between two scrapes, but the bug behind it remains.
+      - alert: ConcordSoftwareFault
+        expr: >-
+          increase(concord_replica_rebuilds_total{job="concord"}[1h]) > 0 or increase(concord_internal_errors_total{job="concord"}[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A software fault on {{ $labels.node }} has failed a request or caused the rebuild of a replica"
+          description: >-
+            Search node.log for "replica stopped", "replicas differ" and "internal error", and report the bug with that log.
+
       - alert: ConcordDeadMessages
         expr: sum by (cluster) (concord_queue_states{job="concord", state="dead"}) > 0
         for: 5m
