@@ -1,0 +1,151 @@
+/**
+ * Bulk mode: repeats one command until the state is too large for one response, then asks every operation that returns
+ * a list for as much as possible. Which parts of the argument can be unique or large is found by trial.
+ */
+import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
+import { type Field, tuple } from '../../protocol/fields.js';
+import { LIMITS } from '../../protocol/limits.js';
+import type { Declared } from '../../protocol/operations.js';
+import type { Request } from './clients.js';
+import type { Dice } from './dice.js';
+import type { ReplicaPair } from './pair.js';
+import { shapeOf, textLengthOf } from './values.js';
+import type { Workload } from './workload.js';
+
+/** `items`: many small items, to exceed the codec's item limit. `bytes`: large items, to exceed a frame. */
+export type Excess = 'items' | 'bytes';
+
+/** How a part of the argument is changed. A text is made unique and padded with `filler`; a list or body is filled. */
+interface Variation {
+  readonly filler: string;
+}
+/** Variations by the path of the part. All items of a list have the same path. */
+type Plan = ReadonlyMap<string, Variation>;
+
+/** Enough repetitions to exceed the item limit with rows of four values. */
+const ITEM_REPEATS = Math.ceil(LIMITS.items_max / 5) + 100;
+const BYTES_MAX = 3 * LIMITS.frame_bytes_max;
+const BODY_BYTES = 3000;
+const LIST_ITEMS = 64;
+const SEARCH_ROUNDS = 60;
+const TRIAL_REPEATS = 8;
+/** The number of different plans that are tried before the command counts as one that does not grow the state. */
+const TRIALS_MAX = 10;
+const PROBES = 16;
+
+export class Bulk {
+  readonly #dice: Dice;
+  readonly #pair: ReplicaPair;
+  readonly #workload: Workload;
+  readonly #excess: Excess;
+  #serial = 0;
+
+  constructor(dice: Dice, pair: ReplicaPair, workload: Workload, excess: Excess) {
+    this.#dice = dice;
+    this.#pair = pair;
+    this.#workload = workload;
+    this.#excess = excess;
+  }
+
+  /** Grows the state by repeating a command. Returns the repeated request, or undefined if none grew the state. */
+  fill(declared: Declared): Request | undefined {
+    for (let round = 0, trials = 0; round < SEARCH_ROUNDS && trials < TRIALS_MAX; round++) {
+      for (let i = 0; i < 10; i++) this.#workload.step();
+      const request = this.#findAccepted(declared);
+      if (request === undefined) continue;
+      trials++;
+      const plan = this.#plan(request);
+      const before = this.#pair.bytes;
+      if (this.#repeat(request, plan, TRIAL_REPEATS) < TRIAL_REPEATS) continue;
+      const growth = (this.#pair.bytes - before) / TRIAL_REPEATS;
+      if (growth < 8) continue;
+      const repeats = Math.min(BYTES_MAX / growth, this.#excess === 'items' ? ITEM_REPEATS : 1100);
+      this.#repeat(request, plan, repeats);
+      return request;
+    }
+    return undefined;
+  }
+
+  /** Sends extreme requests to all operations that return lists. Reads come first, since commands shrink the state. */
+  probe(operations: readonly Declared[], filled: Request): void {
+    const { clients, values } = this.#workload;
+    const listing = operations.filter(({ operation }) => hasList(operation.result));
+    for (const form of ['read', 'command'])
+      for (const declared of listing.filter(({ operation }) => operation.form === form))
+        for (let i = 0; i < PROBES; i++) {
+          const argument = values.extreme(declared.operation.argument, this.#workload.recipe({ ...filled, result: null }));
+          clients.send({ declared, session: this.#workload.anySession(), name: filled.name, argument });
+        }
+  }
+
+  #findAccepted(declared: Declared): Request | undefined {
+    for (let i = 0; i < 5; i++) {
+      const request = { ...this.#workload.request(declared), fence: '' };
+      if (this.#repeat(request, new Map(), 1) === 1) return request;
+    }
+    return undefined;
+  }
+
+  /** Adds one variation after the other, and keeps those with which the command is still accepted. */
+  #plan(request: Request): Plan {
+    let plan: Plan = new Map();
+    const isLarge = this.#excess === 'bytes';
+    for (const [path, kind] of variableParts(fieldOf(request), '')) {
+      if (kind === 'text' ? this.#dice.chance(0.3) : !isLarge) continue;
+      for (const filler of isLarge && kind === 'text' ? ['€', 'x', ''] : ['']) {
+        const extended: Plan = new Map([...plan, [path, { filler }]]);
+        if (this.#repeat(request, extended, 1) === 0) continue;
+        plan = extended;
+        break;
+      }
+    }
+    return plan;
+  }
+
+  /** Returns how many repetitions were accepted before the first refusal. */
+  #repeat(request: Request, plan: Plan, times: number): number {
+    const field = fieldOf(request);
+    for (let done = 0; done < times; done++) {
+      const [name, argument] = this.#vary(field, [request.name, request.argument], '', plan) as [string, unknown];
+      const outcome = this.#workload.clients.send({ ...request, name, argument });
+      if (outcome === undefined || outcome.form === 'refusal') return done;
+    }
+    return times;
+  }
+
+  #vary(field: Field<unknown>, value: unknown, path: string, plan: Plan): unknown {
+    const shape = shapeOf(field);
+    const variation = plan.get(path);
+    if (shape.kind === 'orNull') return value === null ? null : this.#vary(shape.field, value, path, plan);
+    if (shape.kind === 'tuple')
+      return shape.items.map((item, i) => this.#vary(item, (value as unknown[])[i], `${path}.${i}`, plan));
+    if (shape.kind === 'list') {
+      const items = value as unknown[];
+      const isFilled = variation !== undefined && items.length > 0;
+      const all = isFilled ? new Array(Math.min(shape.max, LIST_ITEMS)).fill(items[0]) : items;
+      return all.map((item) => this.#vary(shape.item, item, `${path}.*`, plan));
+    }
+    if (variation === undefined) return value;
+    if (shape.kind === 'text') return `u${this.#serial++}`.padEnd(textLengthOf(shape), variation.filler);
+    return shape.kind === 'bytes' ? Buffer.alloc(Math.min(shape.max, BODY_BYTES), 1) : value;
+  }
+}
+
+/** The name and the argument of a request as one field. */
+function fieldOf({ declared }: Request): Field<unknown> {
+  return tuple(ENVELOPE_FIELDS.name, declared.operation.argument);
+}
+
+function* variableParts(field: Field<unknown>, path: string): Generator<readonly [path: string, kind: string]> {
+  const shape = shapeOf(field);
+  if (shape.kind === 'orNull') yield* variableParts(shape.field, path);
+  if (shape.kind === 'tuple') for (const [i, item] of shape.items.entries()) yield* variableParts(item, `${path}.${i}`);
+  if (shape.kind === 'list' && shape.item !== field) yield* variableParts(shape.item, `${path}.*`);
+  if (shape.kind === 'text' || shape.kind === 'bytes' || shape.kind === 'list') yield [path, shape.kind];
+}
+
+function hasList(field: Field<unknown>): boolean {
+  const shape = shapeOf(field);
+  if (shape.kind === 'orNull') return hasList(shape.field);
+  return shape.kind === 'list' || ((shape.kind === 'tuple' || shape.kind === 'either') && shape.items.some(hasList));
+}

@@ -1,0 +1,102 @@
+/** The properties that every response and every pair of replicas must have. Each check throws if it fails. */
+import { inspect, isDeepStrictEqual } from 'node:util';
+import type { GroupMachine } from '../../node/services/group-machine.js';
+import type { Outcome } from '../../node/services/machine.js';
+import { decode, encode } from '../../protocol/codec.js';
+import { LIMITS } from '../../protocol/limits.js';
+import { type Declared, REFUSAL } from '../../protocol/operations.js';
+import type { Row } from './store.js';
+
+/** An upper bound of the bytes that a reply message has besides its result. */
+const REPLY_HEAD_BYTES = 64;
+
+/** A value as one short line. */
+export function show(value: unknown): string {
+  const options = { depth: 6, breakLength: Number.POSITIVE_INFINITY, compact: true, maxArrayLength: 8 };
+  return inspect(value, { ...options, maxStringLength: 40 })
+    .replaceAll(/<Buffer((?: \w\w){8})[^>]*>/g, '<Buffer$1 ...>')
+    .slice(0, 600);
+}
+
+/** An outcome as one short line. */
+export function showOutcome(outcome: Outcome | undefined): string {
+  if (outcome?.form !== 'result') return outcome?.form === 'refusal' ? outcome.code : (outcome?.form ?? '');
+  return showBytes(outcome.bytes);
+}
+
+function showBytes(bytes: Buffer | undefined): string {
+  try {
+    return bytes === undefined ? 'missing' : show(decode(bytes));
+  } catch {
+    return show(bytes);
+  }
+}
+
+export function checkEqual<T>(what: string, replayed: T, rebuilt: T, text: (value: T) => string = show): void {
+  if (isDeepStrictEqual(replayed, rebuilt)) return;
+  throw new Error(`replicas differ in ${what}: replayed ${text(replayed)}, rebuilt ${text(rebuilt)}`);
+}
+
+export function checkRowsEqual(replayed: readonly Row[], rebuilt: readonly Row[]): void {
+  for (let i = 0; i < Math.max(replayed.length, rebuilt.length); i++) {
+    const [a, b] = [replayed[i], rebuilt[i]];
+    if (a !== undefined && b !== undefined && a[0].equals(b[0]) && a[1].equals(b[1])) continue;
+    const text = (row?: Row) => (row ? `${JSON.stringify(row[0].toString('latin1'))} = ${showBytes(row[1])}` : 'no row');
+    throw new Error(`replicas differ in rows: replayed ${text(a)}, rebuilt ${text(b)}`);
+  }
+}
+
+/** What a node reads from a machine to decide which entries to propose, and for its metrics. */
+export function derivedStateOf(machine: GroupMachine): unknown {
+  return {
+    sessions: [...machine.sessions()],
+    holdings: machine.holdings(),
+    unplanned: [...machine.unplanned()],
+    waitedFor: machine.waitedFor(),
+    rules: machine.rules.version,
+  };
+}
+
+/** Checks that a client can receive an outcome. Returns the decoded result, or undefined if it is not a result. */
+export function checkDeliverable(name: string, outcome: Outcome): unknown {
+  if (outcome.form === 'pending') return undefined;
+  const bytes = outcome.form === 'result' ? outcome.bytes : encode([outcome.code, outcome.message, outcome.details]);
+  if (bytes.length + REPLY_HEAD_BYTES > LIMITS.frame_bytes_max)
+    throw new Error(`the response to ${name} has ${bytes.length} bytes and does not fit a frame`);
+  const value = decode(bytes);
+  if (outcome.form === 'result') return value;
+  try {
+    REFUSAL.check(value);
+  } catch (error) {
+    throw new Error(`the refusal of ${name} is malformed (${(error as Error).message}): ${show(value)}`);
+  }
+  return undefined;
+}
+
+export function checkDeclaredResult({ name, operation }: Declared, value: unknown): void {
+  try {
+    operation.result.check(value);
+  } catch (error) {
+    throw new Error(`the result of ${name} does not fit its declaration (${(error as Error).message}): ${show(value)}`);
+  }
+}
+
+/**
+ * Checks that two replicas give the same response to a read that does not go through the log. Two parts of such a
+ * response are documented as local to the replica: the estimated age of a queue's oldest message, and the length of a
+ * page of messages, which is shorter if bodies must be read from disk.
+ */
+export function checkReadsEqual(name: string, replayed: Outcome, rebuilt: Outcome): void {
+  if (replayed.form !== 'result' || rebuilt.form !== 'result') {
+    checkEqual(name, replayed, rebuilt);
+    return;
+  }
+  if (replayed.bytes.equals(rebuilt.bytes)) return;
+  const [a, b] = [replayed, rebuilt].map(({ bytes }) => decode(bytes)) as [unknown[], unknown[]];
+  const withoutAges = (rows: unknown[]) => rows.map((row) => (row as unknown[]).with(5, 0));
+  const common = Math.max(1, Math.min(a.length, b.length));
+  if (name === 'queue.find') checkEqual(name, a.with(4, 0), b.with(4, 0));
+  else if (name === 'queue.list') checkEqual(name, withoutAges(a), withoutAges(b));
+  else if (name === 'queue.look') checkEqual(name, a.slice(0, common), b.slice(0, common));
+  else checkEqual(name, a, b);
+}

@@ -1,0 +1,173 @@
+/** The sessions of a run. They number their commands, check each response, and remember the requests that succeeded. */
+import { commandEntry, firstCommandEntry } from '../../node/services/entry.js';
+import type { Applied } from '../../node/services/group-machine.js';
+import type { Outcome } from '../../node/services/machine.js';
+import { RULES_V4 } from '../../node/services/rules.js';
+import { encode } from '../../protocol/codec.js';
+import { encodeEnvelope } from '../../protocol/envelope.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import { LIMITS } from '../../protocol/limits.js';
+import { type Declared, OPERATIONS, type OperationName, operationOf } from '../../protocol/operations.js';
+import { checkDeclaredResult, checkDeliverable, show } from './checks.js';
+import type { ReplicaPair } from './pair.js';
+
+export interface Request {
+  readonly declared: Declared;
+  readonly session: number;
+  readonly name: string;
+  readonly argument: unknown;
+  /** A fenced read goes through the log. */
+  readonly fence?: string;
+}
+
+/** A request that succeeded, with its decoded result. */
+export interface Exchange extends Request {
+  readonly result: unknown;
+}
+
+export interface Session {
+  readonly id: number;
+  /** The highest lane number that was consumed. */
+  last: number;
+  confirmed: number;
+  /** The commands that can still be retried or settled, by lane number. */
+  readonly sent: Map<number, Request>;
+  /** Lane numbers of commands that waited, and whose outcome has arrived but is not confirmed. */
+  readonly settled: number[];
+}
+
+export function declaredAs(name: OperationName): Declared {
+  return operationOf(OPERATIONS[name].number) as Declared;
+}
+
+export class Clients {
+  /** The open sessions. */
+  readonly sessions: Session[] = [];
+  readonly #pair: ReplicaPair;
+  readonly #onSuccess: (exchange: Exchange) => void;
+  /** In a shard: the index of `c`, from which sessions get their ids. */
+  #coordinationIndex = 0;
+
+  constructor(pair: ReplicaPair, onSuccess: (exchange: Exchange) => void) {
+    this.#pair = pair;
+    this.#onSuccess = onSuccess;
+  }
+
+  /** An index of `c` that is above the ids of all sessions. */
+  get horizon(): number {
+    return this.#coordinationIndex + 1;
+  }
+
+  /** Opens a session with ordinary arguments. */
+  open(): void {
+    if (this.#pair.group !== COORDINATION) this.#add(++this.#coordinationIndex);
+    else this.send({ declared: declaredAs('session.open'), session: 0, name: '', argument: ['client', 10_000] });
+  }
+
+  find(id: number): Session | undefined {
+    return this.sessions.find((session) => session.id === id);
+  }
+
+  /**
+   * Sends a request, by default with the session's next lane number. `confirms`: the request confirms all earlier
+   * responses. Returns undefined if the request is too large to be sent.
+   */
+  send(request: Request, confirms = true, lane?: number): Outcome | undefined {
+    const { declared, name, argument, fence = '' } = request;
+    const body = encodeArgument(argument);
+    if (body === undefined) return undefined;
+    const describe = () => `${declared.name} ${show(name)} ${show(argument)} ${fence}`;
+    if (declared.operation.form === 'read' && fence === '') {
+      const outcome = this.#pair.read(declared, name, body, describe);
+      this.#receive(request, outcome, false);
+      return outcome;
+    }
+    const isOpen = declared.name === 'session.open';
+    const session = isOpen ? undefined : this.find(request.session);
+    if (session !== undefined && confirms) session.confirmed = session.last;
+    const number = isOpen ? 0 : (lane ?? (session?.last ?? 0) + 1);
+    const { group } = this.#pair;
+    const id = isOpen ? 0 : request.session;
+    const confirmed = session?.confirmed ?? 0;
+    const envelope = encodeEnvelope({
+      group,
+      session: id,
+      lane: number,
+      confirmed,
+      deadline_ms: 1000,
+      name,
+      fence,
+      principal: this.#pair.index % 3 === 0 ? 'a' : '',
+      operation: declared.operation.number,
+      body,
+    });
+    const isFirst = group !== COORDINATION && session?.last === 0;
+    const entry = isFirst ? firstCommandEntry(this.horizon, envelope) : commandEntry(envelope);
+    const applied = this.#pair.apply(entry, () => `${id}.${number}/${confirmed} ${describe()}`);
+    if (session !== undefined) this.#recordSent(session, number, request);
+    const answered = session?.sent.get(number) ?? request;
+    if (applied.outcome !== undefined) this.#receive(answered, applied.outcome, true);
+    if (declared.name === 'lane.void' && applied.outcome?.form === 'refusal' && applied.outcome.code === 'VOID')
+      this.#onSuccess({ ...request, result: null });
+    if (isOpen && applied.outcome?.form === 'result') this.#add(this.#pair.index);
+    this.#dispatch(applied);
+    return applied.outcome;
+  }
+
+  /** Applies an entry that no client sends. */
+  propose(entry: Buffer, describe: () => string): void {
+    this.#dispatch(this.#pair.apply(entry, describe));
+  }
+
+  /** Stops using sessions. */
+  forget(ids: readonly number[]): void {
+    for (const id of ids) {
+      const at = this.sessions.findIndex((session) => session.id === id);
+      if (at !== -1) this.sessions.splice(at, 1);
+    }
+  }
+
+  #add(id: number): void {
+    this.sessions.push({ id, last: 0, confirmed: 0, sent: new Map(), settled: [] });
+  }
+
+  #recordSent(session: Session, number: number, request: Request): void {
+    if (number !== session.last + 1 || this.#pair.machine.outcome(session.id, number) === undefined) return;
+    session.last = number;
+    session.sent.set(number, request);
+  }
+
+  #dispatch({ settled, ended }: Applied): void {
+    for (const { session: id, lane, outcome } of settled) {
+      const session = this.find(id);
+      const request = session?.sent.get(lane);
+      session?.settled.push(lane);
+      if (request !== undefined) this.#receive(request, outcome, true);
+    }
+    this.forget(ended);
+  }
+
+  #receive(request: Request, outcome: Outcome, isLogged: boolean): void {
+    const { declared } = request;
+    const result = checkDeliverable(declared.name, outcome);
+    if (result === undefined) return;
+    try {
+      checkDeclaredResult(declared, result);
+    } catch (error) {
+      // An entry before the switch keeps the result that 0.2.0 gave it, even if that was out of range.
+      if (isLogged && this.#pair.version < RULES_V4) return;
+      throw error;
+    }
+    this.#onSuccess({ ...request, result });
+  }
+}
+
+/** The body of a request, or undefined if no client could send the argument. */
+function encodeArgument(argument: unknown): Buffer | undefined {
+  try {
+    const body = encode(argument);
+    return body.length <= LIMITS.body_bytes_max ? body : undefined;
+  } catch {
+    return undefined;
+  }
+}

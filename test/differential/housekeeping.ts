@@ -1,0 +1,92 @@
+/** Generates the entries that leaders propose by themselves. */
+import {
+  dateEntry,
+  type Housekeeping,
+  expireEntry,
+  fencesEntry,
+  foundEntry,
+  goneEntry,
+  placeEntry,
+  planEntry,
+  settledEntry,
+  sweepEntry,
+  tickEntry,
+} from '../../node/services/entry.js';
+import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
+import type { Clients } from './clients.js';
+import type { Dice } from './dice.js';
+import type { ReplicaPair } from './pair.js';
+
+export const NODES = ['n1', 'n2', 'n3'] as const;
+
+/** The wall clock at cluster time 0, ms since 1970. */
+const EPOCH = 1_800_000_000_000;
+const CLOCK_STEPS_MS = [0, 0, 0, 1, -1, 1000, -1000, 50_000, -50_000, 86_400_000, -7_200_000, 10 ** 12];
+
+export class Housekeeper {
+  readonly #dice: Dice;
+  readonly #pair: ReplicaPair;
+  readonly #clients: Clients;
+  /** The wall clock minus the cluster time, ms. */
+  #offset = EPOCH;
+
+  /** The type makes the compiler demand a generator for each new kind of entry. */
+  readonly entries: Readonly<Record<Housekeeping['kind'], () => Buffer>> = {
+    tick: () => tickEntry(),
+    sweep: () => sweepEntry(this.#clients.horizon, this.#someSessions()),
+    expire: () => expireEntry(this.#someSessions()),
+    fences: () => fencesEntry(this.#dice.below(this.#pair.index + 1)),
+    date: () => {
+      this.#offset = Math.max(1, this.#offset + this.#dice.pick(CLOCK_STEPS_MS));
+      return dateEntry(this.#dice.chance(0.1) ? 0 : this.#wall, this.#dice.chance(0.1));
+    },
+    plan: () => {
+      const wall = this.#wall;
+      const next = () => this.#dice.pick([0, wall - 1, wall + 1, wall + 1000, wall + 60_000, Number.MAX_SAFE_INTEGER]);
+      const unplanned = [...this.#pair.machine.unplanned()].slice(0, 100);
+      return planEntry(
+        wall,
+        unplanned.map(({ queue, name, made }) => [queue, name, made, next()]),
+      );
+    },
+    found: () => {
+      const members = NODES.slice(0, this.#dice.pick([1, 1, 3])).map((id) => [id, 'host:1', 'a'] as const);
+      return foundEntry('cluster', this.#dice.pick([1, 4, 64]), 3, members);
+    },
+    place: () => {
+      const ids = this.#members().map(({ id }) => id);
+      const moves = this.#placements().map(({ group, epoch }) => {
+        const replicas = this.#dice.subset(ids, 0.6);
+        return [group, epoch, replicas, this.#dice.pick(['', ...replicas])] as const;
+      });
+      return placeEntry(moves);
+    },
+    settled: () => settledEntry(this.#placements().map(({ group, epoch }) => [group, epoch])),
+    gone: () => goneEntry(this.#members().map(({ id, since }) => [id, since])),
+  };
+
+  constructor(dice: Dice, pair: ReplicaPair, clients: Clients) {
+    this.#dice = dice;
+    this.#pair = pair;
+    this.#clients = clients;
+  }
+
+  get #wall(): number {
+    return this.#offset + this.#pair.time;
+  }
+
+  /** Mostly one open session. Sometimes several, or ended ones that a service still waits for. */
+  #someSessions(): number[] {
+    const open = this.#clients.sessions.map(({ id }) => id);
+    if (open.length > 0 && this.#dice.chance(0.7)) return [this.#dice.pick(open)];
+    return this.#dice.subset([...new Set([...open, ...this.#pair.machine.sessions()])].slice(0, 1000), 0.5);
+  }
+
+  #members() {
+    return [...(this.#pair.machine.service(ClusterMap)?.members() ?? [])];
+  }
+
+  #placements() {
+    return this.#dice.subset([...(this.#pair.machine.service(ClusterMap)?.placements() ?? [])], 0.8);
+  }
+}

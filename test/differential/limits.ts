@@ -1,0 +1,28 @@
+import { LINE_LIMITS } from '../../node/services/cache/lines.js';
+import { FILE_LIMITS } from '../../node/services/files/files.js';
+import { LANE_LIMITS } from '../../node/services/lanes.js';
+import { LOCK_LIMITS } from '../../node/services/locks/limits.js';
+import type { MachineLimits } from '../../node/services/machines.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';
+import type { Dice } from './dice.js';
+
+/** Lowers a random subset of the limits so far that a short run reaches them. */
+export function lowLimits(dice: Dice): MachineLimits {
+  const lower = <L extends object>(limits: L): L => {
+    const lowered = Object.entries(limits).map(([name, value]) => {
+      const low = /bytes|_ms/.test(name) ? dice.pick([200, 5000]) : dice.pick([2, 5, 20]);
+      return [name, dice.chance(0.3) ? Math.min(value, low) : value];
+    });
+    return Object.fromEntries(lowered);
+  };
+  return {
+    lanes: lower(LANE_LIMITS),
+    queue: lower(QUEUE_LIMITS),
+    locks: lower(LOCK_LIMITS),
+    semaphores: lower(SEMAPHORE_LIMITS),
+    lines: lower(LINE_LIMITS),
+    files: lower(FILE_LIMITS),
+    fence_marks_max: dice.pick([1, 1000]),
+  };
+}

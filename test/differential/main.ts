@@ -1,0 +1,55 @@
+/** `npm run differential`: runs seeds of the differential test for a given time, or reproduces one seed. */
+import { Command, InvalidArgumentError } from 'commander';
+import { Finding, runBulk, runSequence } from './run.js';
+
+/** A bulk run takes as long as many sequences, so only every n-th seed has one. */
+const BULK_EVERY = 10;
+
+interface Options {
+  readonly minutes: number;
+  readonly first: number;
+  readonly seed?: number;
+  readonly bulk: boolean;
+  readonly keepGoing: boolean;
+}
+
+function parseNumber(text: string): number {
+  const value = Number(text);
+  if (value >= 0) return value;
+  throw new InvalidArgumentError('expected a number of 0 or more');
+}
+
+const options = new Command('differential')
+  .description('compare a replica that replays random entries with one that is rebuilt from its rows')
+  .option('--minutes <n>', 'run for this long', parseNumber, 1)
+  .option('--first <seed>', 'start with this seed', parseNumber, 1)
+  .option('--seed <seed>', 'run only this seed', parseNumber)
+  .option('--bulk', 'run only bulk mode', false)
+  .option('--keep-going', 'continue after a finding, and report each kind of finding once', false)
+  .parse()
+  .opts<Options>();
+
+const kinds = new Set<string>();
+
+function attempt(run: (seed: number) => unknown, seed: number): void {
+  try {
+    run(seed);
+  } catch (error) {
+    if (!(error instanceof Finding)) throw error;
+    const kind = error.message.replaceAll(/\d+/g, '').slice(0, 50);
+    if (!kinds.has(kind)) console.log(`${error.report}\n`);
+    kinds.add(kind);
+  }
+}
+
+process.setSourceMapsEnabled(true);
+const end = performance.now() + options.minutes * 60_000;
+const first = options.seed ?? options.first;
+let seed = first;
+do {
+  attempt(options.bulk ? runBulk : runSequence, seed);
+  if (!options.bulk && options.seed === undefined && seed % BULK_EVERY === 0) attempt(runBulk, seed / BULK_EVERY);
+  seed++;
+} while (options.seed === undefined && performance.now() < end && (kinds.size === 0 || options.keepGoing));
+console.log(`seeds ${first} to ${seed - 1}: ${kinds.size === 0 ? 'no findings' : `${kinds.size} kinds of findings`}`);
+process.exitCode = kinds.size === 0 ? 0 : 1;

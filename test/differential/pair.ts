@@ -1,0 +1,141 @@
+/** Two replicas of one group that get the same entries. One only replays them; the other is rebuilt from its rows. */
+import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import type { Outcome } from '../../node/services/machine.js';
+import type { MachineLimits } from '../../node/services/machines.js';
+import { RULES_V3 } from '../../node/services/rules.js';
+import { changesFor, firstRows, LEAP } from '../../node/startup/new-cluster.js';
+import type { Declared } from '../../protocol/operations.js';
+import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, show, showOutcome } from './checks.js';
+import { Replica } from './replica.js';
+import type { Row } from './store.js';
+
+/** The version of rows that the previous release reads. */
+const ROWS_BEFORE_SWITCH = 4;
+const TRACE_LINES = 25;
+
+export class ReplicaPair {
+  readonly group: string;
+  /** The position of the last entry. The workload advances `time` and `version`. */
+  index = 0;
+  time = 0;
+  version = RULES_V3;
+  readonly #limits: MachineLimits;
+  #replayed: Replica;
+  /** Undefined while entries are applied without comparing. */
+  #rebuilt: Replica | undefined;
+  /** The last events. They are formatted only for a finding. */
+  readonly #trace: (() => string)[] = [];
+
+  constructor(group: string, limits: MachineLimits) {
+    this.group = group;
+    this.#limits = limits;
+    this.#replayed = new Replica(group, limits);
+    this.#rebuilt = new Replica(group, limits);
+  }
+
+  /** The machine that replays. The workload may read it, as a leader or a client would. */
+  get machine(): GroupMachine {
+    return this.#replayed.machine;
+  }
+
+  get trace(): string[] {
+    return this.#trace.slice(-TRACE_LINES).map((line) => line());
+  }
+
+  /** Total size of the rows, in bytes. */
+  get bytes(): number {
+    return this.#replayed.rows().reduce((sum, [key, value]) => sum + key.length + value.length, 0);
+  }
+
+  apply(entry: Buffer, describe: () => string): Applied {
+    const position = { index: ++this.index, term: 1, time: this.time, version: this.version };
+    let applied: Applied | undefined;
+    this.#note(
+      () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${showApplied(applied)}`,
+    );
+    applied = this.#replayed.apply(entry, position);
+    if (this.#rebuilt !== undefined) checkEqual('a response', applied, this.#rebuilt.apply(entry, position), showApplied);
+    return applied;
+  }
+
+  read({ name: operationName, operation }: Declared, name: string, body: Buffer, describe: () => string): Outcome {
+    this.#note(() => `read ${describe()}`);
+    const outcome = this.machine.read(operation.number, body, name, this.time);
+    const other = this.#rebuilt?.machine.read(operation.number, body, name, this.time);
+    if (other !== undefined) checkReadsEqual(operationName, outcome, other);
+    return outcome;
+  }
+
+  /** Writes a little of a checkpoint, so that the next entries change rows while they are being written. */
+  writeSlice(bytes: number): void {
+    if (this.#rebuilt?.writeSlice(bytes)) this.#note(() => 'checkpoint committed');
+  }
+
+  evict(): void {
+    this.#note(() => 'bodies evicted');
+    this.#rebuilt?.evict();
+  }
+
+  /** Lets paged tables store their row counts, as a node does once all members support that. */
+  countRows(): void {
+    this.#rebuilt?.machine.countRows();
+  }
+
+  /** Restarts the second replica. With `isCheckpointed` it has no entries to replay. */
+  restart(isCheckpointed: boolean): void {
+    this.#note(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));
+    if (isCheckpointed) this.#rebuilt?.checkpoint();
+    this.#rebuilt?.restart();
+  }
+
+  compare(): void {
+    if (this.#rebuilt === undefined) return;
+    const { machine } = this.#rebuilt;
+    checkRowsEqual(this.#replayed.rows(), this.#rebuilt.rows());
+    checkEqual('derived state', derivedStateOf(this.machine), derivedStateOf(machine));
+    if (machine.rules.version <= RULES_V3 && machine.rowsVersion > ROWS_BEFORE_SWITCH)
+      throw new Error(`rows of version ${machine.rowsVersion} were written before the switch`);
+  }
+
+  /** Runs `fill` on the first replica only, which is faster, and then builds the second from the resulting rows. */
+  withoutComparing<T>(fill: () => T): T {
+    this.#rebuilt = undefined;
+    const result = fill();
+    this.#note(() => 'rebuilt from logical rows');
+    this.#rebuilt = new Replica(this.group, this.#limits, this.#replayed.rows(), this.machine.time);
+    return result;
+  }
+
+  /** Replaces both replicas with those of a new cluster that is restored from a backup of the current state. */
+  restoreBackup(): void {
+    this.#note(() => 'backup restored');
+    const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a' };
+    this.index += LEAP;
+    const change = changesFor(cluster, this.index);
+    const rows: Row[] = [...firstRows(this.group, cluster)];
+    for (const [key, value] of this.#replayed.rows()) {
+      const row = change(key, value);
+      if (row !== null) rows.push(row);
+    }
+    const { time } = this.machine;
+    this.#replayed = new Replica(this.group, this.#limits, rows, time);
+    this.#rebuilt = new Replica(this.group, this.#limits, rows, time);
+  }
+
+  #note(line: () => string): void {
+    if (this.#trace.push(line) > 4 * TRACE_LINES) this.#trace.splice(0, 3 * TRACE_LINES);
+  }
+}
+
+function showApplied(applied: Applied | undefined): string {
+  if (applied === undefined) return 'exception';
+  const { outcome, settled, ended, notices } = applied;
+  return [
+    showOutcome(outcome),
+    ...settled.slice(0, 4).map((one) => `settles ${one.session}.${one.lane}: ${showOutcome(one.outcome)}`),
+    ended.length > 0 ? `ends ${show(ended)}` : '',
+    notices.length > 0 ? `notifies ${show(notices)}` : '',
+  ]
+    .filter((part) => part !== '')
+    .join('; ');
+}

@@ -1,0 +1,129 @@
+/** The state machine of one group on a simulated state store, wired as in a node (node/groups/groups.ts). */
+import { GroupRows } from '../../node/groups/group-rows.js';
+import { VALUES_TABLE, Values } from '../../node/services/cache/entries.js';
+import { type Cut, prefixOf } from '../../node/services/cut.js';
+import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import type { LogPosition } from '../../node/services/machine.js';
+import { coordinationMachine, type MachineLimits, shardMachine } from '../../node/services/machines.js';
+import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
+import { RULES_V3 } from '../../node/services/rules.js';
+import { Tables } from '../../node/services/tables.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import { type Row, RowStore } from './store.js';
+
+type Logged = readonly [entry: Buffer, position: LogPosition];
+
+/** A checkpoint that is being written. `entries`: the number of entries in the log that it covers. */
+interface Checkpoint {
+  readonly cut: Cut;
+  readonly slices: Buffer[];
+  readonly time: number;
+  readonly entries: number;
+}
+
+interface State {
+  readonly machine: GroupMachine;
+  readonly tables: Tables;
+  readonly messages: Messages;
+  readonly values: Values;
+}
+
+export class Replica {
+  readonly #group: string;
+  readonly #limits: MachineLimits;
+  readonly #store: RowStore;
+  #state: State;
+  /** Cluster time of the last committed checkpoint, ms. */
+  #checkpointTime: number;
+  /** The entries after the last committed checkpoint. */
+  #log: Logged[] = [];
+  #writing: Checkpoint | undefined;
+
+  /** Starts from `rows`, a checkpoint as of the cluster time `time`. */
+  constructor(group: string, limits: MachineLimits, rows: Iterable<Row> = [], time = 0) {
+    this.#group = group;
+    this.#limits = limits;
+    this.#store = new RowStore(rows);
+    this.#checkpointTime = time;
+    this.#state = this.#load();
+  }
+
+  get machine(): GroupMachine {
+    return this.#state.machine;
+  }
+
+  /** The logical rows, which do not depend on the storage layout. */
+  rows(): Row[] {
+    return [...this.#state.tables.rows()];
+  }
+
+  apply(entry: Buffer, position: LogPosition): Applied {
+    this.#log.push([entry, position]);
+    return this.#apply(entry, position);
+  }
+
+  /** Writes one slice of a checkpoint, beginning a new one if necessary. Returns true if that committed it. */
+  writeSlice(bytes: number): boolean {
+    const { machine } = this;
+    this.#writing ??= { cut: machine.cut(), slices: [], time: machine.time, entries: this.#log.length };
+    const { cut, slices, time, entries } = this.#writing;
+    const slice = cut.next(bytes, Buffer.allocUnsafeSlow(bytes));
+    if (slice !== null) {
+      slices.push(slice);
+      return false;
+    }
+    this.#store.commit(slices);
+    cut.flushed();
+    this.#checkpointTime = time;
+    this.#log.splice(0, entries);
+    this.#writing = undefined;
+    return true;
+  }
+
+  /** Writes checkpoints until the store has the current state. */
+  checkpoint(): void {
+    while (this.#log.length > 0 || this.#writing !== undefined) this.writeSlice(4096);
+  }
+
+  /** Drops all message bodies and cache values from memory that the store has. */
+  evict(): void {
+    this.#state.messages.shrink(0);
+    this.#state.values.shrink(0);
+  }
+
+  /** Loses everything in memory, loads the last committed checkpoint and replays the entries after it. */
+  restart(): void {
+    this.#writing = undefined;
+    this.#state = this.#load();
+    for (const [entry, position] of this.#log) this.#apply(entry, position);
+  }
+
+  #apply(entry: Buffer, position: LogPosition): Applied {
+    // Before the switch the rate limiter keeps the clock of 0.2.0, which is in no row. That difference is known and
+    // cannot be removed without changing the meaning of old logs, so the test sets this clock on both replicas.
+    if ((position.version ?? 0) <= RULES_V3) this.#state.messages.pass(position.time);
+    return this.machine.applyEntry(entry, position);
+  }
+
+  #load(): State {
+    const [group, store] = [this.#group, this.#store];
+    const reader = (table: string) => (key: Buffer) => store.row(group, Buffer.concat([prefixOf(table), key]));
+    const messages = new Messages(reader(MESSAGES_TABLE));
+    const values = new Values(reader(VALUES_TABLE));
+    const tables = new Tables(undefined, (table) => new GroupRows(store, group, prefixOf(table)));
+    const machine =
+      group === COORDINATION
+        ? coordinationMachine(tables, this.#limits).machine
+        : shardMachine(group, tables, this.#limits, messages, values);
+    for (let after: Buffer | undefined = Buffer.alloc(0); after !== undefined; ) {
+      const rows = store.rowsBehind(group, after);
+      after = undefined;
+      for (const { key, value } of rows) {
+        after = machine.feed(key, value);
+        if (after !== undefined) break;
+      }
+    }
+    machine.restored(this.#checkpointTime);
+    return { machine, tables, messages, values };
+  }
+}

@@ -1,0 +1,138 @@
+/** One run of the differential test. Everything in a run follows from its seed and the declarations. */
+import { ENTRIES_VERSION } from '../../node/raft/run.js';
+import { RULES_V3 } from '../../node/services/rules.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import { type Declared, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { Bulk, type Excess } from './bulk.js';
+import { declaredAs } from './clients.js';
+import { Dice } from './dice.js';
+import { lowLimits } from './limits.js';
+import { ReplicaPair } from './pair.js';
+import { type Mix, Workload } from './workload.js';
+
+export const DECLARED: readonly Declared[] = Object.keys(OPERATIONS).map((name) => declaredAs(name as OperationName));
+
+/** The cases of bulk mode. Seed n runs case n modulo their number. */
+export const BULK_CASES: readonly (readonly [Declared, Excess])[] = DECLARED.filter(
+  ({ operation, service }) => operation.form === 'command' && service.home !== 'any',
+).flatMap((declared) => [[declared, 'items'] as const, [declared, 'bytes'] as const]);
+
+const SHARD = 's0';
+const NAMES = ['a', 'b', 'n2', 'default'];
+const STEPS = 400;
+
+/** A failed check or an exception, with what is needed to reproduce it. */
+export class Finding extends Error {
+  override readonly name = 'Finding';
+  readonly trace: readonly string[];
+
+  constructor(options: string, cause: Error, trace: readonly string[]) {
+    super(`${cause.message} (reproduce: npm run differential -- ${options})`, { cause });
+    this.trace = trace;
+  }
+
+  /** The last events, the stack of the cause, and the message. */
+  get report(): string {
+    const stack = ((this.cause as Error).stack ?? '').split('\n').filter((line) => /^\s+at /.test(line));
+    return [...this.trace, this.message, ...stack.slice(0, 8)].join('\n');
+  }
+}
+
+/** Runs a random sequence. Returns the names of the operations that succeeded. @throws Finding */
+export function runSequence(seed: number): Iterable<string> {
+  const dice = new Dice(seed);
+  // Drawing an operation weights each service by the number of its operations.
+  const focus = dice.pick(DECLARED.filter(({ service }) => service.home !== 'any'));
+  const pair = new ReplicaPair(groupOf(focus), dice.chance(0.3) ? lowLimits(dice) : {});
+  const workload = new Workload(dice, pair, drawMix(dice, focus));
+  const switchAt = dice.pick([0, 0, dice.below(STEPS), dice.below(STEPS), STEPS]);
+  const restoreAt = dice.chance(0.1) ? dice.below(STEPS) : -1;
+  reporting(`--seed ${seed}`, pair, () => {
+    pair.version = switchAt === 0 ? ENTRIES_VERSION : RULES_V3;
+    if (dice.chance(0.9)) workload.housekeep('found');
+    if (dice.chance(0.8)) workload.housekeep('date');
+    for (let step = 0; step < STEPS; step++) {
+      if (step === switchAt) pair.version = ENTRIES_VERSION;
+      if (step === restoreAt) pair.restoreBackup();
+      workload.step();
+    }
+    finish(pair);
+  });
+  return workload.succeeded.keys();
+}
+
+/** Runs one case of bulk mode. Returns true if the case's command grew the state. @throws Finding */
+export function runBulk(seed: number): boolean {
+  const dice = new Dice(seed);
+  const [declared, excess] = BULK_CASES[seed % BULK_CASES.length] as (typeof BULK_CASES)[number];
+  const pair = new ReplicaPair(groupOf(declared), {});
+  const operations = DECLARED.filter(({ service }) => service === declared.service);
+  const workload = new Workload(dice, pair, {
+    operations: operations.filter(({ operation }) => operation.form === 'command'),
+    names: ['a'],
+    sessions: 2,
+    boundary: 0,
+    fence: 0,
+    sessionEnd: 0,
+    clockStep: 0,
+    restart: 0,
+    clockSteps_ms: [],
+  });
+  const bulk = new Bulk(dice, pair, workload, excess);
+  return reporting(`--seed ${seed} --bulk`, pair, () => {
+    pair.version = dice.pick([RULES_V3, ENTRIES_VERSION]);
+    workload.housekeep('found');
+    workload.housekeep('date');
+    const filled = pair.withoutComparing(() => bulk.fill(declared));
+    if (filled === undefined) return false;
+    bulk.probe(operations, filled);
+    for (let step = 0; step < 30; step++) workload.step();
+    finish(pair);
+    return true;
+  });
+}
+
+function groupOf({ service }: Declared): string {
+  return service.home === 'c' ? COORDINATION : SHARD;
+}
+
+/** Mostly operations of the service of `focus`, a few of them much more often than the others. */
+function drawMix(dice: Dice, focus: Declared): Mix {
+  const ofGroup = DECLARED.filter(({ service }) => service.home === focus.service.home);
+  const ofService = ofGroup.filter(({ service }) => service === focus.service);
+  const commands = ofService.filter(({ operation }) => operation.form === 'command');
+  const favorites = [focus, ...dice.subset(commands, 0.3)];
+  return {
+    operations: [
+      ...dice.subset(ofGroup, dice.pick([0, 0.1, 0.5])),
+      ...dice.subset(ofService, dice.pick([0.5, 1])),
+      ...favorites.flatMap((favorite) => new Array<Declared>(dice.pick([2, 4, 8])).fill(favorite)),
+    ],
+    names: NAMES.slice(0, dice.pick([1, 1, 2, 4])),
+    sessions: dice.pick([2, 3, 6]),
+    boundary: dice.pick([0, 0.01, 0.05, 0.2]),
+    fence: dice.pick([0, 0.02, 0.3]),
+    sessionEnd: dice.pick([0, 0.02, 0.08]),
+    clockStep: dice.pick([0.05, 0.3, 0.8]),
+    restart: dice.pick([0.01, 0.05, 0.2]),
+    clockSteps_ms: dice.pick([
+      [1, 2, 10],
+      [1, 10, 50, 200],
+      [1, 100, 1000, 30_000],
+      [1, 1000, 600_000, 86_400_000],
+    ]),
+  };
+}
+
+function finish(pair: ReplicaPair): void {
+  pair.restart(true);
+  pair.compare();
+}
+
+function reporting<T>(options: string, pair: ReplicaPair, run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    throw new Finding(options, error as Error, pair.trace);
+  }
+}

@@ -1,0 +1,34 @@
+import type { RowReads } from '../../node/groups/group-rows.js';
+import type { GroupId } from '../../node/raft/types.js';
+import { makeIndex } from '../../node/services/table.js';
+import { eachPackedRow } from '../../node/world/packed-rows.js';
+import type { StoredRow } from '../../node/world/state-store.js';
+
+export type Row = readonly [key: Buffer, value: Buffer];
+
+/** The state store of one group, in memory. Like the real store, it returns copies and shows only committed rows. */
+export class RowStore implements RowReads {
+  readonly #rows = makeIndex<Buffer, Buffer>(Buffer.compare);
+
+  constructor(rows: Iterable<Row> = []) {
+    for (const [key, value] of rows) this.#rows.put(key, Buffer.from(value));
+  }
+
+  /** Applies the slices of a cut as one transaction. */
+  commit(slices: readonly Buffer[]): void {
+    for (const slice of slices)
+      eachPackedRow(slice, (key, value) => {
+        if (value === null) this.#rows.delete(key);
+        else this.#rows.put(Buffer.from(key), Buffer.from(value));
+      });
+  }
+
+  row(_group: GroupId, key: Buffer): Buffer | undefined {
+    const value = this.#rows.get(key);
+    return value && Buffer.from(value);
+  }
+
+  *rowsBehind(_group: GroupId, after: Buffer): IterableIterator<StoredRow> {
+    for (const [key, value] of this.#rows.scan(after)) if (!key.equals(after)) yield { key, value: Buffer.from(value) };
+  }
+}

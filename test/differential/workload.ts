@@ -1,0 +1,163 @@
+/** Draws the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
+import { decodeEntry, type Housekeeping } from '../../node/services/entry.js';
+import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import type { Declared } from '../../protocol/operations.js';
+import { show } from './checks.js';
+import { Clients, declaredAs, type Exchange, type Request, type Session } from './clients.js';
+import type { Dice } from './dice.js';
+import { Housekeeper, NODES } from './housekeeping.js';
+import type { ReplicaPair } from './pair.js';
+import { collectHints, type Hint, type Recipe, ValueGenerator } from './values.js';
+
+/** The mix of one run. Runs differ widely, because a feature that is always used hides the bugs of its absence. */
+export interface Mix {
+  /** The operations to draw from. An operation that is listed several times is drawn more often. */
+  readonly operations: readonly Declared[];
+  readonly names: readonly string[];
+  readonly sessions: number;
+  /** The following are probabilities per value or per step. */
+  readonly boundary: number;
+  readonly fence: number;
+  readonly sessionEnd: number;
+  readonly clockStep: number;
+  readonly restart: number;
+  readonly clockSteps_ms: readonly number[];
+}
+
+/** The number of recent exchanges from which requests take hints. */
+const RECENT_MAX = 12;
+/** Cluster time is stored in 48 bits, so the clock does not jump to deadlines that are further away. */
+const JUMP_MS_MAX = 2 ** 33;
+
+export class Workload {
+  readonly clients: Clients;
+  readonly values: ValueGenerator;
+  /** The last successful exchange of each operation, by name. */
+  readonly succeeded = new Map<string, Exchange>();
+  readonly #dice: Dice;
+  readonly #pair: ReplicaPair;
+  readonly #mix: Mix;
+  readonly #housekeeper: Housekeeper;
+  readonly #recent: Exchange[] = [];
+
+  constructor(dice: Dice, pair: ReplicaPair, mix: Mix) {
+    this.#dice = dice;
+    this.#pair = pair;
+    this.#mix = mix;
+    this.values = new ValueGenerator(dice);
+    this.clients = new Clients(pair, (exchange) => this.#remember(exchange));
+    this.#housekeeper = new Housekeeper(dice, pair, this.clients);
+  }
+
+  step(): void {
+    const [dice, mix] = [this.#dice, this.#mix];
+    if (dice.chance(mix.clockStep)) this.#advanceClock();
+    this.#useStore();
+    const { sessions } = this.clients;
+    if (sessions.length < mix.sessions) this.clients.open();
+    if (sessions.length === 0) return;
+    const kinds = Object.keys(this.#housekeeper.entries) as Housekeeping['kind'][];
+    if (dice.chance(mix.sessionEnd)) this.housekeep(this.#pair.group === COORDINATION ? 'expire' : 'sweep');
+    else if (dice.chance(0.08)) this.housekeep(dice.pick(kinds));
+    else if (dice.chance(0.12)) this.#useLane(dice.pick(sessions));
+    else this.clients.send(this.request(dice.pick(mix.operations)), dice.chance(0.7));
+  }
+
+  housekeep(kind: Housekeeping['kind']): void {
+    const entry = this.#housekeeper.entries[kind]();
+    const decoded = decodeEntry(entry);
+    this.clients.propose(entry, () => show(decoded));
+    // A shard does not report the end of a session that it has never seen.
+    if (decoded?.kind === 'sweep' && this.#pair.group !== COORDINATION) this.clients.forget(decoded.sessions);
+  }
+
+  /** A request that often continues a recent exchange: it has the same session and name, and reuses its values. */
+  request(declared: Declared): Request {
+    const [dice, mix] = [this.#dice, this.#mix];
+    const related = this.#recent.length > 0 && dice.chance(0.8) ? dice.pick(this.#recent) : undefined;
+    const recipe = this.recipe(related);
+    const { argument: field, about } = declared.operation;
+    const earlier = dice.chance(0.3) ? this.succeeded.get(declared.name) : undefined;
+    const argument = earlier ? this.values.mutate(field, earlier.argument, recipe) : this.values.generate(field, recipe);
+    const isSameSession = related !== undefined && this.clients.find(related.session) && dice.chance(0.7);
+    const session = isSameSession ? related.session : this.anySession();
+    const isFreeName = dice.chance(about === undefined ? 0.2 : mix.boundary);
+    const usualName = related?.name || dice.pick(mix.names);
+    const name = isFreeName ? (this.values.generate(ENVELOPE_FIELDS.name, recipe) as string) : usualName;
+    return { declared, session, name, argument, fence: dice.chance(mix.fence) ? this.#fence() : '' };
+  }
+
+  /** The id of an open session. In `c` a limit can prevent opening one; then it is an id that no session has. */
+  anySession(): number {
+    const { sessions } = this.clients;
+    if (sessions.length === 0) this.clients.open();
+    return sessions.length === 0 ? 1 : this.#dice.pick(sessions).id;
+  }
+
+  recipe(related?: Exchange): Recipe {
+    const { boundary, names } = this.#mix;
+    const hints: Hint[] = [
+      { label: 'u53', value: this.#pair.time },
+      { label: 'session', value: this.anySession() },
+      { label: 'nodes', value: NODES },
+      { label: 'node', value: this.#dice.pick(NODES) },
+    ];
+    if (related !== undefined) {
+      const { declared, name, session, argument, result } = related;
+      hints.push({ label: ENVELOPE_FIELDS.name.holds, value: name }, { label: 'session', value: session });
+      collectHints(declared.operation.argument, argument, hints);
+      collectHints(declared.operation.result, result, hints);
+    }
+    return { hints, boundary, names };
+  }
+
+  #remember(exchange: Exchange): void {
+    this.succeeded.set(exchange.declared.name, exchange);
+    const { result, declared } = exchange;
+    // Empty results and housekeeping of lanes would crowd out the exchanges that have ids in them.
+    const isEmpty = result === null || result === false || (Array.isArray(result) && result.length === 0);
+    if (isEmpty || declared.service.home === 'any') return;
+    if (declared.operation.form === 'read' && this.#dice.chance(0.7)) return;
+    if (this.#recent.push(exchange) > RECENT_MAX) this.#recent.shift();
+  }
+
+  #fence(): string {
+    const dice = this.#dice;
+    if (dice.chance(this.#mix.boundary / 4)) return dice.pick(['a', 'a:0', `${'€'.repeat(255)}:${2 ** 53 - 1}`]);
+    return `${dice.pick(['a', 'b'])}:${Math.max(1, this.#pair.index - dice.pick([0, 0, 0, 5, 50]))}`;
+  }
+
+  /** Retries, cancels or confirms a recent command. */
+  #useLane(session: Session): void {
+    const dice = this.#dice;
+    const lane = Math.max(1, session.last + dice.pick([0, 0, 0, -1, -1, -2, -3, -6, 1, 2]));
+    const base = { session: session.id, name: '' };
+    const sent = session.sent.get(lane);
+    if (dice.chance(0.35) && sent !== undefined) this.clients.send(sent, false, lane);
+    else if (dice.chance(0.5)) this.clients.send({ ...base, declared: declaredAs('lane.void'), argument: [] }, false, lane);
+    else {
+      const numbers = [...session.settled.splice(0, 100), ...dice.subset([lane], 0.3)];
+      this.clients.send({ ...base, declared: declaredAs('lane.confirm'), argument: [numbers] }, dice.chance(0.5));
+    }
+  }
+
+  #advanceClock(): void {
+    const pair = this.#pair;
+    const untilDue = pair.machine.deadline() - pair.time;
+    const isJump = untilDue > 0 && untilDue < JUMP_MS_MAX && this.#dice.chance(untilDue < 2000 ? 0.3 : 0.02);
+    pair.time += isJump ? untilDue - this.#dice.pick([0, 0, 1]) : this.#dice.pick(this.#mix.clockSteps_ms);
+  }
+
+  #useStore(): void {
+    const [dice, pair] = [this.#dice, this.#pair];
+    if (dice.chance(0.2)) pair.writeSlice(dice.pick([1, 200, 4096]));
+    if (dice.chance(0.03)) pair.evict();
+    if (dice.chance(0.005)) pair.countRows();
+    if (!dice.chance(this.#mix.restart)) return;
+    // A restart would hide a difference that is only in memory.
+    if (dice.chance(0.2)) pair.compare();
+    pair.restart(dice.chance(0.8));
+    if (dice.chance(0.2)) pair.compare();
+  }
+}
