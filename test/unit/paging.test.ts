@@ -1,0 +1,44 @@
+import { expect } from 'chai';
+import { allOrTooBig, PAGE_BYTES_MAX, Page, pageOf } from '../../node/services/paging.js';
+import { decode, encode } from '../../protocol/codec.js';
+import { LIMITS } from '../../protocol/limits.js';
+
+function* repeat<T>(row: T): Iterable<T> {
+  for (;;) yield row;
+}
+
+describe('a page of a list response', () => {
+  it('ends at the row limit, and reports whether more rows follow', () => {
+    expect(pageOf([1, 2, 3], 2)).to.deep.include({ rows: [1, 2], hasMore: true });
+    expect(pageOf([1, 2], 2)).to.deep.include({ rows: [1, 2], hasMore: false });
+    expect(pageOf([1], 0)).to.deep.include({ rows: [], hasMore: true });
+  });
+
+  for (const [kind, row] of Object.entries({
+    'many small items': new Array(100).fill(1),
+    'multi-byte text': ['€'.repeat(255)],
+    binaries: [1, Buffer.alloc(70_000)],
+    'large numbers and maps': [2 ** 40, -1, 0.5, { name: 'x'.repeat(300), none: null }],
+  }))
+    it(`fits the codec and a frame with rows of ${kind}`, () => {
+      const { rows, hasMore } = pageOf(repeat(row), Number.POSITIVE_INFINITY);
+      const bytes = encode([1, 2, rows]);
+      expect(hasMore).to.equal(true);
+      expect(bytes.length).to.be.at.most(PAGE_BYTES_MAX + 16);
+      expect(decode(bytes)).to.have.length(3);
+    });
+
+  it('accepts a first row above the byte limit, and no row after a rejected one', () => {
+    const page = new Page(10, 100);
+    expect([page.add(Buffer.alloc(200)), page.add(1)]).to.deep.equal([true, false]);
+    const other = new Page(10, 100);
+    expect([other.add(1), other.add(Buffer.alloc(200)), other.add(2)]).to.deep.equal([true, false, false]);
+  });
+
+  it('is replaced by TOO_BIG if clients would mistake it for the end of the list', () => {
+    const row = Buffer.alloc(LIMITS.frame_bytes_max / 4);
+    expect(allOrTooBig(repeat(row), 3, '').form).to.equal('result');
+    expect(allOrTooBig([row], 4, '').form).to.equal('result');
+    expect(allOrTooBig(repeat(row), 4, '')).to.include({ code: 'TOO_BIG' });
+  });
+});
