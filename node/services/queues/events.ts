@@ -1,12 +1,12 @@
 /** Records events of jobs (progress, completed, failed, dead) for clients that ask or listen. Only queues with a `keep_ms` have events. */
 import { decode, encode } from '../../../protocol/codec.js';
 import { bytes, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
 import { JOB_EVENTS, type JobEvent, QUEUES } from '../../../protocol/services/queues.js';
-import { compareStrings, type KeyOf, stringKey, tupleKey } from '../keys.js';
+import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import {
   type Command,
   type Effects,
-  NO_ROOM,
   type Outcome,
   PENDING,
   type Position,
@@ -14,15 +14,20 @@ import {
   result,
   TOO_MANY_PENDING,
 } from '../machine.js';
+import { pageOf } from '../paging.js';
+import { RULES_V4 } from '../rules.js';
 import type { RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { NULL_VALUE } from '../values.js';
-import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
+import { EventListeners } from './event-listeners.js';
 import type { QueueLimits } from './limits.js';
 
 /** Most bytes of values in an answer. A single value may be longer. */
 const ANSWER_BYTES_MAX = 500_000;
+const PAGE_EVENTS_MAX = QUEUES.limits.messages_per_command_max.value;
+/** The longest response of release 0.2.0 that the codec accepted: 5 items for each event and 4 around them. */
+const V3_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
 /** Most events that are removed before an entry is applied. The others are removed before the next entry. */
 const FORGOTTEN_MAX = 1000;
 
@@ -51,11 +56,6 @@ interface Kept {
   readonly value: Buffer | null;
 }
 
-interface Listener extends Waiter {
-  readonly after: number;
-  readonly most: number;
-}
-
 const KEEPING = tuple(u53, u53, u53);
 const KEEPING_ROW: RowForm<unknown, Keeping> = {
   since: 4,
@@ -74,15 +74,6 @@ const KEPT_ROW: RowForm<unknown, Kept> = {
     return { date, event, id, value };
   },
 };
-const LISTENER = tuple(u53, u53, u53, u53, u32);
-const LISTENER_ROW: WaiterRow<Listener> = {
-  since: 4,
-  pack: ({ session, lane, deadline, after, most }) => [session, lane, deadline, after, most],
-  unpack(packed, [name, place]) {
-    const [session, lane, deadline, after, most] = LISTENER.check(packed);
-    return { name, place, session, lane, deadline, after, most };
-  },
-};
 
 const PAIR = tupleKey('string', 'number');
 type Pair = KeyOf<readonly ['string', 'number']>;
@@ -92,7 +83,7 @@ export class JobEvents {
   private readonly queues: Table<string, Keeping>;
   /** By queue and number. */
   private readonly events: Table<Pair, Kept>;
-  private readonly listeners: Waiters<Listener>;
+  private readonly listeners: EventListeners;
   private readonly limits: QueueLimits;
   // Derived from the rows.
   /** (queue, id of a message) -> number of its last event. */
@@ -100,13 +91,14 @@ export class JobEvents {
   /** (date at which the first event of a queue expires, queue). */
   private readonly expiring: Index<readonly [number, string], null> = makeIndex(BY_DATE);
   private bytes = 0;
-  /** Queues with new events that listeners have not been told of. Empty between entries. */
-  private readonly fresh = new Set<string>();
 
   constructor(tables: Tables, limits: QueueLimits) {
     this.queues = tables.open('queues.kept', stringKey, KEEPING_ROW);
     this.events = tables.open('queues.events', PAIR, KEPT_ROW);
-    this.listeners = new Waiters(tables, 'queues.listeners', LISTENER_ROW);
+    this.listeners = new EventListeners(tables, {
+      last: (queue) => this.queues.get(queue)?.last ?? 0,
+      page: (queue, after, most, at) => this.page(queue, after, most, at),
+    });
     this.limits = limits;
   }
 
@@ -154,7 +146,7 @@ export class JobEvents {
     // When there is no room, the oldest events go. Listeners are told how many they have missed.
     const { job_events_max, job_events_bytes_max } = this.limits;
     while ((this.events.size > job_events_max || this.bytes > job_events_bytes_max) && this.drop(queue));
-    this.fresh.add(queue);
+    this.listeners.wake(queue);
   }
 
   /** Returns the events after a number, and waits when there are none. With null it returns only the last number, from which a client can go on. */
@@ -169,7 +161,7 @@ export class JobEvents {
     if (keeping === undefined || keeping.keep_ms === 0)
       return refusal('INVALID', `queue ${queue} keeps no events: set first for how long it is to`);
     if (after === null) return result(encode([keeping.last, 0, []]));
-    if (after !== keeping.last || wait_ms === 0) return this.since(queue, after, most, at.date);
+    if (after !== keeping.last || wait_ms === 0) return this.page(queue, after, most, at);
     if (!effects.mayWait(who.session)) return TOO_MANY_PENDING;
     if (this.listeners.size >= this.limits.waiters_max)
       return refusal('WAIT_LIMIT', 'too many commands wait for events');
@@ -193,18 +185,15 @@ export class JobEvents {
     for (let number = last; number >= Math.max(first, last - LOOKED_BACK) && found.length < SHOWN_MAX; number--) {
       const kept = this.events.get([queue, number]);
       if (kept?.event !== PROGRESS || this.newest.get([queue, kept.id]) !== number) continue;
-      const value = kept.value === null || kept.value.length > NUMBER_BYTES ? null : decode(kept.value);
-      if (typeof value === 'number' && value >= 0 && value <= 100) found.push(value);
+      const percent = percentOf(kept.value);
+      if (percent !== undefined) found.push(percent);
     }
     return found;
   }
 
   /** Answers listeners that have new events. Called at the end of each entry that may have recorded some. */
   tell(at: Position, effects: Effects): void {
-    if (this.fresh.size === 0) return;
-    for (const queue of [...this.fresh].sort(compareStrings))
-      for (const listener of [...this.listeners.in(queue)]) this.settle(listener, at, effects);
-    this.fresh.clear();
+    this.listeners.answerUnread(at, effects);
   }
 
   /** Removes expired events, and answers listeners whose time is over. */
@@ -214,12 +203,7 @@ export class JobEvents {
       if (next === undefined || next[0] > at.date) break;
       this.drop(next[1]);
     }
-    for (
-      let late = this.listeners.shiftExpired(at.time);
-      late !== undefined;
-      late = this.listeners.shiftExpired(at.time)
-    )
-      effects.settle(late.session, late.lane, this.since(late.name, late.after, late.most, at.date));
+    this.listeners.answerExpired(at, effects);
   }
 
   abandon(session: number, lane: number): void {
@@ -238,27 +222,28 @@ export class JobEvents {
     return this.expiring.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
   }
 
-  private settle(listener: Listener, at: Position, effects: Effects): void {
-    const { name, session, lane, after, most } = listener;
-    this.listeners.remove(listener);
-    effects.settle(session, lane, effects.hasRoom(session) ? this.since(name, after, most, at.date) : NO_ROOM);
+  /** The response to `queue.listen`: [number of its last event, events missed, [[id, event, ms ago, value]...]]. */
+  private page(queue: string, after: number, most: number, { date, rules }: Position): Outcome {
+    const { first, last } = this.queues.get(queue) ?? { first: 1, last: 0 };
+    const seen = Math.min(after, last);
+    const begin = Math.max(first, seen + 1);
+    const rowsUpTo = (count: number) => this.rows(queue, begin, Math.min(last, begin + count - 1), date);
+    // Release 0.2.0 ignored the declared length of the list. Its responses stay as they were unless they crashed it.
+    let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(most, V3_EVENTS_MAX + 1))] : undefined;
+    if (rows === undefined || rows.length > V3_EVENTS_MAX)
+      rows = pageOf(rowsUpTo(Math.min(most, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
+    return result(encode([begin - 1 + rows.length, begin - 1 - seen, rows]));
   }
 
-  /** The answer to a listener: [number of the last event in it, number of events missed, [[id, event, ms ago, value]...]]. */
-  private since(queue: string, after: number, most: number, date: number): Outcome {
-    const { first, last } = this.queues.get(queue) ?? { first: 1, last: 0 };
-    const begin = Math.max(first, Math.min(after, last) + 1);
-    const told: unknown[] = [];
-    let size = 0;
-    let number = begin;
-    for (; number <= last && told.length < most; number++) {
+  /** The response rows of events `from` to `to` (included), up to ANSWER_BYTES_MAX bytes of values. */
+  private *rows(queue: string, from: number, to: number, date: number): IterableIterator<unknown> {
+    let bytes = 0;
+    for (let number = from; number <= to; number++) {
       const kept = this.events.get([queue, number]);
-      if (kept === undefined) continue;
-      size += kept.value?.length ?? 0;
-      if (told.length > 0 && size > ANSWER_BYTES_MAX) break;
-      told.push([kept.id, JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value]);
+      bytes += kept?.value?.length ?? 0;
+      if (kept === undefined || (number > from && bytes > ANSWER_BYTES_MAX)) return;
+      yield [kept.id, JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value];
     }
-    return result(encode([number - 1, begin - 1 - Math.min(after, last), told]));
   }
 
   /** Removes the first event of a queue; false when it has none. */
@@ -294,5 +279,16 @@ export class JobEvents {
   private end(queue: string, { keep_ms, first, last }: Keeping): number | undefined {
     const kept = first > last ? undefined : this.events.get([queue, first]);
     return kept && Math.min(kept.date + keep_ms, Number.MAX_SAFE_INTEGER);
+  }
+}
+
+/** The percentage in a progress value, if it is one. Values are opaque bytes from clients, so they may not decode. */
+function percentOf(value: Buffer | null): number | undefined {
+  if (value === null || value.length > NUMBER_BYTES) return undefined;
+  try {
+    const percent = decode(value);
+    return typeof percent === 'number' && percent >= 0 && percent <= 100 ? percent : undefined;
+  } catch {
+    return undefined;
   }
 }

@@ -1,0 +1,146 @@
+/** `queue.listen` commands that wait for job events, and the limit on how many of them one entry answers. */
+import { tuple, u32, u53 } from '../../../protocol/fields.js';
+import { compareStrings } from '../keys.js';
+import { type Effects, NO_ROOM, type Outcome, type Position } from '../machine.js';
+import { RULES_V4 } from '../rules.js';
+import { type Index, makeIndex } from '../table.js';
+import type { Tables } from '../tables.js';
+import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
+
+/** One round answers at most this many listeners, and stops at this many response bytes. The next entry continues. */
+const ROUND_LISTENERS_MAX = 1000;
+const ROUND_BYTES_MAX = 1 << 20;
+
+export interface Listener extends Waiter {
+  /** Number of the queue's last event when the listener began to wait. */
+  readonly after: number;
+  readonly most: number;
+}
+
+/** The events that listeners wait for. */
+export interface EventSource {
+  /** Number of the queue's last event, or 0. */
+  last(queue: string): number;
+  /** The response to `queue.listen`. */
+  page(queue: string, after: number, most: number, at: Position): Outcome;
+}
+
+const LISTENER = tuple(u53, u53, u53, u53, u32);
+const LISTENER_ROW: WaiterRow<Listener> = {
+  since: 4,
+  pack: ({ session, lane, deadline, after, most }) => [session, lane, deadline, after, most],
+  unpack(packed, [name, place]) {
+    const [session, lane, deadline, after, most] = LISTENER.check(packed);
+    return { name, place, session, lane, deadline, after, most };
+  },
+};
+
+export class EventListeners {
+  readonly #waiters: Waiters<Listener>;
+  readonly #source: EventSource;
+  /**
+   * Derived: the queues whose first listener has unread events. `after` never falls along a line, so such listeners
+   * come first. This decides when entries are due, so it must always be exactly what `restored` would compute.
+   */
+  readonly #unread: Index<string, null> = makeIndex(compareStrings);
+
+  constructor(tables: Tables, source: EventSource) {
+    this.#waiters = new Waiters(tables, 'queues.listeners', LISTENER_ROW);
+    this.#source = source;
+  }
+
+  restored(): void {
+    this.#waiters.restored();
+    for (const queue of this.#waiters.names()) this.#review(queue);
+  }
+
+  get size(): number {
+    return this.#waiters.size;
+  }
+
+  add(listener: Listener): void {
+    this.#waiters.add(listener);
+  }
+
+  /** Called after an event was recorded for the queue. */
+  wake(queue: string): void {
+    if (this.#waiters.lengthOf(queue) > 0) this.#unread.put(queue, null);
+  }
+
+  /** Answers listeners that have unread events, by queue name and then in line order. */
+  answerUnread(at: Position, effects: Effects): void {
+    if (this.#unread.size === 0) return;
+    const round = new Round(this.#source, at);
+    for (const [queue] of this.#unread.scan()) {
+      const last = this.#source.last(queue);
+      for (const listener of this.#waiters.in(queue)) {
+        if (listener.after === last || round.isOver) break;
+        this.#waiters.remove(listener);
+        effects.settle(listener.session, listener.lane, round.answer(listener, effects.hasRoom(listener.session)));
+      }
+      this.#review(queue);
+      if (round.isOver) return;
+    }
+  }
+
+  /** Answers listeners whose wait has timed out. */
+  answerExpired(at: Position, effects: Effects): void {
+    const round = new Round(this.#source, at);
+    while (!round.isOver) {
+      const listener = this.#waiters.shiftExpired(at.time);
+      if (listener === undefined) return;
+      const { name, session, lane, after } = listener;
+      const hasRoom = at.rules < RULES_V4 || after === this.#source.last(name) || effects.hasRoom(session);
+      effects.settle(session, lane, round.answer(listener, hasRoom));
+      this.#review(name);
+    }
+  }
+
+  abandon(session: number, lane: number): void {
+    const listener = this.#waiters.abandon(session, lane);
+    if (listener !== undefined) this.#review(listener.name);
+  }
+
+  endSession(session: number): void {
+    for (const { name } of this.#waiters.endSession(session)) this.#review(name);
+  }
+
+  /** The cluster time at which a listener must be answered: 0 if one has unread events, Infinity if none waits. */
+  deadline(): number {
+    return this.#unread.size > 0 ? 0 : this.#waiters.deadline();
+  }
+
+  #review(queue: string): void {
+    const first = this.#waiters.first(queue);
+    if (first !== undefined && first.after < this.#source.last(queue)) this.#unread.put(queue, null);
+    else this.#unread.delete(queue);
+  }
+}
+
+/** The responses that one entry gives in a row. No event is recorded meanwhile, so equal requests share one page. */
+class Round {
+  readonly #source: EventSource;
+  readonly #at: Position;
+  readonly #pages = new Map<string, Outcome>();
+  #listeners = 0;
+  #bytes = 0;
+
+  constructor(source: EventSource, at: Position) {
+    this.#source = source;
+    this.#at = at;
+  }
+
+  get isOver(): boolean {
+    return this.#at.rules >= RULES_V4 && (this.#listeners >= ROUND_LISTENERS_MAX || this.#bytes >= ROUND_BYTES_MAX);
+  }
+
+  answer({ name, after, most }: Listener, hasRoom: boolean): Outcome {
+    this.#listeners++;
+    if (!hasRoom) return NO_ROOM;
+    const key = `${after} ${Math.min(most, this.#source.last(name) - after)} ${name}`;
+    const page = this.#pages.get(key) ?? this.#source.page(name, after, most, this.#at);
+    this.#pages.set(key, page);
+    if (page.form === 'result') this.#bytes += page.bytes.length;
+    return page;
+  }
+}

@@ -1,0 +1,119 @@
+/** Limits on the responses and the work that job events cause in one entry, before and after the rules switch. */
+import { expect } from 'chai';
+import { tickEntry } from '../../node/services/entry.js';
+import type { Applied } from '../../node/services/group-machine.js';
+import { shardMachine } from '../../node/services/machines.js';
+import { Queues } from '../../node/services/queues/queues.js';
+import { RULES_V4 } from '../../node/services/rules.js';
+import { encode } from '../../protocol/codec.js';
+import { answer, Replica } from './replica.js';
+import { feedRows, rowsOf } from './strict-tables.js';
+import { ANN, P, shard } from './work-shard.js';
+
+const LISTENER = 100;
+type Shard = ReturnType<typeof shard>;
+
+function keeping(limits = {}): Shard {
+  const jobs = shard(limits);
+  jobs.ask(P, 'queue.keep', [3_600_000]);
+  return jobs;
+}
+
+function switchRules({ replica }: Shard): void {
+  replica.machine.applyEntry(tickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
+}
+
+/** Completes `count` jobs without a result in one entry. */
+function complete({ ask, run }: Shard, count: number): Applied {
+  ask(P, 'queue.produce', [new Array(count).fill([encode(0), 0, 4, '', 0]), 0]);
+  const taken = ask(ANN, 'queue.consume', [count, 0, 0, false]) as [number, Buffer, number][];
+  return run(ANN, 'queue.ack', [taken.map(([id, , delivery]) => [id, delivery] as const), []]);
+}
+
+function finish({ ask, run }: Shard, bytes: number): Applied {
+  const id = ask(P, 'queue.enqueue', [encode(0)]) as number;
+  ask(ANN, 'queue.consume', [1, 0, 0, false]);
+  return run(ANN, 'queue.finish', [id, 1, Buffer.alloc(bytes)]);
+}
+
+/** [number of the last event, events missed, events returned] */
+function listen({ ask }: Shard, after: number, most: number): number[] {
+  const [last, missed, events] = ask(LISTENER, 'queue.listen', [after, most, 0]) as [number, number, unknown[]];
+  return [last, missed, events.length];
+}
+
+function addListeners({ ask }: Shard, count: number): void {
+  for (let i = 0; i < count; i++) expect(ask(LISTENER + i, 'queue.listen', [0, 1000, 5000])).to.equal('PENDING');
+}
+
+/** How many listeners the given entry answered, and each tick that is due after it. */
+function rounds(replica: Replica, first: Applied): number[] {
+  const counts = [first.settled.length];
+  while (replica.machine.deadline() <= replica.time) counts.push(replica.wait(0).settled.length);
+  return counts;
+}
+
+function rebuilt({ tables, replica }: Shard): Replica {
+  const copy = new Replica(shardMachine('s0'));
+  feedRows(rowsOf(tables), copy.machine);
+  copy.machine.restored(replica.time);
+  return Object.assign(copy, { time: replica.time, index: replica.index });
+}
+
+describe('limits of job events', () => {
+  it('keeps long listen responses until the switch, and returns a page where they would not encode', () => {
+    const jobs = keeping();
+    for (let i = 0; i < 14; i++) complete(jobs, 1000);
+    expect(listen(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);
+    expect(listen(jobs, 894, 2 ** 32 - 1)).to.deep.equal([14_000, 0, 13_106]);
+    expect(listen(jobs, 0, 13_107)).to.deep.equal([1000, 0, 1000]);
+    expect(listen(jobs, 0, 2 ** 32 - 1)).to.deep.equal([1000, 0, 1000]);
+    switchRules(jobs);
+    expect(listen(jobs, 5, 13_106)).to.deep.equal([1005, 0, 1000]);
+    expect(listen(jobs, 5, 0)).to.deep.equal([5, 0, 0]);
+  });
+
+  it('omits a progress value that does not decode from the status', () => {
+    const { produce, consume, ask, replica } = keeping();
+    const values = [encode(40), Buffer.from([0xc1]), Buffer.from([0xd4, 0, 0]), Buffer.alloc(0)];
+    for (const value of values) produce(value);
+    consume(ANN, values.length);
+    for (const [i, value] of values.entries()) ask(ANN, 'queue.progress', [i + 1, 1, value]);
+    expect(replica.machine.service(Queues)?.recentQueues()[0]?.progress).to.deep.equal([40]);
+  });
+
+  it('answers all listeners in one entry before the switch', () => {
+    const jobs = keeping();
+    addListeners(jobs, 1100);
+    expect(rounds(jobs.replica, finish(jobs, 60_000))).to.deep.equal([1100]);
+  });
+
+  it('spreads large responses to many listeners over several entries, also on a rebuilt replica', () => {
+    const jobs = keeping();
+    switchRules(jobs);
+    addListeners(jobs, 40);
+    const first = finish(jobs, 60_000);
+    const copy = rebuilt(jobs);
+    expect(rounds(jobs.replica, first)).to.deep.equal([18, 18, 4]);
+    expect(rounds(copy, first)).to.deep.equal([18, 18, 4]);
+    expect(copy.machine.fingerprint()).to.equal(jobs.replica.machine.fingerprint());
+  });
+
+  it('spreads the timeouts of many listeners over several entries', () => {
+    const jobs = keeping();
+    switchRules(jobs);
+    addListeners(jobs, 1100);
+    const first = jobs.replica.wait(5000);
+    expect(answer(first.settled[0]?.outcome)).to.deep.equal([0, 0, []]);
+    expect(rounds(jobs.replica, first)).to.deep.equal([1000, 100]);
+  });
+
+  it('wants no entry once the last listener with unread events has left', () => {
+    const jobs = keeping();
+    switchRules(jobs);
+    addListeners(jobs, 37);
+    finish(jobs, 60_000);
+    expect(jobs.replica.run(LISTENER + 36, 1, 'lane.void', []).settled).to.have.length(18);
+    expect(jobs.replica.machine.deadline()).to.be.greaterThan(jobs.replica.time);
+  });
+});
