@@ -1,5 +1,7 @@
 /** The interface of a replicated state machine, which all services share and the node drives. Pure and deterministic. */
 import { CODES, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
+import { clip } from '../../protocol/fields.js';
+import { LIMITS } from '../../protocol/limits.js';
 import type { MetricType } from '../../protocol/metric.js';
 import type { METRICS, MetricName } from '../../protocol/metrics.js';
 import type { Operation, ServiceDeclaration } from '../../protocol/services/service.js';
@@ -228,9 +230,10 @@ export function result(bytes: Buffer): Outcome {
   return { form: 'result', bytes };
 }
 
-/** A refusal. The default message is that of the catalogue. */
+/** A refusal. The default message is that of the catalogue. A message that is too long for a reply is truncated. */
 export function refusal(code: ErrorCode, message: string = CODES[code].meaning, details: ErrorDetails = {}): Refusal {
-  return { form: 'refusal', code, message, details };
+  const { message_length_max: max } = LIMITS;
+  return { form: 'refusal', code, message: message.length > max ? clip(message, max) : message, details };
 }
 
 /** The refusal of a command that would have to wait, when too many of its session wait already: see `Effects.mayWait`. */
