@@ -10,7 +10,7 @@ import { ROWS_VERSION } from '../part.js';
 import { numberRow } from '../stored-table.js';
 import type { Index, Table } from '../table.js';
 import type { Tables } from '../tables.js';
-import { ENTRY_ROW, type Entry, NO_WRITERS, type Writers } from './rows.js';
+import { ENTRY_ROW, type Entry, NO_WRITERS, VERSION_ROW, type Writers } from './rows.js';
 
 /** The name of the store of values among the tables of its group. */
 export const VALUES_TABLE = 'cache.values';
@@ -23,6 +23,11 @@ const SPREAD_MAX = 4;
 /** ...and more than PLACES_MIN. Then each write moves MOVES of the first values behind the last, and the gaps are freed in chunks. */
 const PLACES_MIN = 4096;
 const MOVES = 2;
+
+/** Versions above this are renumbered. The rest of the range is left for owners, which count versions by themselves. */
+const VERSION_MAX = 2 ** 52;
+/** Renumbered versions start here: far above any that was reached by counting, so that none is used twice. */
+const RENUMBERED_FROM = 2 ** 51;
 
 /** The messages that hold the values. */
 export class Values extends Messages {
@@ -55,10 +60,9 @@ export class Entries {
   constructor(tables: Tables, values: Values) {
     this.table = tables.openPaged('cache.keys', stringKey, ENTRY_ROW);
     this.expiring = tables.openPaged('cache.expiring', EXPIRY_KEY, numberRow, true);
-    const row = { ...numberRow, since: 3 };
-    this.versions = tables.open('cache.versions', numberKey, row);
+    this.versions = tables.open('cache.versions', numberKey, VERSION_ROW);
     this.floor = new Floor(tables);
-    this.places = tables.open('cache.places', stringKey, row);
+    this.places = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
     this.values = values;
     tables.add(VALUES_TABLE, values);
   }
@@ -119,6 +123,19 @@ export class Entries {
   skip(key: string, versions: number): void {
     const entry = this.table.get(key);
     if (entry !== undefined) this.table.put(key, { ...entry, version: entry.version + versions });
+  }
+
+  /**
+   * Lowers a version that is too close to the end of the range to be incremented. Only a cache that wrote back a version
+   * it had not counted up to can cause this. Refusing writes instead would block all keys that share the counter.
+   */
+  renumber(key: string): void {
+    const before = this.versionOf(key);
+    if (before <= VERSION_MAX) return;
+    const version = RENUMBERED_FROM + (before % (RENUMBERED_FROM / 2));
+    const entry = this.table.get(key);
+    if (entry === undefined) this.versions.put(counterOf(key), version);
+    else this.table.put(key, { ...entry, version });
   }
 
   /** Stops the value from expiring by itself, or allows it again. */

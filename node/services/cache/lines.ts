@@ -26,6 +26,7 @@ import {
   type Service,
   TOO_MANY_PENDING,
 } from '../machine.js';
+import { RULES_V4 } from '../rules.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { writeInteger } from '../values.js';
@@ -250,6 +251,7 @@ export class Lines implements Service<typeof CACHE> {
   /** Serves a request. */
   private serve(key: string, session: number, asked: Asked, at: Position, effects: Effects): Outcome {
     this.expireIfDue(key, at, effects);
+    if (at.rules >= RULES_V4) this.entries.renumber(key);
     if ('take' in asked) return this.grant(key, session, asked.take, at);
     if ('write' in asked) return this.change(key, asked.write, at);
     return result(encode([this.entries.valueOf(key), this.entries.versionOf(key)]));

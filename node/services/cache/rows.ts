@@ -1,7 +1,7 @@
 /** The rows that a shard keeps for each key. */
-import { bytes, flag, list, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { bytes, type Field, FieldError, flag, list, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { RowForm } from '../stored-table.js';
+import { plainRow, type RowForm } from '../stored-table.js';
 
 /** The last write of each writer to a key: [session, number, version]. */
 export type Writers = readonly (readonly [session: number, number: number, version: number])[];
@@ -61,8 +61,21 @@ export function holdOf({ holds }: Line, session: number): Hold | undefined {
   return holds.find((hold) => hold.session === session);
 }
 
+/**
+ * A stored version of a key. It can exceed 2^53 - 1: a cache can write back any version, and writes, lost owners and
+ * restores add to it. `Entries.renumber` brings it back into range before a client gets it.
+ */
+const VERSION: Field<number> = {
+  holds: 'a version',
+  check(value) {
+    if (typeof value !== 'number' || !Number.isInteger(value) || value < 0) throw new FieldError('expected a version');
+    return value;
+  },
+};
+export const VERSION_ROW: RowForm<unknown, number> = { ...plainRow(VERSION), since: 3 };
+
 const WRITERS = list(tuple(u53, u53, u53), LIMITS.items_max);
-const ENTRY = tuple(u53, u53, u53, WRITERS);
+const ENTRY = tuple(u53, VERSION, u53, WRITERS);
 const HOLDS = list(tuple(u53, u53, u32), LIMITS.items_max);
 const WAITING = list(tuple(u53, u53, u53, u32, bytes(LIMITS.body_bytes_max)), LIMITS.items_max);
 const LINE = tuple(HOLDS, u53, u53, flag, WAITING);
