@@ -73,7 +73,10 @@ export class Bulk {
     for (const form of ['read', 'command'])
       for (const declared of listing.filter(({ operation }) => operation.form === form))
         for (let i = 0; i < PROBES; i++) {
-          const argument = values.extreme(declared.operation.argument, this.#workload.recipe({ ...filled, result: null }));
+          const argument = values.extreme(
+            declared.operation.argument,
+            this.#workload.recipe({ ...filled, result: null }),
+          );
           clients.send({ declared, session: this.#workload.anySession(), name: filled.name, argument });
         }
   }

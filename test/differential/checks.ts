@@ -41,7 +41,8 @@ export function checkRowsEqual(replayed: readonly Row[], rebuilt: readonly Row[]
   for (let i = 0; i < Math.max(replayed.length, rebuilt.length); i++) {
     const [a, b] = [replayed[i], rebuilt[i]];
     if (a !== undefined && b !== undefined && a[0].equals(b[0]) && a[1].equals(b[1])) continue;
-    const text = (row?: Row) => (row ? `${JSON.stringify(row[0].toString('latin1'))} = ${showBytes(row[1])}` : 'no row');
+    const text = (row?: Row) =>
+      row ? `${JSON.stringify(row[0].toString('latin1'))} = ${showBytes(row[1])}` : 'no row';
     throw new Error(`replicas differ in rows: replayed ${text(a)}, rebuilt ${text(b)}`);
   }
 }

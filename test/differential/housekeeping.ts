@@ -1,18 +1,19 @@
 /** Generates the entries that leaders propose by themselves. */
+
+import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import {
   dateEntry,
-  type Housekeeping,
   expireEntry,
   fencesEntry,
   foundEntry,
   goneEntry,
+  type Housekeeping,
   placeEntry,
   planEntry,
   settledEntry,
   sweepEntry,
   tickEntry,
 } from '../../node/services/entry.js';
-import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import type { Clients } from './clients.js';
 import type { Dice } from './dice.js';
 import type { ReplicaPair } from './pair.js';

@@ -54,7 +54,8 @@ export class ReplicaPair {
       () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${showApplied(applied)}`,
     );
     applied = this.#replayed.apply(entry, position);
-    if (this.#rebuilt !== undefined) checkEqual('a response', applied, this.#rebuilt.apply(entry, position), showApplied);
+    if (this.#rebuilt !== undefined)
+      checkEqual('a response', applied, this.#rebuilt.apply(entry, position), showApplied);
     return applied;
   }
 

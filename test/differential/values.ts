@@ -22,7 +22,19 @@ export interface Recipe {
 const SMALL = [0, 0, 0, 0, 1, 1, 1, 2, 3, 3, 5, 10, 10, 100, 1000, 1000, 5000, 60_000, 3_600_000];
 const EDGES = [9, 10, 11, 127, 128, 255, 256, 65_535, 65_536, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 48, 2 ** 52];
 /** Texts with a syntax that some operation requires or treats specially. */
-const WELL_FORMED = ['*', 'a*', 'host:1', 'host:2', 'cache:n1', 'near:a', 'cache', 'a/b', '* * * * *', 'UTC', 'default'];
+const WELL_FORMED = [
+  '*',
+  'a*',
+  'host:1',
+  'host:2',
+  'cache:n1',
+  'near:a',
+  'cache',
+  'a/b',
+  '* * * * *',
+  'UTC',
+  'default',
+];
 const ODD = ['constructor', '__proto__', '\0', '\u0001', 'a\u00029', ' ', '\n', '\u{1f600}', '\ufeff', '\uffff', '/'];
 /** Characters of 1, 2, 3 and 4 bytes in UTF-8. */
 const FILLERS = ['x', 'é', '€', '\u{1f600}'];
@@ -153,8 +165,13 @@ export class ValueGenerator {
     if (!dice.chance(isNamed || kind === 'text' ? 0.8 : 0.35)) return undefined;
     const namesakes = hints.filter(({ label }) => label === field.holds);
     const isTyped = (value: unknown) =>
-      kind === 'integer' ? typeof value === 'number' : kind === 'text' ? typeof value === 'string' : Array.isArray(value);
-    const candidates = namesakes.length > 0 && dice.chance(0.8) ? namesakes : hints.filter(({ value }) => isTyped(value));
+      kind === 'integer'
+        ? typeof value === 'number'
+        : kind === 'text'
+          ? typeof value === 'string'
+          : Array.isArray(value);
+    const candidates =
+      namesakes.length > 0 && dice.chance(0.8) ? namesakes : hints.filter(({ value }) => isTyped(value));
     const hint = candidates.length === 0 ? undefined : dice.pick(candidates);
     return hint !== undefined && fits(field, hint.value) ? hint : undefined;
   }
@@ -167,6 +184,7 @@ export class ValueGenerator {
 
   #text(max: number, isBoundary: boolean, names: readonly string[]): string {
     const dice = this.#dice;
+    if (!isBoundary && dice.chance(0.1)) return `k${dice.below(30)}`.slice(0, max);
     if (!isBoundary) return dice.chance(0.25) ? '' : dice.pick(dice.chance(0.2) ? WELL_FORMED : names).slice(0, max);
     if (dice.chance(0.4) || this.#budget < 3 * max) return dice.pick(ODD).slice(0, max);
     const filler = dice.pick(FILLERS);

@@ -53,14 +53,14 @@ export class Workload {
   step(): void {
     const [dice, mix] = [this.#dice, this.#mix];
     if (dice.chance(mix.clockStep)) this.#advanceClock();
-    this.#useStore();
+    this.#exerciseStore();
     const { sessions } = this.clients;
     if (sessions.length < mix.sessions) this.clients.open();
     if (sessions.length === 0) return;
     const kinds = Object.keys(this.#housekeeper.entries) as Housekeeping['kind'][];
     if (dice.chance(mix.sessionEnd)) this.housekeep(this.#pair.group === COORDINATION ? 'expire' : 'sweep');
     else if (dice.chance(0.08)) this.housekeep(dice.pick(kinds));
-    else if (dice.chance(0.12)) this.#useLane(dice.pick(sessions));
+    else if (dice.chance(0.12)) this.#exerciseLane(dice.pick(sessions));
     else this.clients.send(this.request(dice.pick(mix.operations)), dice.chance(0.7));
   }
 
@@ -79,7 +79,9 @@ export class Workload {
     const recipe = this.recipe(related);
     const { argument: field, about } = declared.operation;
     const earlier = dice.chance(0.3) ? this.succeeded.get(declared.name) : undefined;
-    const argument = earlier ? this.values.mutate(field, earlier.argument, recipe) : this.values.generate(field, recipe);
+    const argument = earlier
+      ? this.values.mutate(field, earlier.argument, recipe)
+      : this.values.generate(field, recipe);
     const isSameSession = related !== undefined && this.clients.find(related.session) && dice.chance(0.7);
     const session = isSameSession ? related.session : this.anySession();
     const isFreeName = dice.chance(about === undefined ? 0.2 : mix.boundary);
@@ -129,13 +131,14 @@ export class Workload {
   }
 
   /** Retries, cancels or confirms a recent command. */
-  #useLane(session: Session): void {
+  #exerciseLane(session: Session): void {
     const dice = this.#dice;
     const lane = Math.max(1, session.last + dice.pick([0, 0, 0, -1, -1, -2, -3, -6, 1, 2]));
     const base = { session: session.id, name: '' };
     const sent = session.sent.get(lane);
     if (dice.chance(0.35) && sent !== undefined) this.clients.send(sent, false, lane);
-    else if (dice.chance(0.5)) this.clients.send({ ...base, declared: declaredAs('lane.void'), argument: [] }, false, lane);
+    else if (dice.chance(0.5))
+      this.clients.send({ ...base, declared: declaredAs('lane.void'), argument: [] }, false, lane);
     else {
       const numbers = [...session.settled.splice(0, 100), ...dice.subset([lane], 0.3)];
       this.clients.send({ ...base, declared: declaredAs('lane.confirm'), argument: [numbers] }, dice.chance(0.5));
@@ -149,7 +152,7 @@ export class Workload {
     pair.time += isJump ? untilDue - this.#dice.pick([0, 0, 1]) : this.#dice.pick(this.#mix.clockSteps_ms);
   }
 
-  #useStore(): void {
+  #exerciseStore(): void {
     const [dice, pair] = [this.#dice, this.#pair];
     if (dice.chance(0.2)) pair.writeSlice(dice.pick([1, 200, 4096]));
     if (dice.chance(0.03)) pair.evict();

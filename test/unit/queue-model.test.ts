@@ -174,7 +174,7 @@ describe('the queues of a shard, whatever happens to them,', () => {
     restarted(): Shard {
       const other = new Shard();
       for (const [key, value] of this.tables.rows()) other.tables.feed(key, value);
-      other.service.restored();
+      other.service.restored(0);
       return other;
     }
   }

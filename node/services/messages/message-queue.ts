@@ -1,5 +1,7 @@
 /** The messages of one queue: a backlog for each priority. The highest priority is given out first. */
 import { PRIORITY } from '../../../protocol/services/queues.js';
+import { compareNumbers } from '../keys.js';
+import { type Index, makeIndex } from '../table.js';
 import { Backlog, type Message, type Spot } from './backlog.js';
 import { type Chunk, type Fate, FRESH } from './chunk.js';
 import type { Ledger } from './ledger.js';
@@ -20,7 +22,7 @@ export function readName(name: string): readonly [queue: string, priority: numbe
   if (at === -1) return [name, PRIORITY.normal];
   const priority = Number(name.slice(at + 1));
   const queue = name.slice(0, at);
-  if (nameOf(queue, priority) !== name || !(priority >= PRIORITY.lowest && priority <= PRIORITY.highest))
+  if (nameOf(queue, priority) !== name || priority >>> 0 !== priority)
     throw new Error(`messages stand under the unknown name ${JSON.stringify(name)}`);
   return [queue, priority];
 }
@@ -33,6 +35,11 @@ export class MessageQueue {
   private likely: number = PRIORITY.normal;
   /** By priority. */
   private readonly levels: (Backlog | undefined)[] = new Array(PRIORITY.highest + 1).fill(undefined);
+  /**
+   * Backlogs of priorities above the highest, which schedules can fill before the switch. As in release 0.2.0, their
+   * messages count as ready but cannot be found or delivered. Undefined if there are none.
+   */
+  #misfiled: Index<number, Backlog> | undefined;
 
   constructor(name: string, ledger: Ledger<Chunk, Backlog>) {
     this.name = name;
@@ -77,11 +84,36 @@ export class MessageQueue {
 
   /** The backlog of a priority, to add messages to. Makes it when it is missing. */
   level(priority: number): Backlog {
-    const known = this.levels[priority];
+    const isValid = priority <= PRIORITY.highest;
+    const known = isValid ? this.levels[priority] : this.#misfiled?.get(priority);
     if (known !== undefined) return known;
     const backlog = new Backlog(nameOf(this.name, priority), this.ledger, this.tally);
-    this.levels[priority] = backlog;
+    if (isValid) this.levels[priority] = backlog;
+    else {
+      this.#misfiled ??= makeIndex(compareNumbers);
+      this.#misfiled.put(priority, backlog);
+    }
     return backlog;
+  }
+
+  /** True if the queue has messages with a priority above the highest. */
+  get hasMisfiled(): boolean {
+    return this.#misfiled !== undefined;
+  }
+
+  /** Removes a message with a priority above the highest and returns its body; undefined if there is none. */
+  shiftMisfiled(): Buffer | undefined {
+    const [priority = 0, backlog] = this.#misfiled?.first() ?? [];
+    const message = backlog?.first();
+    if (backlog === undefined || message === undefined) return undefined;
+    const body = Buffer.from(message.body);
+    backlog.remove(message);
+    if (backlog.size === 0) {
+      backlog.retire();
+      this.#misfiled?.delete(priority);
+      if (this.#misfiled?.size === 0) this.#misfiled = undefined;
+    }
+    return body;
   }
 
   /** The first ready message. */
@@ -172,7 +204,7 @@ export class MessageQueue {
 
   /** How long the oldest ready message has been ready, ms, roughly. For messages that were read back from the state store, it may have been longer. */
   age(now: number): number {
-    return Math.max(0, ...this.backlogs().map((backlog) => backlog.age(now)));
+    return this.backlogs().reduce((age, backlog) => Math.max(age, backlog.age(now)), 0);
   }
 
   /** Calls `visit` for each message that a worker has, with the worker's session. */
@@ -183,7 +215,9 @@ export class MessageQueue {
   }
 
   backlogs(): Backlog[] {
-    return this.levels.filter((backlog) => backlog !== undefined);
+    const backlogs = this.levels.filter((backlog) => backlog !== undefined);
+    for (const [, backlog] of this.#misfiled?.scan() ?? []) backlogs.push(backlog);
+    return backlogs;
   }
 
   /** Gives back the memory that was kept for the next message: the queue is empty and forgotten. */

@@ -11,13 +11,16 @@ export class HashIndex {
   /** 0: nothing is there. */
   private values = new Float64Array(PLACES_MIN);
 
-  /** The first value with that hash that fits, or 0. */
+  /** The least value with that hash that fits, or 0. The order of places depends on history and must not decide. */
   find(hash: number, fits: (value: number) => boolean): number {
     const { hashes, values } = this;
     const mask = values.length - 1;
-    for (let at = hash & mask; values[at] !== 0; at = (at + 1) & mask)
-      if (hashes[at] === hash && fits(values[at] as number)) return values[at] as number;
-    return 0;
+    let least = 0;
+    for (let at = hash & mask; values[at] !== 0; at = (at + 1) & mask) {
+      const value = values[at] as number;
+      if (hashes[at] === hash && (least === 0 || value < least) && fits(value)) least = value;
+    }
+    return least;
   }
 
   /** Adds a value above 0, which is not there yet. */

@@ -5,7 +5,7 @@
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { DEFAULT_QUEUE, QUEUES } from '../../../protocol/services/queues.js';
+import { DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
 import type { Housekeeping } from '../entry.js';
 import { compareStrings } from '../keys.js';
 import { FORGOTTEN } from '../lanes.js';
@@ -33,6 +33,7 @@ import { MESSAGES_TABLE, Messages } from '../messages/messages.js';
 import { failuresOf } from '../messages/states.js';
 import { malformed } from '../operations.js';
 import { RecentNames } from '../recent-names.js';
+import { RULES_V4 } from '../rules.js';
 import type { Tables } from '../tables.js';
 import {
   type Delivery,
@@ -167,14 +168,16 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     this.schedules = new Schedules(tables, limits.schedules_max);
   }
 
-  restored(): void {
+  restored(time: number): void {
+    // Before the switch the rate limiter reads this clock. The checkpoint's time is the closest value that is known.
+    this.messages.pass(time);
     this.waiters.restored();
     this.loans.restored();
     this.stock.produced.restored();
     this.stock.recent.restored();
     this.stock.returned.restored();
     this.stock.events.restored();
-    this.stock.rates.restored();
+    this.stock.rates.restored(time);
     this.stock.groups.restored();
     this.schedules.restored();
     let count = 0;
@@ -315,9 +318,10 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   }
 
   /** The queue that a command is about, and that has something to do now. */
-  private queueOf({ name }: Command, { time }: Position): string {
+  private queueOf({ name }: Command, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
-    this.messages.pass(time);
+    this.messages.pass(at.time);
+    this.stock.refile(this.messages.find(queue), at);
     this.recent.touch(queue);
     return queue;
   }
@@ -355,7 +359,9 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       if (due === undefined) return;
       const { queue, schedule } = due;
       if (schedule === null) continue;
-      const { body, priority } = schedule;
+      const { body } = schedule;
+      // Release 0.2.0 stored schedules with any priority.
+      const priority = at.rules >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
       if (this.room.whyNot(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
       this.stock.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
       this.recent.touch(queue);
@@ -435,12 +441,13 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   ): Outcome | undefined {
     const { stock } = this;
     const queue = this.messages.find(name);
+    stock.refile(queue, at);
     let next = choice === 'next' ? queue?.first() : choice === 'later' ? undefined : queue?.message(choice);
     if (queue === undefined || next === undefined) return undefined;
-    const most = Math.min(choice === 'next' ? request.most : 1, stock.free(name));
+    const most = Math.min(choice === 'next' ? request.most : 1, stock.free(name, at));
     if (most <= 0) return undefined;
     if (request.form === FORMS.dequeue) {
-      stock.give(queue, next);
+      stock.give(queue, next, at);
       return result(writeMessage(next.id, next.body));
     }
     if (choice !== 'next') stock.returned.give(name, next.id, session, at.time);
@@ -470,7 +477,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   /** Gives messages to the commands that wait for them. Called whenever a queue may have more to give. */
   private serve(queue: string, at: Position, effects: Effects): void {
     const { stock } = this;
-    while (this.waiters.lengthOf(queue) > 0 && stock.hasMore(queue) && stock.free(queue) > 0) {
+    while (this.waiters.lengthOf(queue) > 0 && stock.hasMore(queue) && stock.free(queue, at) > 0) {
       const next = this.nextInLine(queue, effects);
       if (next === undefined) return;
       const [waiter, choice] = next;

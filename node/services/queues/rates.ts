@@ -29,15 +29,20 @@ const BY_TIME = tupleKey('number', 'string').compare;
 
 export class Rates {
   private readonly table: Table<string, Rate>;
-  /** Told from the rows: (time at which a queue may give out more, ms; queue), of those that have given out all they may. */
+  /**
+   * Derived from the rows: (time at which the queue may deliver again in ms, queue), for exactly those queues for which
+   * that time is later than the last entry. An additional item would make this replica serve a queue that others do not.
+   */
   private readonly held: Index<readonly [number, string], null> = makeIndex(BY_TIME);
 
   constructor(tables: Tables) {
     this.table = tables.open('queues.rates', stringKey, RATE_ROW);
   }
 
-  restored(): void {
-    for (const [queue, { next }] of this.table.scan()) this.held.put([opens(next), queue], null);
+  /** `time`: cluster time of the last entry, ms. */
+  restored(time: number): void {
+    for (const [queue, { next }] of this.table.scan())
+      if (opens(next) > time) this.held.put([opens(next), queue], null);
   }
 
   get size(): number {

@@ -5,7 +5,7 @@
 
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { ACKED, type MessageState } from '../../../protocol/services/queues.js';
+import { ACKED, type MessageState, PRIORITY } from '../../../protocol/services/queues.js';
 import type { Instant, Outcome } from '../machine.js';
 import { MessageIds } from '../message-ids.js';
 import type { Message, Spot } from '../messages/backlog.js';
@@ -26,6 +26,7 @@ import {
   unconfirmed,
   withState,
 } from '../messages/states.js';
+import { RULES_V4 } from '../rules.js';
 import type { Tables } from '../tables.js';
 import { backOff, shortly } from './back-off.js';
 import type { FailureCause, QueueCounts } from './counts.js';
@@ -104,6 +105,10 @@ const ENDS: Readonly<Record<FailureCause, End>> = {
 
 /** Nobody has a message for longer than this who has not confirmed that it came, ms: a program that computes cannot take it. */
 const UNCONFIRMED_MS = 30_000;
+
+/** The most messages, and bytes of bodies, that one call of `refile` moves. */
+const REFILED_MAX = 1000;
+const REFILED_BYTES_MAX = 4 << 20;
 
 /** The messages of the queues of a shard. */
 export class Stock {
@@ -184,6 +189,20 @@ export class Stock {
     this.counts.times.begin(queue, spot.id, this.messages.time);
   }
 
+  /**
+   * Makes messages deliverable that a schedule produced before the switch with a priority above the highest. They get
+   * the highest priority and new ids, since no client has seen the old ones. Each call moves a bounded part of them.
+   */
+  refile(queue: MessageQueue | undefined, { rules }: Instant): void {
+    if (queue?.hasMisfiled !== true || rules < RULES_V4) return;
+    for (let count = 0, bytes = 0; count < REFILED_MAX && bytes < REFILED_BYTES_MAX; count++) {
+      const body = queue.shiftMisfiled();
+      if (body === undefined) return;
+      queue.append(this.ids.next(queue.name), body, PRIORITY.highest);
+      bytes += body.length;
+    }
+  }
+
   /** True for the message that comes again and again as that product would. */
   repeats(queue: string, id: number, { body, priority, expire_ms, every_ms }: Product): boolean {
     const of = this.messages.find(queue);
@@ -224,8 +243,16 @@ export class Stock {
   }
 
   /** How many messages of a queue may be given out now, whoever asks. */
-  free(queue: string): number {
-    return Math.min(this.open(queue), this.rates.free(queue, this.messages.time));
+  free(queue: string, at: Instant): number {
+    return Math.min(this.open(queue), this.rates.free(queue, this.#rateTime(at)));
+  }
+
+  /**
+   * The time by which the rate limiter decides. Release 0.2.0 used the time of the last queue command or timer, which
+   * is in no row. Entries before the switch keep that meaning, or replaying them would deliver other messages.
+   */
+  #rateTime({ rules, time }: Instant): number {
+    return rules >= RULES_V4 ? time : this.messages.time;
   }
 
   /** How many more workers may have, however fast they get them. */
@@ -235,9 +262,9 @@ export class Stock {
   }
 
   /** The first message is gone to somebody for good. */
-  give(queue: MessageQueue, first: Message): void {
+  give(queue: MessageQueue, first: Message, at: Instant): void {
     const { counts } = this;
-    this.rates.take(queue.name, this.messages.time);
+    this.rates.take(queue.name, this.#rateTime(at));
     counts.deliveries++;
     counts.acknowledged++;
     counts.times.end(queue.name, first.id, this.messages.time, counts.times.waits);

@@ -1,0 +1,163 @@
+/** Regression tests for state that was in no row, and for rows that could not be read back. */
+import { expect } from 'chai';
+import { commandEntry, dateEntry, firstCommandEntry, sweepEntry, tickEntry } from '../../node/services/entry.js';
+import type { Applied } from '../../node/services/group-machine.js';
+import type { Outcome } from '../../node/services/machine.js';
+import { HashIndex } from '../../node/services/queues/hash-index.js';
+import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
+import { decode, encode } from '../../protocol/codec.js';
+import { encodeEnvelope } from '../../protocol/envelope.js';
+import { LIMITS } from '../../protocol/limits.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { Replica } from '../differential/replica.js';
+
+const BODY = Buffer.from([1]);
+const { MAX_SAFE_INTEGER } = Number;
+
+/** One replica, and the numbering of its entries and lanes. */
+class Group {
+  time = 1000;
+  version: number;
+  readonly #id: string;
+  readonly #replica: Replica;
+  readonly #lanes = new Map<number, number>();
+  #index = 100;
+
+  constructor(version: number, id = 's0') {
+    this.version = version;
+    this.#id = id;
+    this.#replica = new Replica(id, {});
+    this.apply(dateEntry(1_800_000_000_000, false));
+  }
+
+  get deadline(): number {
+    return this.#replica.machine.deadline();
+  }
+
+  // Bypasses `Replica.apply`, which hides the clock that the rate limiter uses before the switch.
+  apply(entry: Buffer): Applied {
+    return this.#replica.machine.applyEntry(entry, {
+      index: ++this.#index,
+      term: 1,
+      time: this.time,
+      version: this.version,
+    });
+  }
+
+  /** Returns the decoded result, or the outcome if it is not a result. */
+  run<N extends OperationName>(session: number, operation: N, argument: ArgumentOf<N>, name = 'a'): unknown {
+    const lane = session === 0 ? 0 : (this.#lanes.get(session) ?? 0) + 1;
+    this.#lanes.set(session, lane);
+    const envelope = encodeEnvelope({
+      group: this.#id,
+      session,
+      lane,
+      confirmed: 0,
+      deadline_ms: 0,
+      name,
+      fence: '',
+      principal: '',
+      operation: OPERATIONS[operation].number,
+      body: encode(argument),
+    });
+    return resultOf(this.apply(lane === 1 ? firstCommandEntry(100, envelope) : commandEntry(envelope)).outcome);
+  }
+
+  outcome(session: number, lane: number): Outcome | undefined {
+    return this.#replica.machine.outcome(session, lane);
+  }
+
+  restart(): void {
+    while (!this.#replica.writeSlice(4096));
+    this.#replica.restart();
+  }
+}
+
+function resultOf(outcome: Outcome | undefined): unknown {
+  return outcome?.form === 'result' ? decode(outcome.bytes) : outcome;
+}
+
+describe('the rate limiter', () => {
+  /** The number of messages that a waiting worker gets when another worker's session ends a second after the last command. */
+  function deliveredAfterSessionEnd(version: number, isRestarted: boolean): number {
+    const shard = new Group(version);
+    shard.run(1, 'queue.set', [10, null, null, null, null]);
+    shard.run(1, 'queue.rate', [100]);
+    shard.run(1, 'queue.produce', [new Array(40).fill([BODY, 0, 4, '', 0]), 0]);
+    shard.run(2, 'queue.consume', [10, 0, 0, false]);
+    shard.run(3, 'queue.consume', [10, 50_000, 0, false]);
+    if (isRestarted) shard.restart();
+    shard.time += 1000;
+    const [settled] = shard.apply(sweepEntry(100, [2])).settled;
+    return (resultOf(settled?.outcome) as unknown[]).length;
+  }
+
+  it('decides by the time of the entry after the switch, whether or not the replica was restarted', () => {
+    expect([false, true].map((isRestarted) => deliveredAfterSessionEnd(RULES_V4, isRestarted))).to.eql([10, 10]);
+  });
+
+  it('decides by the time of the last queue command before the switch, as release 0.2.0 did', () => {
+    expect([false, true].map((isRestarted) => deliveredAfterSessionEnd(RULES_V3, isRestarted))).to.eql([1, 1]);
+  });
+
+  it('has nothing due after a restart for a queue that is below its rate', () => {
+    const shard = new Group(RULES_V4);
+    shard.run(1, 'queue.rate', [100]);
+    shard.restart();
+    expect(shard.deadline).to.equal(Number.POSITIVE_INFINITY);
+  });
+});
+
+describe('a schedule with a priority above 9', () => {
+  for (const priority of [10, 2 ** 32 - 1])
+    it(`keeps its messages over a restart, and delivers them after the switch (priority ${priority})`, () => {
+      const shard = new Group(RULES_V3);
+      shard.run(1, 'queue.schedule', ['urgent', BODY, priority, '', '', 1000, false]);
+      shard.time += 1000;
+      shard.apply(tickEntry());
+      shard.restart();
+      expect(shard.run(1, 'queue.dequeue', [0]), 'as in 0.2.0').to.equal(null);
+      shard.version = RULES_V4;
+      shard.time += 1000;
+      shard.run(1, 'queue.enqueue', [Buffer.from([2])]);
+      shard.restart();
+      const bodies = [1, 2, 3, 4].map(() => (shard.run(1, 'queue.dequeue', [0]) as [number, Buffer] | null)?.[1][0]);
+      expect(bodies).to.eql([1, 1, 2, undefined]);
+    });
+});
+
+describe('a key whose version exceeds 2^53 - 1', () => {
+  for (const value of [BODY, null])
+    it(`loads, and counts its versions again after the switch (${value === null ? 'deleted' : 'present'})`, () => {
+      const shard = new Group(RULES_V3);
+      const [grant] = shard.run(1, 'line.take', [3, 0]) as [number];
+      shard.run(1, 'line.give', [['a', grant, 0, 0, [BODY, MAX_SAFE_INTEGER, 0, []]]]);
+      expect(shard.run(1, 'line.write', [value, 0, null]), 'as in 0.2.0').to.eql([2 ** 53]);
+      shard.restart();
+      shard.version = RULES_V4;
+      const [stored, version] = shard.run(1, 'line.read', []) as [Buffer | null, number];
+      expect(stored).to.eql(value);
+      expect(shard.run(1, 'line.write', [BODY, 0, null])).to.eql([version + 1]);
+      expect(version + 1).to.be.within(2 ** 50, MAX_SAFE_INTEGER);
+    });
+});
+
+describe('a refusal that quotes a long argument', () => {
+  it('is truncated, so that it can be read back for a retry', () => {
+    const group = new Group(RULES_V3, 'c');
+    const session = group.run(0, 'session.open', ['client', 10_000]) as number;
+    group.run(session, 'file.revert', ['x'.repeat(1024), 1]);
+    const outcome = group.outcome(session, 1);
+    expect(outcome?.form === 'refusal' && outcome.message).to.have.lengthOf(LIMITS.message_length_max);
+  });
+});
+
+describe('the index of deduplication ids', () => {
+  it('finds the oldest of two messages with one id, even after the index has grown', () => {
+    const index = new HashIndex();
+    // The second value wraps around to the first place, and is moved first when the index grows.
+    for (const id of [1, 2]) index.add(31, id);
+    for (let id = 3; id < 13; id++) index.add(id, id);
+    expect(index.find(31, () => true)).to.equal(1);
+  });
+});
