@@ -16,6 +16,7 @@ import { setAside } from '../storage/set-aside.js';
 import type { StateStore } from '../world/state-store.js';
 import type { Done, FileError, World } from '../world/world.js';
 import { keepIdentity, type Own } from './own-identity.js';
+import { reinstate } from './reinstate.js';
 
 /** How the data is opened. */
 export interface OpenOptions {
@@ -35,7 +36,14 @@ export interface Opened extends Found {
 
 /** Saves the identity, and opens the state store and the log. Fails when they are damaged and there are no others to refill from, or for any other reason. */
 export function openData(world: World, own: Own, options: OpenOptions, done: Done<Opened | null>): void {
-  new Opener(world, own, options, done).start();
+  reinstate(world, options.data, own, (error, isReinstated) => {
+    if (error !== null) return done(error, null);
+    if (!isReinstated) return new Opener(world, own, options, done).start();
+    options.event('quarantined data reinstated', { data: options.data });
+    const identity = { ...own.identity, repairing: [] };
+    const stored = own.stored && { ...own.stored, repairing: [] };
+    return new Opener(world, { identity, stored }, options, done).start();
+  });
 }
 
 /** Most parts that are set aside in one start: afterwards there is nothing left that could be damaged. */

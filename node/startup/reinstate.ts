@@ -1,0 +1,125 @@
+/**
+ * Undoes a needless quarantine by release 0.2.0, at the first start after the upgrade.
+ *
+ * That release took a row that it could not decode for disk corruption. It renamed the state store to
+ * `base.damaged-N`, then the log too if it no longer began at the first entry, and gave up its vote until other members
+ * had refilled it. Since all replicas have the same rows, a whole cluster could end up waiting.
+ *
+ * A node may take its vote back only if it has everything that it ever acknowledged. So all of this must hold:
+ * - Every checksum in the quarantined store is valid.
+ * - At most one log was quarantined. More logs mean that a refill began, and its entries are spread over them.
+ * - That log, or the current one if none was quarantined, is intact and continues every checkpoint in the store.
+ * - If a log was quarantined, the node has stored no entry and no snapshot since.
+ * Otherwise nothing is changed, and the node waits to be refilled.
+ */
+import { describeRun, type FoundRun } from '../groups/group-core.js';
+import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
+import { type Recovery, recover } from '../storage/recover.js';
+import { versionOfStart } from '../storage/starts.js';
+import type { StateStore } from '../world/state-store.js';
+import type { Done, FileError, World } from '../world/world.js';
+import type { Own } from './own-identity.js';
+
+/** The newest version of entries of the releases that quarantined undecodable rows. */
+const QUARANTINING_VERSION = 3;
+const QUARANTINED_LOG = 'log.damaged-1';
+
+type Heads = ReadonlyMap<string, CheckpointHead>;
+
+/** Moves quarantined data back if that is safe. `done` gets true if it did; the caller must then clear `repairing`. */
+export function reinstate(world: World, data: string, { stored }: Own, done: Done<boolean>): void {
+  const lastStart = stored?.starts.at(-1) ?? '';
+  if (stored === null || stored.repairing.length === 0 || versionOfStart(lastStart) > QUARANTINING_VERSION) {
+    done(null, false);
+    return;
+  }
+  new Reinstatement(world, data, lastStart).run().then(
+    (isDone) => done(null, isDone),
+    (error) => done(error, false),
+  );
+}
+
+class Reinstatement {
+  readonly #world: World;
+  readonly #data: string;
+  /** Ends the names of the folders that are replaced. It names the last start, so it is never used again. */
+  readonly #suffix: string;
+
+  constructor(world: World, data: string, lastStart: string) {
+    this.#world = world;
+    this.#data = data;
+    this.#suffix = `.unused-${lastStart}`;
+  }
+
+  /** The first rename records the decision. After a crash, the next start finds that name and does the other steps. */
+  async run(): Promise<boolean> {
+    const listed = await call<string[]>((done) => this.#world.files.list(this.#data, done));
+    const names = new Set(listed);
+    const numbers = listed.map((name) => Number(/^base\.damaged-(\d+)$/.exec(name)?.[1] ?? 0));
+    const store = `base.damaged-${Math.max(0, ...numbers)}`;
+    const rename = async (from: string, to: string) => {
+      await call<void>((done) => this.#world.files.rename(this.#path(from), this.#path(to), done));
+      await call<void>((done) => this.#world.files.syncFolder(this.#data, done));
+      names.delete(from);
+      names.add(to);
+    };
+    if (!names.has(`base${this.#suffix}`)) {
+      if (!names.has(store) || !(await this.#isSafe(store, listed))) return false;
+      await rename('base', `base${this.#suffix}`);
+    }
+    if (!names.has('base')) await rename(store, 'base');
+    if (names.has(QUARANTINED_LOG)) {
+      if (names.has('log')) await rename('log', `log${this.#suffix}`);
+      await rename(QUARANTINED_LOG, 'log');
+    }
+    return true;
+  }
+
+  async #isSafe(store: string, names: readonly string[]): Promise<boolean> {
+    const logs = names.filter((name) => name.startsWith('log.damaged-'));
+    if (logs.some((name) => name !== QUARANTINED_LOG)) return false;
+    try {
+      const current = await this.#readHeads('base');
+      const heads = await this.#readHeads(store);
+      if (current === null || heads === null || heads.size === 0) return false;
+      if (logs.length > 0) {
+        const { recovered } = await this.#readLog('log', new Map());
+        if (current.size > 0 || [...recovered.values()].some(({ runs }) => runs.length > 0)) return false;
+      }
+      return (await this.#readLog(logs[0] ?? 'log', heads)).starts.length === 0;
+    } catch (error) {
+      if ((error as FileError).code === 'ROT') return false;
+      throw error;
+    }
+  }
+
+  /** Returns null if the store is corrupt. A missing store is created empty. */
+  async #readHeads(name: string): Promise<Heads | null> {
+    const { stores } = this.#world;
+    if (!(await call<boolean>((done) => stores.inspect(this.#path(name), done)))) return null;
+    const store = (await call<StateStore | null>((done) => stores.open(this.#path(name), done))) as StateStore;
+    try {
+      return headsOf(store);
+    } finally {
+      await new Promise<void>((resolve) => store.close(resolve));
+    }
+  }
+
+  /** @throws StorageError ROT if the log is corrupt, or if entries after the checkpoints are missing */
+  async #readLog(name: string, checkpoints: Heads): Promise<Recovery<FoundRun>> {
+    const { files, scheduler } = this.#world;
+    const options = { files, scheduler, folder: this.#path(name), checkpoints, describe: describeRun };
+    const recovery = (await call<Recovery<FoundRun> | null>((done) => recover(options, done))) as Recovery<FoundRun>;
+    for (const segment of [recovery.current, recovery.spare])
+      if (segment !== null) await call<void>((done) => segment.file.close(done));
+    return recovery;
+  }
+
+  #path(name: string): string {
+    return `${this.#data}/${name}`;
+  }
+}
+
+function call<T>(start: (done: Done<T>) => void): Promise<T> {
+  return new Promise((resolve, reject) => start((error, value) => (error === null ? resolve(value) : reject(error))));
+}
