@@ -13,21 +13,40 @@ import { decode, encode, encodeBorrowed } from '../../protocol/codec.js';
 import { u53 } from '../../protocol/fields.js';
 import type { KeyForm } from './keys.js';
 import { type Part, ROWS_VERSION, type RowSink } from './part.js';
+import { ReadBudget, ReadCache } from './read-cache.js';
 import type { RowsBelow } from './rows-below.js';
 import type { RowForm } from './stored-table.js';
 import { type Index, makeIndex } from './table.js';
 
 /** In a layer: the row is deleted, whatever the layers below have. */
 const GONE = Symbol('gone');
-type Layer<K, V> = Index<K, V | typeof GONE>;
+/** A changed row. It is modified in place while it is in `recent`. */
+interface Change<V> {
+  value: V | typeof GONE;
+  /** True if the layers below have a row with this key. */
+  readonly isBelow: boolean;
+  /** The row's share of `dirty`. */
+  bytes: number;
+}
+type Layer<K, V> = Index<K, Change<V>>;
 
-/** Most rows in memory that were only read. They are dropped when there are more, or when the next cut is flushed. */
-const READ_MAX = 4096;
-/** Memory that a changed row takes besides its bytes, roughly. */
+/** Size of the read cache if the state store provides no shared budget. */
+const READ_BYTES_DEFAULT = 512 << 10;
+/** Memory that a row takes besides its data, roughly. */
 const ROW_BYTES = 120;
 /** The version of rows that introduced the number of rows. */
 export const COUNTED_SINCE = 4;
 const COUNT_KEY = Buffer.alloc(0);
+
+/** The format of a paged table's rows. */
+export interface PagedRow<K, V> extends RowForm<K, V> {
+  /** Memory that the row's strings, buffers and arrays take, roughly. Default: 0. */
+  bytesOf?(key: K, value: V): number;
+  /** Called for each loaded row if the state store has no derived tables yet, so that the caller can rebuild them. */
+  index?(key: K, value: V): void;
+  /** For tables whose row count is newer than COUNTED_SINCE: its version of rows, and whether it may be stored now. */
+  readonly counting?: { readonly since: number; isAllowed(): boolean };
+}
 
 export class PagedTable<K, V> implements Index<K, V>, Part {
   readonly derived: boolean;
@@ -35,64 +54,80 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
   /** True when the state store had the number of rows, so that no other row has to be loaded. */
   counted = false;
   private readonly key: KeyForm<K>;
-  private readonly row: RowForm<K, V>;
+  private readonly row: PagedRow<K, V>;
   private readonly below: RowsBelow;
   private recent: Layer<K, V>;
   private frozen: Layer<K, V>;
-  private read: Layer<K, V>;
+  private readonly read: ReadCache<K, V | typeof GONE>;
+  /** Sum of `bytes` in `recent`. */
+  private recentBytes = 0;
   /** True when the number of rows is to be stored. */
   private counts = false;
   /** The number of rows in the state store, or that it will have when the current cut is flushed; -1: it has none. */
   private countBelow = -1;
   /** True when the state store has no row of this table, and need not be asked. */
   private isBare = true;
-  private telling: IterableIterator<[K, V | typeof GONE]> | undefined;
+  private telling: IterableIterator<[K, Change<V>]> | undefined;
   private countTold = true;
   private sizeAtCut = 0;
   /** Rises with each change, so that a scan knows when to start anew. */
   private changes = 0;
   /** The first row, while it is known. */
   private top: { readonly row: [K, V] | undefined } | undefined;
+  /** No row is before this key. A table that is consumed from the front would otherwise rescan all deleted rows. */
+  private floor: K | undefined;
 
   /** `derived`: the rows can be derived from those of other tables, as in earlier releases. They are stored only once rows are counted. */
-  constructor(key: KeyForm<K>, row: RowForm<K, V>, below: RowsBelow, derived = false) {
+  constructor(key: KeyForm<K>, row: PagedRow<K, V>, below: RowsBelow, derived = false) {
     this.key = key;
     this.row = row;
     this.derived = derived;
     this.below = below;
     this.recent = makeIndex(key.compare);
     this.frozen = makeIndex(key.compare);
-    this.read = makeIndex(key.compare);
+    this.read = new ReadCache(key.compare, below.budget ?? new ReadBudget(READ_BYTES_DEFAULT));
   }
 
   get(key: K): V | undefined {
-    const value = this.recent.get(key) ?? this.older(key);
+    const change = this.recent.get(key);
+    const value = change === undefined ? this.older(key, true) : change.value;
     return value === GONE ? undefined : value;
   }
 
   put(key: K, value: V): void {
-    if (this.get(key) === undefined) this.size++;
-    this.recent.put(key, value);
+    const change = this.recent.get(key) ?? this.track(key, this.older(key, false));
+    if (change.value === GONE) this.size++;
+    change.value = value;
+    this.weigh(change, this.bytesOf(key, value));
     this.changes++;
-    const { top } = this;
+    const { top, floor } = this;
+    if (floor !== undefined && this.key.compare(key, floor) < 0) this.floor = key;
     if (top !== undefined && (top.row === undefined || this.key.compare(key, top.row[0]) <= 0))
       this.top = { row: [key, value] };
   }
 
   delete(key: K): boolean {
-    if (this.get(key) === undefined) return false;
+    const known = this.recent.get(key);
+    const value = known === undefined ? this.older(key, false) : known.value;
+    if (value === GONE) return false;
     this.size--;
+    const change = known ?? this.track(key, value);
+    change.value = GONE;
+    // Scans must read past a deleted row until a checkpoint removes it, so it counts with its full size.
+    this.weigh(change, change.isBelow ? this.bytesOf(key, value) : 0);
     // The state store never hears of a row that was added and deleted between two cuts.
-    if (this.older(key) === GONE) this.recent.delete(key);
-    else this.recent.put(key, GONE);
+    if (!change.isBelow) this.recent.delete(key);
     this.changes++;
-    if (this.top?.row !== undefined && this.key.compare(key, this.top.row[0]) === 0) this.top = undefined;
+    if (this.top?.row !== undefined && this.key.compare(key, this.top.row[0]) === 0) {
+      this.top = undefined;
+      this.floor = key;
+    }
     return true;
   }
 
   first(): [K, V] | undefined {
     if (this.top === undefined) {
-      const [row] = this.size === 0 ? [] : this.merged(undefined, undefined);
+      const [row] = this.size === 0 ? [] : this.merged(this.floor, undefined);
       this.top = { row };
     }
     return this.top.row;
@@ -103,7 +138,7 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
     for (let isOver = false; !isOver; ) {
       isOver = true;
       const { changes } = this;
-      for (const row of this.merged(last ?? from, to)) {
+      for (const row of this.merged(last ?? from ?? this.floor, to)) {
         if (last !== undefined && this.key.compare(row[0], last) === 0) continue;
         last = row[0];
         yield row;
@@ -114,17 +149,19 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
   }
 
   get dirty(): number {
-    return this.isHeldBack ? 0 : this.recent.size * ROW_BYTES;
+    // Rows that are held back cannot be written, so they count only once the next checkpoint will release them.
+    const isWaiting = this.recentBytes > 0 && this.isHeldBack && this.row.counting?.isAllowed() !== true;
+    return isWaiting ? 0 : this.recentBytes;
   }
 
   get version(): number {
-    if (this.counts) return COUNTED_SINCE;
+    if (this.counts) return this.row.counting?.since ?? COUNTED_SINCE;
     return this.size === 0 || this.derived ? ROWS_VERSION.oldest : (this.row.since ?? ROWS_VERSION.oldest);
   }
 
   /** All members understand the row with the number of rows, so it is stored from now on. */
   countRows(): void {
-    this.counts = true;
+    this.counts ||= this.row.counting?.isAllowed() ?? true;
   }
 
   *rows(): IterableIterator<[Buffer, Buffer]> {
@@ -136,6 +173,7 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
     if (!this.isHeldBack) {
       this.frozen = this.recent;
       this.recent = makeIndex(this.key.compare);
+      this.recentBytes = 0;
     }
     this.sizeAtCut = this.size;
     this.countTold = !this.counts || this.size === this.countBelow;
@@ -152,7 +190,7 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
     while (!out.full) {
       const next = this.telling?.next();
       if (next === undefined || next.done === true) return true;
-      const [key, value] = next.value;
+      const [key, { value }] = next.value;
       if (value === GONE) out.delete(this.key.encode(key));
       else out.put(this.key.encode(key), encodeBorrowed(this.row.pack(value)));
     }
@@ -162,15 +200,18 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
   flushed(): void {
     const { below, frozen } = this;
     if (below.keep !== undefined)
-      for (const [key, value] of frozen.scan())
+      for (const [key, { value }] of frozen.scan())
         below.keep(this.key.encode(key), value === GONE ? null : encode(this.row.pack(value)));
-    if (frozen.size > 0) this.isBare = false;
-    this.frozen = makeIndex(this.key.compare);
-    this.read = makeIndex(this.key.compare);
+    if (frozen.size > 0) {
+      this.isBare = this.sizeAtCut === 0;
+      this.frozen = makeIndex(this.key.compare);
+      this.read.clear();
+    }
     this.telling = undefined;
   }
 
   load(key: Buffer, value: Buffer): void {
+    this.top = undefined;
     if (key.length === 0) {
       this.size = this.countBelow = u53.check(decode(value));
       this.counts = this.counted = true;
@@ -179,9 +220,12 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
     }
     this.isBare = false;
     // Decode the value once, so that damage shows at the start.
-    this.row.unpack(decode(value), this.key.decode(key));
+    const decoded = this.key.decode(key);
+    const unpacked = this.row.unpack(decode(value), decoded);
     this.below.keep?.(key, value);
-    if (!this.counted) this.size++;
+    if (this.counted) return;
+    this.size++;
+    this.row.index?.(decoded, unpacked);
   }
 
   /** True while the rows cannot be stored yet: they are derived from other rows at the next start. */
@@ -189,22 +233,40 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
     return this.derived && !this.counts;
   }
 
-  /** What the layers below `recent` have for a key. */
-  private older(key: K): V | typeof GONE {
-    const known = this.frozen.get(key) ?? this.read.get(key);
-    if (known !== undefined) return known;
+  /** Adds a row to `recent`, with the value that it has below. */
+  private track(key: K, value: V | typeof GONE): Change<V> {
+    const change: Change<V> = { value, isBelow: value !== GONE, bytes: 0 };
+    this.recent.put(key, change);
+    return change;
+  }
+
+  private weigh(change: Change<V>, bytes: number): void {
+    this.recentBytes += bytes - change.bytes;
+    change.bytes = bytes;
+  }
+
+  private bytesOf(key: K, value: V): number {
+    return ROW_BYTES + (this.row.bytesOf?.(key, value) ?? 0);
+  }
+
+  /** What the layers below `recent` have for a key. `caches`: false if the row is about to change anyway. */
+  private older(key: K, caches: boolean): V | typeof GONE {
+    const change = this.frozen.get(key);
+    if (change !== undefined) return change.value;
     if (this.isBare) return GONE;
-    const bytes = this.below.get(this.key.encode(key));
+    const cached = this.read.get(key);
+    if (cached !== undefined) return cached;
+    const encoded = this.key.encode(key);
+    const bytes = this.below.get(encoded);
     const value = bytes === undefined ? GONE : this.row.unpack(decode(bytes), key);
-    if (this.read.size >= READ_MAX) this.read = makeIndex(this.key.compare);
-    this.read.put(key, value);
+    if (caches) this.read.add(key, value, value === GONE ? ROW_BYTES + encoded.length : this.bytesOf(key, value));
     return value;
   }
 
   /** All rows from `from` up to `to`, merged from all layers. Nothing may change meanwhile. */
   private *merged(from: K | undefined, to: K | undefined): IterableIterator<[K, V]> {
     const { compare } = this.key;
-    const layers = [this.recent.scan(from, to), this.frozen.scan(from, to), this.stored(from, to)];
+    const layers = [valuesIn(this.recent, from, to), valuesIn(this.frozen, from, to), this.stored(from, to)];
     const heads = layers.map((layer) => layer.next());
     try {
       for (;;) {
@@ -236,4 +298,8 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
       yield [key, this.row.unpack(decode(value), key)];
     }
   }
+}
+
+function* valuesIn<K, V>(layer: Layer<K, V>, from?: K, to?: K): IterableIterator<[K, V | typeof GONE]> {
+  for (const [key, { value }] of layer.scan(from, to)) yield [key, value];
 }

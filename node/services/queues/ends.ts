@@ -2,8 +2,10 @@
 import { text } from '../../../protocol/fields.js';
 import { QUEUES } from '../../../protocol/services/queues.js';
 import { type KeyOf, tupleKey } from '../keys.js';
+import type { PagedRow } from '../paged-table.js';
+import { openPagedV5 } from '../paged-v5.js';
 import { plainRow } from '../stored-table.js';
-import type { Table } from '../table.js';
+import type { Index } from '../table.js';
 import type { Tables } from '../tables.js';
 import type { QueueLimits } from './limits.js';
 
@@ -20,14 +22,18 @@ type Message = KeyOf<readonly ['string', 'number']>;
 
 const { reason_length_max, stack_length_max } = QUEUES.limits;
 
+function textRow(length_max: number, since: number): PagedRow<Message, string> {
+  return { ...plainRow(text(length_max)), since, bytesOf: ([queue], value) => queue.length + 2 * value.length };
+}
+
 export class Ends {
-  private readonly reasons: Table<Message, string>;
-  private readonly stacks: Table<Message, string>;
+  private readonly reasons: Index<Message, string>;
+  private readonly stacks: Index<Message, string>;
   private readonly limits: QueueLimits;
 
   constructor(tables: Tables, limits: QueueLimits) {
-    this.reasons = tables.open('queues.reasons', MESSAGE, { ...plainRow(text(reason_length_max.value)), since: 3 });
-    this.stacks = tables.open('queues.stacks', MESSAGE, { ...plainRow(text(stack_length_max.value)), since: 4 });
+    this.reasons = openPagedV5(tables, 'queues.reasons', MESSAGE, textRow(reason_length_max.value, 3));
+    this.stacks = openPagedV5(tables, 'queues.stacks', MESSAGE, textRow(stack_length_max.value, 4));
     this.limits = limits;
   }
 

@@ -1,12 +1,13 @@
 /** Records events of jobs (progress, completed, failed, dead) for clients that ask or listen. Only queues with a `keep_ms` have events. */
-import { decode, encode } from '../../../protocol/codec.js';
-import { bytes, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { encode } from '../../../protocol/codec.js';
+import { tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { JOB_EVENTS, type JobEvent, QUEUES } from '../../../protocol/services/queues.js';
-import { type KeyOf, stringKey, tupleKey } from '../keys.js';
+import { stringKey, tupleKey } from '../keys.js';
 import {
   type Command,
   type Effects,
+  type Instant,
   type Outcome,
   PENDING,
   type Position,
@@ -16,11 +17,12 @@ import {
 } from '../machine.js';
 import { pageOf } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
-import type { RowForm } from '../stored-table.js';
+import { numberRow, type RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { NULL_VALUE } from '../values.js';
 import { EventListeners } from './event-listeners.js';
+import { EventLog } from './event-log.js';
 import type { QueueLimits } from './limits.js';
 
 /** Most bytes of values in an answer. A single value may be longer. */
@@ -30,30 +32,16 @@ const PAGE_EVENTS_MAX = QUEUES.limits.messages_per_command_max.value;
 const V3_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
 /** Most events that are removed before an entry is applied. The others are removed before the next entry. */
 const FORGOTTEN_MAX = 1000;
-
-const PROGRESS = JOB_EVENTS.indexOf('progress');
-/** The screen shows the progress of this many jobs, found among this many newest events. */
-const SHOWN_MAX = 3;
-const LOOKED_BACK = 50;
-/** Longest encoding of a number in MessagePack. */
-const NUMBER_BYTES = 9;
+/** After the switch, removal also stops at this many bytes of values, because they are read from the state store. */
+const FORGOTTEN_BYTES_MAX = 4 << 20;
+/** After the switch, a new event evicts at most this many old ones at once. `advance` evicts the rest. */
+const EVICTED_MAX = 8;
 
 /** How long a queue keeps events, and the numbers of the first and the last one; first > last when there is none. */
 interface Keeping {
   readonly keep_ms: number;
   readonly first: number;
   readonly last: number;
-}
-
-interface Kept {
-  /** Date of the event, ms. */
-  readonly date: number;
-  /** Index in JOB_EVENTS. */
-  readonly event: number;
-  /** Id of the message. */
-  readonly id: number;
-  /** Progress, result or error as a MessagePack value, or null. */
-  readonly value: Buffer | null;
 }
 
 const KEEPING = tuple(u53, u53, u53);
@@ -65,36 +53,25 @@ const KEEPING_ROW: RowForm<unknown, Keeping> = {
     return { keep_ms, first, last };
   },
 };
-const KEPT = tuple(u53, u32, u53, orNull(bytes(QUEUES.limits.job_value_bytes_max.value)));
-const KEPT_ROW: RowForm<unknown, Kept> = {
-  since: 4,
-  pack: ({ date, event, id, value }) => [date, event, id, value],
-  unpack(packed) {
-    const [date, event, id, value] = KEPT.check(packed);
-    return { date, event, id, value };
-  },
-};
-
-const PAIR = tupleKey('string', 'number');
-type Pair = KeyOf<readonly ['string', 'number']>;
 const BY_DATE = tupleKey('number', 'string').compare;
 
 export class JobEvents {
   private readonly queues: Table<string, Keeping>;
-  /** By queue and number. */
-  private readonly events: Table<Pair, Kept>;
+  private readonly log: EventLog;
+  /** Bytes of values that a queue must still evict to make room for events that it has already recorded. */
+  private readonly debts: Table<string, number>;
   private readonly listeners: EventListeners;
   private readonly limits: QueueLimits;
   // Derived from the rows.
-  /** (queue, id of a message) -> number of its last event. */
-  private readonly newest: Index<Pair, number> = makeIndex(PAIR.compare);
   /** (date at which the first event of a queue expires, queue). */
   private readonly expiring: Index<readonly [number, string], null> = makeIndex(BY_DATE);
-  private bytes = 0;
+  /** Sum of `debts`. */
+  private debt = 0;
 
   constructor(tables: Tables, limits: QueueLimits) {
     this.queues = tables.open('queues.kept', stringKey, KEEPING_ROW);
-    this.events = tables.open('queues.events', PAIR, KEPT_ROW);
+    this.log = new EventLog(tables);
+    this.debts = tables.open('queues.events.debts', stringKey, { ...numberRow, since: 5 });
     this.listeners = new EventListeners(tables, {
       last: (queue) => this.queues.get(queue)?.last ?? 0,
       page: (queue, after, most, at) => this.page(queue, after, most, at),
@@ -104,11 +81,8 @@ export class JobEvents {
 
   restored(): void {
     this.listeners.restored();
-    for (const [[queue, number], { id, value }] of this.events.scan()) {
-      this.newest.put([queue, id], number);
-      this.bytes += value?.length ?? 0;
-    }
-    for (const [queue, keeping] of this.queues.scan()) this.plan(queue, keeping);
+    for (const [queue, oldest] of this.log.restored()) this.plan(queue, undefined, endOf(oldest, this.keptBy(queue)));
+    for (const [, bytes] of this.debts.scan()) this.debt += bytes;
   }
 
   /** How long a queue keeps events, ms; 0 when it records none. */
@@ -125,27 +99,22 @@ export class JobEvents {
         return refusal('QUEUE_LIMIT', `${this.limits.queues_max} queues of this shard keep events, and no more may`);
     }
     const { first, last } = before ?? { first: 1, last: 0 };
-    this.change(queue, { keep_ms, first, last }, before);
+    this.queues.put(queue, { keep_ms, first, last });
+    const oldest = this.log.oldest(queue);
+    this.plan(queue, endOf(oldest, before?.keep_ms ?? 0), endOf(oldest, keep_ms));
     return undefined;
   }
 
   /** Records an event. `value` is copied. */
-  note(queue: string, id: number, event: JobEvent, value: Buffer | null, date: number): void {
+  note(queue: string, id: number, event: JobEvent, value: Buffer | null, { date, rules }: Instant): void {
     const keeping = this.queues.size === 0 ? undefined : this.queues.get(queue);
     if (keeping === undefined || keeping.keep_ms === 0) return;
-    const number = keeping.last + 1;
-    this.events.put([queue, number], {
-      date,
-      event: JOB_EVENTS.indexOf(event),
-      id,
-      value: value && Buffer.from(value),
-    });
-    this.newest.put([queue, id], number);
-    this.bytes += value?.length ?? 0;
-    this.change(queue, { ...keeping, last: number }, keeping);
-    // When there is no room, the oldest events go. Listeners are told how many they have missed.
-    const { job_events_max, job_events_bytes_max } = this.limits;
-    while ((this.events.size > job_events_max || this.bytes > job_events_bytes_max) && this.drop(queue));
+    const { keep_ms, first } = keeping;
+    const last = keeping.last + 1;
+    this.log.append(queue, last, { date, event: JOB_EVENTS.indexOf(event), id, value: value && Buffer.from(value) });
+    this.queues.put(queue, { keep_ms, first, last });
+    if (first === last) this.plan(queue, undefined, endOf(date, keep_ms));
+    this.evict(queue, rules < RULES_V4 ? Number.POSITIVE_INFINITY : EVICTED_MAX);
     this.listeners.wake(queue);
   }
 
@@ -172,23 +141,15 @@ export class JobEvents {
 
   /** The last event of a job: [event, ms ago, value], or nil. */
   find(queue: string, id: number, date: number): Outcome {
-    const number = this.keptBy(queue) === 0 ? undefined : this.newest.get([queue, id]);
-    const kept = number === undefined ? undefined : this.events.get([queue, number]);
+    const kept = this.keptBy(queue) === 0 ? undefined : this.log.newest(queue, id);
     if (kept === undefined) return result(NULL_VALUE);
     return result(encode([JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value]));
   }
 
   /** The progress of jobs that were reported last, in percent, the newest first. */
   progress(queue: string): number[] {
-    const found: number[] = [];
-    const { first, last } = (this.queues.size === 0 ? undefined : this.queues.get(queue)) ?? { first: 1, last: 0 };
-    for (let number = last; number >= Math.max(first, last - LOOKED_BACK) && found.length < SHOWN_MAX; number--) {
-      const kept = this.events.get([queue, number]);
-      if (kept?.event !== PROGRESS || this.newest.get([queue, kept.id]) !== number) continue;
-      const percent = percentOf(kept.value);
-      if (percent !== undefined) found.push(percent);
-    }
-    return found;
+    const keeping = this.queues.size === 0 ? undefined : this.queues.get(queue);
+    return keeping === undefined ? [] : this.log.progress(queue, keeping.first);
   }
 
   /** Answers listeners that have new events. Called at the end of each entry that may have recorded some. */
@@ -196,12 +157,14 @@ export class JobEvents {
     this.listeners.answerUnread(at, effects);
   }
 
-  /** Removes expired events, and answers listeners whose time is over. */
+  /** Removes evicted and expired events, and answers listeners whose time is over. */
   advance(at: Position, effects: Effects): void {
-    for (let i = 0; i < FORGOTTEN_MAX; i++) {
-      const [next] = this.expiring.first() ?? [];
-      if (next === undefined || next[0] > at.date) break;
-      this.drop(next[1]);
+    const bytes_min = at.rules < RULES_V4 ? -1 : this.log.bytes - FORGOTTEN_BYTES_MAX;
+    for (let i = 0; i < FORGOTTEN_MAX && this.log.bytes > bytes_min; i++) {
+      const [end, expired] = this.expiring.first()?.[0] ?? [Number.POSITIVE_INFINITY];
+      const queue = this.debts.first()?.[0] ?? (end <= at.date ? expired : undefined);
+      if (queue === undefined) break;
+      this.drop(queue);
     }
     this.listeners.answerExpired(at, effects);
   }
@@ -215,7 +178,7 @@ export class JobEvents {
   }
 
   deadline(): number {
-    return this.listeners.deadline();
+    return this.debt > 0 ? 0 : this.listeners.deadline();
   }
 
   dateDeadline(): number {
@@ -239,10 +202,24 @@ export class JobEvents {
   private *rows(queue: string, from: number, to: number, date: number): IterableIterator<unknown> {
     let bytes = 0;
     for (let number = from; number <= to; number++) {
-      const kept = this.events.get([queue, number]);
+      const kept = this.log.get(queue, number);
       bytes += kept?.value?.length ?? 0;
       if (kept === undefined || (number > from && bytes > ANSWER_BYTES_MAX)) return;
       yield [kept.id, JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value];
+    }
+  }
+
+  /**
+   * Removes the queue's oldest events, at most `most`, while the shard is over its limits. Listeners are told how many
+   * they have missed. One large value can displace thousands of small events: bytes that remain become a debt.
+   */
+  private evict(queue: string, most: number): void {
+    const { job_events_max, job_events_bytes_max } = this.limits;
+    for (let left = most; ; left--) {
+      const excess = this.log.bytes - this.debt - job_events_bytes_max;
+      if (this.log.size <= job_events_max && excess <= 0) return;
+      if (left === 0 && excess > 0) this.owe(queue, excess);
+      if (left === 0 || !this.drop(queue)) return;
     }
   }
 
@@ -250,45 +227,34 @@ export class JobEvents {
   private drop(queue: string): boolean {
     const keeping = this.queues.get(queue);
     if (keeping === undefined || keeping.first > keeping.last) return false;
-    const { first } = keeping;
-    const kept = this.events.get([queue, first]);
-    // Has to come before the deletion, because it reads the date of the old first event.
-    this.change(queue, { ...keeping, first: first + 1 }, keeping);
-    this.events.delete([queue, first]);
-    if (kept === undefined) return true;
-    this.bytes -= kept.value?.length ?? 0;
-    if (this.newest.get([queue, kept.id]) === first) this.newest.delete([queue, kept.id]);
+    const { keep_ms, first, last } = keeping;
+    const was = endOf(this.log.oldest(queue), keep_ms);
+    const bytes = this.log.shift(queue, first, first === last);
+    this.queues.put(queue, { keep_ms, first: first + 1, last });
+    this.plan(queue, was, endOf(this.log.oldest(queue), keep_ms));
+    // A queue without events has nothing left to evict.
+    if (this.debt > 0) this.owe(queue, first === last ? -this.debt : -bytes);
     return true;
   }
 
-  private change(queue: string, keeping: Keeping, before: Keeping | undefined): void {
-    const was = before && this.end(queue, before);
-    const is = this.end(queue, keeping);
-    this.queues.put(queue, keeping);
+  /** Changes the debt of a queue, but not below 0. */
+  private owe(queue: string, bytes: number): void {
+    const before = this.debts.get(queue) ?? 0;
+    const after = Math.max(0, before + bytes);
+    this.debt += after - before;
+    if (after === 0) this.debts.delete(queue);
+    else this.debts.put(queue, after);
+  }
+
+  /** Moves a queue in `expiring`. Undefined: the queue has no events. */
+  private plan(queue: string, was: number | undefined, is: number | undefined): void {
     if (was === is) return;
     if (was !== undefined) this.expiring.delete([was, queue]);
     if (is !== undefined) this.expiring.put([is, queue], null);
   }
-
-  private plan(queue: string, keeping: Keeping): void {
-    const end = this.end(queue, keeping);
-    if (end !== undefined) this.expiring.put([end, queue], null);
-  }
-
-  /** When the first event of a queue expires; undefined when it has none. */
-  private end(queue: string, { keep_ms, first, last }: Keeping): number | undefined {
-    const kept = first > last ? undefined : this.events.get([queue, first]);
-    return kept && Math.min(kept.date + keep_ms, Number.MAX_SAFE_INTEGER);
-  }
 }
 
-/** The percentage in a progress value, if it is one. Values are opaque bytes from clients, so they may not decode. */
-function percentOf(value: Buffer | null): number | undefined {
-  if (value === null || value.length > NUMBER_BYTES) return undefined;
-  try {
-    const percent = decode(value);
-    return typeof percent === 'number' && percent >= 0 && percent <= 100 ? percent : undefined;
-  } catch {
-    return undefined;
-  }
+/** The date at which an event of that date expires. */
+function endOf(date: number | undefined, keep_ms: number): number | undefined {
+  return date === undefined ? undefined : Math.min(date + keep_ms, Number.MAX_SAFE_INTEGER);
 }

@@ -85,7 +85,7 @@ export class Orders {
     const { events } = this.stock;
     const receipt = this.receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
-    events.note(queue, id, 'progress', value, at.date);
+    events.note(queue, id, 'progress', value, at);
     return done(events.keptBy(queue) > 0);
   }
 

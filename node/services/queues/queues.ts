@@ -175,8 +175,6 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     this.stock.returned.restored();
     this.stock.events.restored();
     this.stock.rates.restored();
-    this.stock.groups.restored();
-    this.schedules.restored();
     let count = 0;
     for (const { name } of this.messages.filled()) if (count++ < RECENT_MAX) this.recent.touch(name);
   }
@@ -350,11 +348,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
 
   /** Produces what schedules say. One whose queue is full is left out this time. */
   private produceDue(at: Position, effects: Effects): void {
-    for (let fired = 0; fired < FIRED_MAX; fired++) {
-      const due = this.schedules.take(at.date);
-      if (due === undefined) return;
-      const { queue, schedule } = due;
-      if (schedule === null) continue;
+    for (const { queue, schedule } of this.schedules.takeDue(at)) {
       const { body, priority } = schedule;
       if (this.room.whyNot(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
       this.stock.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);

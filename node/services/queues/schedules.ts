@@ -7,8 +7,11 @@ import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { type KeyOf, tupleKey } from '../keys.js';
 import { type Instant, type Outcome, type Position, refusal, type Unplanned } from '../machine.js';
-import type { RowForm } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import type { PagedRow } from '../paged-table.js';
+import { openPagedV5 } from '../paged-v5.js';
+import { RULES_V4 } from '../rules.js';
+import { numberRow } from '../stored-table.js';
+import type { Index } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** From this delay on a due time counts as missed, ms: the cluster was down, or the shard had no leader. */
@@ -16,6 +19,11 @@ const MISSED_MS = 60_000;
 const NEVER = Number.MAX_SAFE_INTEGER;
 /** The due date of a schedule whose next time the leader still has to compute. */
 const UNPLANNED = 0;
+/** One entry takes at most this many due schedules, and stops at this many body bytes. The next entry continues. */
+const TAKEN_MAX = 1000;
+const TAKEN_BYTES_MAX = 4 << 20;
+/** Body bytes of the schedules that are offered for one plan. Planning a schedule reads and rewrites its body. */
+const PLANNED_BYTES_MAX = 16 << 20;
 
 export interface Schedule {
   readonly body: Buffer;
@@ -45,8 +53,9 @@ const ROW = tuple(
   u53,
   u53,
 );
-const SCHEDULE_ROW: RowForm<unknown, Schedule> = {
+const SCHEDULE_ROW: PagedRow<Names, Schedule> = {
   since: 4,
+  bytesOf: ([queue, name], { body, cron }) => 250 + queue.length + name.length + cron.length + body.length,
   pack: ({ body, priority, cron, timezone, every_ms, skips, made, due, wall }) => [
     body,
     priority,
@@ -66,22 +75,26 @@ const SCHEDULE_ROW: RowForm<unknown, Schedule> = {
 
 const NAMES = tupleKey('string', 'string');
 type Names = KeyOf<readonly ['string', 'string']>;
-const TIMES = tupleKey('number', 'string', 'string').compare;
+const TIMES = tupleKey('number', 'string', 'string');
+type Times = KeyOf<readonly ['number', 'string', 'string']>;
+const TIMES_ROW: PagedRow<Times, number> = { ...numberRow, bytesOf: ([, queue, name]) => queue.length + name.length };
 
 export class Schedules {
   /** By queue and name. */
-  private readonly table: Table<Names, Schedule>;
-  /** Derived from the rows: (due, queue, name). Schedules without a next time come first. */
-  private readonly byDue: Index<readonly [number, string, string], null> = makeIndex(TIMES);
+  private readonly table: Index<Names, Schedule>;
+  /** Derived, with the keys (due, queue, name): schedules that have a next time, and those that need a plan. */
+  private readonly byDue: Index<Times, number>;
+  private readonly toPlan: Index<Times, number>;
   private readonly schedules_max: number;
 
   constructor(tables: Tables, schedules_max: number) {
-    this.table = tables.open('queues.schedules', NAMES, SCHEDULE_ROW);
+    this.table = openPagedV5(tables, 'queues.schedules', NAMES, {
+      ...SCHEDULE_ROW,
+      index: ([queue, name], { due }) => this.indexOf(due).put([due, queue, name], 0),
+    });
+    this.byDue = openPagedV5(tables, 'queues.schedules.due', TIMES, TIMES_ROW, true);
+    this.toPlan = openPagedV5(tables, 'queues.schedules.unplanned', TIMES, TIMES_ROW, true);
     this.schedules_max = schedules_max;
-  }
-
-  restored(): void {
-    for (const [[queue, name], { due }] of this.table.scan()) this.byDue.put([due, queue, name], null);
   }
 
   /** Creates or changes a schedule. If its times stay the same, it remains due when it was. */
@@ -102,7 +115,7 @@ export class Schedules {
   remove(queue: string, name: string): boolean {
     const before = this.table.get([queue, name]);
     if (before === undefined) return false;
-    this.byDue.delete([before.due, queue, name]);
+    this.indexOf(before.due).delete([before.due, queue, name]);
     return this.table.delete([queue, name]);
   }
 
@@ -120,14 +133,17 @@ export class Schedules {
     }
   }
 
-  /** The schedules whose next time the leader has to compute. */
+  /** The first schedules whose next time the leader has to compute. The iterator must not outlive the turn. */
   *unplanned(): IterableIterator<Unplanned> {
-    for (const [[due, queue, name]] of this.byDue.scan()) {
-      if (due !== UNPLANNED) return;
+    if (this.toPlan.first() === undefined) return;
+    let bytes = 0;
+    for (const [[, queue, name]] of this.toPlan.scan()) {
       const schedule = this.table.get([queue, name]);
       if (schedule === undefined) continue;
       const { made, cron, timezone, wall } = schedule;
       yield { queue, name, made, cron, timezone, last: wall };
+      bytes += schedule.body.length;
+      if (bytes >= PLANNED_BYTES_MAX) return;
     }
   }
 
@@ -142,31 +158,39 @@ export class Schedules {
     }
   }
 
-  /** Takes the next schedule that is due. Returns the queue and the schedule; null in its place when the time was missed and is to be skipped. */
-  take(date: number): { readonly queue: string; readonly schedule: Schedule | null } | undefined {
-    const [first] = this.byDue.scan([1, '', '']);
-    if (first === undefined || first[0][0] > date) return undefined;
-    const [[due, queue, name]] = first;
-    const schedule = this.table.get([queue, name]);
-    if (schedule === undefined) throw new Error(`the schedule ${name} of ${queue} is gone`);
-    const { every_ms, skips } = schedule;
-    const late = date - due;
-    const next = every_ms === 0 ? UNPLANNED : later(date, every_ms - (late % every_ms));
-    this.put(queue, name, { ...schedule, due: next });
-    return { queue, schedule: skips && late > MISSED_MS ? null : schedule };
+  /** Advances the schedules that are due, and yields those that produce a message: all but missed ones that skip. */
+  *takeDue({ date, rules }: Instant): IterableIterator<{ readonly queue: string; readonly schedule: Schedule }> {
+    let bytes = 0;
+    for (let taken = 0; taken < TAKEN_MAX && (bytes < TAKEN_BYTES_MAX || rules < RULES_V4); taken++) {
+      const [first] = this.byDue.first() ?? [];
+      if (first === undefined || first[0] > date) return;
+      const [due, queue, name] = first;
+      const schedule = this.table.get([queue, name]);
+      if (schedule === undefined) throw new Error(`the schedule ${name} of ${queue} is gone`);
+      const { every_ms, skips, body } = schedule;
+      const late = date - due;
+      const next = every_ms === 0 ? UNPLANNED : later(date, every_ms - (late % every_ms));
+      this.put(queue, name, { ...schedule, due: next });
+      bytes += body.length;
+      if (!skips || late <= MISSED_MS) yield { queue, schedule };
+    }
   }
 
   /** The earliest date at which a schedule is due, or Infinity. */
   deadline(): number {
-    const [first] = this.byDue.size === 0 ? [] : this.byDue.scan([1, '', '']);
-    return first === undefined || first[0][0] === NEVER ? Number.POSITIVE_INFINITY : first[0][0];
+    const due = this.byDue.first()?.[0][0] ?? NEVER;
+    return due === NEVER ? Number.POSITIVE_INFINITY : due;
   }
 
   private put(queue: string, name: string, schedule: Schedule): void {
     const before = this.table.get([queue, name]);
-    if (before !== undefined) this.byDue.delete([before.due, queue, name]);
-    this.byDue.put([schedule.due, queue, name], null);
+    if (before !== undefined) this.indexOf(before.due).delete([before.due, queue, name]);
+    this.indexOf(schedule.due).put([schedule.due, queue, name], 0);
     this.table.put([queue, name], schedule);
+  }
+
+  private indexOf(due: number): Index<Times, number> {
+    return due === UNPLANNED ? this.toPlan : this.byDue;
   }
 }
 

@@ -330,9 +330,9 @@ export class Stock {
   }
 
   /** A worker has done what a message asks for. */
-  acknowledge(queue: string, spot: Spot, { date }: Instant, value: Buffer | null = null): void {
+  acknowledge(queue: string, spot: Spot, at: Instant, value: Buffer | null = null): void {
     const { times } = this.counts;
-    this.events.note(queue, spot.id, 'completed', value, date);
+    this.events.note(queue, spot.id, 'completed', value, at);
     if (spot.chunk.stateAt(spot.slot) === STATES.taken) times.end(queue, spot.id, this.messages.time, times.works);
     this.drop(queue, spot);
     this.counts.acknowledged++;
@@ -361,7 +361,7 @@ export class Stock {
     const mayDie = !at.dated || this.room.takesDead(queue, spot.chunk.lengthAt(spot.slot));
     const isDead = max_deliver > 0 && failures >= max_deliver && mayDie;
     if (this.events.keptBy(queue) > 0)
-      this.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at.date);
+      this.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at);
     if (isDead) {
       this.die(of, spot, word);
       if (at.dated) this.ends.keep(queue, spot.id, end);
@@ -402,10 +402,10 @@ export class Stock {
   }
 
   /** No worker shall get a message again. */
-  reject(queue: string, spot: Spot, reason: string, { date }: Instant): void {
+  reject(queue: string, spot: Spot, reason: string, at: Instant): void {
     const { word } = spot.chunk.fateOf(spot.slot);
     if (stateOf(word) !== STATES.dead) {
-      if (this.events.keptBy(queue) > 0) this.events.note(queue, spot.id, 'dead', encode(reason), date);
+      if (this.events.keptBy(queue) > 0) this.events.note(queue, spot.id, 'dead', encode(reason), at);
       this.die(this.messages.of(queue), spot, word);
     }
     this.ends.keep(queue, spot.id, { reason, stack: '' });

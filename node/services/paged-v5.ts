@@ -1,0 +1,24 @@
+/**
+ * Opens tables that release 0.2.0 kept in memory, and their derived indexes. Their rows have the same format as before,
+ * so they are paged at once. Release 0.2.0 rejects row counts and derived rows in them, so those are stored only after
+ * the rules switch. Until then each start reads all rows and rebuilds the derived tables in memory.
+ */
+import type { KeyForm } from './keys.js';
+import type { PagedRow } from './paged-table.js';
+import type { Index } from './table.js';
+import type { Tables } from './tables.js';
+
+const SINCE = 5;
+
+/** `derived`: see `Part`. A derived table is filled by the `index` function of its source table's row. */
+export function openPagedV5<K, V>(
+  tables: Tables,
+  name: string,
+  key: KeyForm<K>,
+  row: PagedRow<NoInfer<K>, V>,
+  derived = false,
+): Index<K, V> {
+  // The switch writes the first row of version 5.
+  const form: PagedRow<K, V> = { ...row, counting: { since: SINCE, isAllowed: () => tables.version >= SINCE } };
+  return tables.openPaged(name, key, form, derived);
+}

@@ -1,0 +1,169 @@
+/** Stores the job events of a shard's queues in paged tables, with the indexes that avoid reading them. */
+import { decode } from '../../../protocol/codec.js';
+import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { JOB_EVENTS, QUEUES } from '../../../protocol/services/queues.js';
+import { type KeyOf, stringKey, tupleKey } from '../keys.js';
+import type { PagedRow } from '../paged-table.js';
+import { openPagedV5 } from '../paged-v5.js';
+import { numberRow } from '../stored-table.js';
+import type { Index } from '../table.js';
+import type { Tables } from '../tables.js';
+
+const PROGRESS = JOB_EVENTS.indexOf('progress');
+/** The screen shows the progress of this many jobs, found in the last event and this many before it. */
+const SHOWN_MAX = 3;
+const LOOKED_BACK = 50;
+/** Longest encoding of a number in MessagePack. */
+const NUMBER_BYTES = 9;
+
+export interface StoredEvent {
+  /** Date of the event, ms. */
+  readonly date: number;
+  /** Index in JOB_EVENTS. */
+  readonly event: number;
+  /** Id of the message. */
+  readonly id: number;
+  /** Progress, result or error as a MessagePack value, or null. */
+  readonly value: Buffer | null;
+}
+
+type Progress = readonly [number: number, id: number, percent: unknown];
+
+/** What a start and the status need to know about the events of one queue. */
+interface Summary {
+  /** Total size of the values. */
+  readonly bytes: number;
+  /** Date of the first event, ms. */
+  readonly oldest: number;
+  /** Recent progress events that are the last event of their job, oldest first. */
+  readonly progress: readonly Progress[];
+}
+
+const PAIR = tupleKey('string', 'number');
+type Pair = KeyOf<readonly ['string', 'number']>;
+
+const EVENT = tuple(u53, u32, u53, orNull(bytes(QUEUES.limits.job_value_bytes_max.value)));
+const EVENT_ROW: PagedRow<Pair, StoredEvent> = {
+  since: 4,
+  bytesOf: ([queue], { value }) => 100 + queue.length + (value === null ? 0 : 100 + value.length),
+  pack: ({ date, event, id, value }) => [date, event, id, value],
+  unpack(packed) {
+    const [date, event, id, value] = EVENT.check(packed);
+    return { date, event, id, value };
+  },
+};
+const NEWEST_ROW: PagedRow<Pair, number> = { ...numberRow, bytesOf: ([queue]) => queue.length };
+const SUMMARY = tuple(u53, u53, list(tuple(u53, u53, any), LOOKED_BACK + 1));
+const SUMMARY_ROW: PagedRow<string, Summary> = {
+  bytesOf: (queue, { progress }) => 100 + queue.length + 80 * progress.length,
+  pack: ({ bytes, oldest, progress }) => [bytes, oldest, progress],
+  unpack(packed) {
+    const [bytes, oldest, progress] = SUMMARY.check(packed);
+    return { bytes, oldest, progress };
+  },
+};
+
+/** The events of a queue have consecutive numbers, which the caller keeps. */
+export class EventLog {
+  /** By queue and number. */
+  readonly #events: Index<Pair, StoredEvent>;
+  /** Derived: (queue, id of a message) -> number of its last event. */
+  readonly #newest: Index<Pair, number>;
+  /** Derived, for each queue that has events. */
+  readonly #summaries: Index<string, Summary>;
+  #bytes = 0;
+
+  constructor(tables: Tables) {
+    this.#events = openPagedV5(tables, 'queues.events', PAIR, {
+      ...EVENT_ROW,
+      index: ([queue, number], event) => this.#index(queue, number, event),
+    });
+    this.#newest = openPagedV5(tables, 'queues.events.newest', PAIR, NEWEST_ROW, true);
+    this.#summaries = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
+  }
+
+  /** Returns each queue that has events, with the date of its first one. */
+  restored(): [queue: string, oldest: number][] {
+    const queues: [string, number][] = [];
+    for (const [queue, { bytes, oldest }] of this.#summaries.scan()) {
+      this.#bytes += bytes;
+      queues.push([queue, oldest]);
+    }
+    return queues;
+  }
+
+  /** Number of events of all queues. */
+  get size(): number {
+    return this.#events.size;
+  }
+
+  /** Total size of the values of all queues. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get(queue: string, number: number): StoredEvent | undefined {
+    return this.#events.get([queue, number]);
+  }
+
+  /** The last event of a job. */
+  newest(queue: string, id: number): StoredEvent | undefined {
+    const number = this.#newest.get([queue, id]);
+    return number === undefined ? undefined : this.get(queue, number);
+  }
+
+  /** Date of the queue's first event, ms. */
+  oldest(queue: string): number | undefined {
+    return this.#summaries.get(queue)?.oldest;
+  }
+
+  /** The percentages that the queue's jobs reported last, newest first. `first`: number of its first event. */
+  progress(queue: string, first: number): number[] {
+    const recent = this.#summaries.get(queue)?.progress.filter(([number]) => number >= first) ?? [];
+    return recent
+      .slice(-SHOWN_MAX)
+      .reverse()
+      .map(([, , percent]) => Number(percent));
+  }
+
+  append(queue: string, number: number, event: StoredEvent): void {
+    this.#events.put([queue, number], event);
+    this.#bytes += event.value?.length ?? 0;
+    this.#index(queue, number, event);
+  }
+
+  /** Removes the queue's first event, which has that number. Returns the size of its value. */
+  shift(queue: string, number: number, isLast: boolean): number {
+    const event = this.get(queue, number);
+    const summary = this.#summaries.get(queue);
+    if (event === undefined || summary === undefined) return 0;
+    const bytes = event.value?.length ?? 0;
+    this.#events.delete([queue, number]);
+    this.#bytes -= bytes;
+    if (this.#newest.get([queue, event.id]) === number) this.#newest.delete([queue, event.id]);
+    const next = isLast ? undefined : this.get(queue, number + 1);
+    if (next === undefined) this.#summaries.delete(queue);
+    else this.#summaries.put(queue, { bytes: summary.bytes - bytes, oldest: next.date, progress: summary.progress });
+    return bytes;
+  }
+
+  #index(queue: string, number: number, { date, event, id, value }: StoredEvent): void {
+    this.#newest.put([queue, id], number);
+    let { bytes, oldest, progress } = this.#summaries.get(queue) ?? { bytes: 0, oldest: date, progress: [] };
+    if (progress.length > 0) progress = progress.filter(([at, job]) => job !== id && at >= number - LOOKED_BACK);
+    const percent = event === PROGRESS ? percentOf(value) : undefined;
+    if (percent !== undefined) progress = [...progress, [number, id, percent]];
+    this.#summaries.put(queue, { bytes: bytes + (value?.length ?? 0), oldest, progress });
+  }
+}
+
+/** The percentage in a progress value, if it is one. Values are opaque bytes from clients, so they may not decode. */
+function percentOf(value: Buffer | null): number | undefined {
+  if (value === null || value.length > NUMBER_BYTES) return undefined;
+  try {
+    const percent = decode(value);
+    return typeof percent === 'number' && percent >= 0 && percent <= 100 ? percent : undefined;
+  } catch {
+    return undefined;
+  }
+}

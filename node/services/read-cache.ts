@@ -1,0 +1,58 @@
+/** Caches of rows that paged tables have read from the state store. Their contents never influence a result. */
+import type { Compare } from './keys.js';
+import { type Index, makeIndex } from './table.js';
+
+/** Limits the bytes of several caches together. When the limit is reached, all of them are emptied. */
+export class ReadBudget {
+  readonly #bytes_max: number;
+  readonly #caches = new Set<{ clear(): void }>();
+  #bytes = 0;
+
+  constructor(bytes_max: number) {
+    this.#bytes_max = bytes_max;
+  }
+
+  /** Accounts for a row that the cache is about to add. A single row may exceed the limit. */
+  take(cache: { clear(): void }, bytes: number): void {
+    if (this.#bytes + bytes > this.#bytes_max) for (const one of this.#caches) one.clear();
+    this.#caches.add(cache);
+    this.#bytes += bytes;
+  }
+
+  /** Accounts for a cache that has dropped all its rows. */
+  release(cache: { clear(): void }, bytes: number): void {
+    this.#caches.delete(cache);
+    this.#bytes -= bytes;
+  }
+}
+
+/** The cached rows of one table. */
+export class ReadCache<K, V> {
+  readonly #compare: Compare<K>;
+  readonly #budget: ReadBudget;
+  #rows: Index<K, V>;
+  #bytes = 0;
+
+  constructor(compare: Compare<K>, budget: ReadBudget) {
+    this.#compare = compare;
+    this.#budget = budget;
+    this.#rows = makeIndex(compare);
+  }
+
+  get(key: K): V | undefined {
+    return this.#rows.get(key);
+  }
+
+  /** Adds a row that is not cached yet. */
+  add(key: K, value: V, bytes: number): void {
+    this.#budget.take(this, bytes);
+    this.#rows.put(key, value);
+    this.#bytes += bytes;
+  }
+
+  clear(): void {
+    this.#budget.release(this, this.#bytes);
+    this.#rows = makeIndex(this.#compare);
+    this.#bytes = 0;
+  }
+}
