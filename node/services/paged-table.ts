@@ -48,7 +48,12 @@ export interface PagedRow<K, V> extends RowForm<K, V> {
   readonly counting?: { readonly since: number; isAllowed(): boolean };
 }
 
-export class PagedTable<K, V> implements Index<K, V>, Part {
+export interface PagedIndex<K, V> extends Index<K, V> {
+  /** `isNew`: the caller guarantees that the table has no such row, which saves a read of the state store. */
+  put(key: K, value: V, isNew?: boolean): void;
+}
+
+export class PagedTable<K, V> implements PagedIndex<K, V>, Part {
   readonly derived: boolean;
   size = 0;
   /** True when the state store had the number of rows, so that no other row has to be loaded. */
@@ -94,8 +99,8 @@ export class PagedTable<K, V> implements Index<K, V>, Part {
     return value === GONE ? undefined : value;
   }
 
-  put(key: K, value: V): void {
-    const change = this.recent.get(key) ?? this.track(key, this.older(key, false));
+  put(key: K, value: V, isNew = false): void {
+    const change = this.recent.get(key) ?? this.track(key, isNew ? GONE : this.older(key, false));
     if (change.value === GONE) this.size++;
     change.value = value;
     this.weigh(change, this.bytesOf(key, value));

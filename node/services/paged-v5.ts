@@ -4,8 +4,7 @@
  * the rules switch. Until then each start reads all rows and rebuilds the derived tables in memory.
  */
 import type { KeyForm } from './keys.js';
-import type { PagedRow } from './paged-table.js';
-import type { Index } from './table.js';
+import type { PagedIndex, PagedRow } from './paged-table.js';
 import type { Tables } from './tables.js';
 
 const SINCE = 5;
@@ -17,7 +16,7 @@ export function openPagedV5<K, V>(
   key: KeyForm<K>,
   row: PagedRow<NoInfer<K>, V>,
   derived = false,
-): Index<K, V> {
+): PagedIndex<K, V> {
   // The switch writes the first row of version 5.
   const form: PagedRow<K, V> = { ...row, counting: { since: SINCE, isAllowed: () => tables.version >= SINCE } };
   return tables.openPaged(name, key, form, derived);

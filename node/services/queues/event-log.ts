@@ -3,7 +3,7 @@ import { decode } from '../../../protocol/codec.js';
 import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { JOB_EVENTS, QUEUES } from '../../../protocol/services/queues.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
-import type { PagedRow } from '../paged-table.js';
+import type { PagedIndex, PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { numberRow } from '../stored-table.js';
 import type { Index } from '../table.js';
@@ -35,6 +35,8 @@ interface Summary {
   readonly bytes: number;
   /** Date of the first event, ms. */
   readonly oldest: number;
+  /** No event has a higher message id. */
+  readonly id_max: number;
   /** Recent progress events that are the last event of their job, oldest first. */
   readonly progress: readonly Progress[];
 }
@@ -53,22 +55,22 @@ const EVENT_ROW: PagedRow<Pair, StoredEvent> = {
   },
 };
 const NEWEST_ROW: PagedRow<Pair, number> = { ...numberRow, bytesOf: ([queue]) => queue.length };
-const SUMMARY = tuple(u53, u53, list(tuple(u53, u53, any), LOOKED_BACK + 1));
+const SUMMARY = tuple(u53, u53, u53, list(tuple(u53, u53, any), LOOKED_BACK + 1));
 const SUMMARY_ROW: PagedRow<string, Summary> = {
   bytesOf: (queue, { progress }) => 100 + queue.length + 80 * progress.length,
-  pack: ({ bytes, oldest, progress }) => [bytes, oldest, progress],
+  pack: ({ bytes, oldest, id_max, progress }) => [bytes, oldest, id_max, progress],
   unpack(packed) {
-    const [bytes, oldest, progress] = SUMMARY.check(packed);
-    return { bytes, oldest, progress };
+    const [bytes, oldest, id_max, progress] = SUMMARY.check(packed);
+    return { bytes, oldest, id_max, progress };
   },
 };
 
 /** The events of a queue have consecutive numbers, which the caller keeps. */
 export class EventLog {
   /** By queue and number. */
-  readonly #events: Index<Pair, StoredEvent>;
+  readonly #events: PagedIndex<Pair, StoredEvent>;
   /** Derived: (queue, id of a message) -> number of its last event. */
-  readonly #newest: Index<Pair, number>;
+  readonly #newest: PagedIndex<Pair, number>;
   /** Derived, for each queue that has events. */
   readonly #summaries: Index<string, Summary>;
   #bytes = 0;
@@ -127,7 +129,7 @@ export class EventLog {
   }
 
   append(queue: string, number: number, event: StoredEvent): void {
-    this.#events.put([queue, number], event);
+    this.#events.put([queue, number], event, true);
     this.#bytes += event.value?.length ?? 0;
     this.#index(queue, number, event);
   }
@@ -143,17 +145,20 @@ export class EventLog {
     if (this.#newest.get([queue, event.id]) === number) this.#newest.delete([queue, event.id]);
     const next = isLast ? undefined : this.get(queue, number + 1);
     if (next === undefined) this.#summaries.delete(queue);
-    else this.#summaries.put(queue, { bytes: summary.bytes - bytes, oldest: next.date, progress: summary.progress });
+    else this.#summaries.put(queue, { ...summary, bytes: summary.bytes - bytes, oldest: next.date });
     return bytes;
   }
 
   #index(queue: string, number: number, { date, event, id, value }: StoredEvent): void {
-    this.#newest.put([queue, id], number);
-    let { bytes, oldest, progress } = this.#summaries.get(queue) ?? { bytes: 0, oldest: date, progress: [] };
+    const summary = this.#summaries.get(queue);
+    const id_max = summary?.id_max ?? 0;
+    this.#newest.put([queue, id], number, id > id_max);
+    let progress = summary?.progress ?? [];
     if (progress.length > 0) progress = progress.filter(([at, job]) => job !== id && at >= number - LOOKED_BACK);
     const percent = event === PROGRESS ? percentOf(value) : undefined;
     if (percent !== undefined) progress = [...progress, [number, id, percent]];
-    this.#summaries.put(queue, { bytes: bytes + (value?.length ?? 0), oldest, progress });
+    const bytes = (summary?.bytes ?? 0) + (value?.length ?? 0);
+    this.#summaries.put(queue, { bytes, oldest: summary?.oldest ?? date, id_max: Math.max(id, id_max), progress });
   }
 }
 

@@ -2,7 +2,7 @@
 import { list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
-import type { PagedRow } from '../paged-table.js';
+import type { PagedIndex, PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { numberRow } from '../stored-table.js';
 import type { Index } from '../table.js';
@@ -61,10 +61,10 @@ const OVERFLOW_ROW: PagedRow<InGroup, number> = {
 
 export class Groups {
   /** By queue and id. */
-  readonly #members: Index<Message, Member>;
+  readonly #members: PagedIndex<Message, Member>;
   /** Derived. How waiting ids are split between the two tables depends on history and must not influence a result. */
   readonly #lines: Index<Group, Line>;
-  readonly #overflow: Index<InGroup, number>;
+  readonly #overflow: PagedIndex<InGroup, number>;
   /** Derived: the number of members of each queue, so that queues without groups never read the state store. */
   readonly #counts: Index<string, number>;
 
@@ -83,21 +83,16 @@ export class Groups {
     this.#counts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
   }
 
-  get size(): number {
-    return this.#members.size;
-  }
-
   /** True while a message of the group has its turn, so that a new one has to wait. */
   isBusy(queue: string, group: string): boolean {
     return this.#lines.get([queue, group]) !== undefined;
   }
 
   /** Adds a message, which is new or was dead. */
-  join(queue: string, group: string, id: number): void {
+  join(queue: string, group: string, id: number, isNew: boolean): void {
     const line = this.#lines.get([queue, group]);
-    const { size } = this.#members;
-    this.#members.put([queue, id], { group, place: line === undefined ? PLACE.turn : PLACE.waits });
-    if (this.#members.size > size) this.#count(queue, 1);
+    this.#members.put([queue, id], { group, place: line === undefined ? PLACE.turn : PLACE.waits }, isNew);
+    if (isNew) this.#count(queue, 1);
     this.#lines.put([queue, group], line === undefined ? EMPTY_LINE : this.#with(queue, group, line, id));
   }
 
@@ -145,13 +140,13 @@ export class Groups {
   #with(queue: string, group: string, { next, overflow }: Line, id: number): Line {
     const isLast = id > (next.at(-1) ?? 0);
     if (isLast && (overflow > 0 || next.length === NEXT_MAX)) {
-      this.#overflow.put([queue, group, id], 0);
+      this.#overflow.put([queue, group, id], 0, true);
       return { next, overflow: overflow + 1 };
     }
     const ids = [...next, id];
     if (!isLast) ids.sort((a, b) => a - b);
     if (ids.length <= NEXT_MAX) return { next: ids, overflow };
-    this.#overflow.put([queue, group, ids.pop() as number], 0);
+    this.#overflow.put([queue, group, ids.pop() as number], 0, true);
     return { next: ids, overflow: overflow + 1 };
   }
 

@@ -170,7 +170,7 @@ export class Stock {
     const waits = this.groups.isBusy(queue, group);
     const word = mortal(waits ? withState(NEW, STATES.delayed) : NEW, end > 0);
     const id = this.add(queue, body, priority, { word, due: waits ? ITS_TURN : end, holder: 0, end });
-    this.groups.join(queue, group, id);
+    this.groups.join(queue, group, id, true);
     return id;
   }
 
@@ -426,7 +426,7 @@ export class Stock {
       this.ends.forget(queue, id);
       const group = this.groups.of(queue, id);
       const waits = group !== '' && this.groups.isBusy(queue, group);
-      if (group !== '') this.groups.join(queue, group, id);
+      if (group !== '') this.groups.join(queue, group, id, false);
       const state = waits ? STATES.delayed : STATES.ready;
       of.turn(spot, { ...FRESH, word: withState(pardoned(word), state), due: waits ? ITS_TURN : 0 });
       this.counts.times.begin(queue, id, this.messages.time);
