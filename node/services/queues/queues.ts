@@ -178,8 +178,6 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     this.stock.returned.restored();
     this.stock.events.restored();
     this.stock.rates.restored(time);
-    this.stock.groups.restored();
-    this.schedules.restored();
     let count = 0;
     for (const { name } of this.messages.filled()) if (count++ < RECENT_MAX) this.recent.touch(name);
   }
@@ -354,11 +352,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
 
   /** Produces what schedules say. One whose queue is full is left out this time. */
   private produceDue(at: Position, effects: Effects): void {
-    for (let fired = 0; fired < FIRED_MAX; fired++) {
-      const due = this.schedules.take(at.date);
-      if (due === undefined) return;
-      const { queue, schedule } = due;
-      if (schedule === null) continue;
+    for (const { queue, schedule } of this.schedules.takeDue(at)) {
       const { body } = schedule;
       // Release 0.2.0 stored schedules with any priority.
       const priority = at.rules >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;

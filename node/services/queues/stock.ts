@@ -175,7 +175,7 @@ export class Stock {
     const waits = this.groups.isBusy(queue, group);
     const word = mortal(waits ? withState(NEW, STATES.delayed) : NEW, end > 0);
     const id = this.add(queue, body, priority, { word, due: waits ? ITS_TURN : end, holder: 0, end });
-    this.groups.join(queue, group, id);
+    this.groups.join(queue, group, id, true);
     return id;
   }
 
@@ -357,9 +357,9 @@ export class Stock {
   }
 
   /** A worker has done what a message asks for. */
-  acknowledge(queue: string, spot: Spot, { date }: Instant, value: Buffer | null = null): void {
+  acknowledge(queue: string, spot: Spot, at: Instant, value: Buffer | null = null): void {
     const { times } = this.counts;
-    this.events.note(queue, spot.id, 'completed', value, date);
+    this.events.note(queue, spot.id, 'completed', value, at);
     if (spot.chunk.stateAt(spot.slot) === STATES.taken) times.end(queue, spot.id, this.messages.time, times.works);
     this.drop(queue, spot);
     this.counts.acknowledged++;
@@ -388,7 +388,7 @@ export class Stock {
     const mayDie = !at.dated || this.room.takesDead(queue, spot.chunk.lengthAt(spot.slot));
     const isDead = max_deliver > 0 && failures >= max_deliver && mayDie;
     if (this.events.keptBy(queue) > 0)
-      this.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at.date);
+      this.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at);
     if (isDead) {
       this.die(of, spot, word);
       if (at.dated) this.ends.keep(queue, spot.id, end);
@@ -429,10 +429,10 @@ export class Stock {
   }
 
   /** No worker shall get a message again. */
-  reject(queue: string, spot: Spot, reason: string, { date }: Instant): void {
+  reject(queue: string, spot: Spot, reason: string, at: Instant): void {
     const { word } = spot.chunk.fateOf(spot.slot);
     if (stateOf(word) !== STATES.dead) {
-      if (this.events.keptBy(queue) > 0) this.events.note(queue, spot.id, 'dead', encode(reason), date);
+      if (this.events.keptBy(queue) > 0) this.events.note(queue, spot.id, 'dead', encode(reason), at);
       this.die(this.messages.of(queue), spot, word);
     }
     this.ends.keep(queue, spot.id, { reason, stack: '' });
@@ -453,7 +453,7 @@ export class Stock {
       this.ends.forget(queue, id);
       const group = this.groups.of(queue, id);
       const waits = group !== '' && this.groups.isBusy(queue, group);
-      if (group !== '') this.groups.join(queue, group, id);
+      if (group !== '') this.groups.join(queue, group, id, false);
       const state = waits ? STATES.delayed : STATES.ready;
       of.turn(spot, { ...FRESH, word: withState(pardoned(word), state), due: waits ? ITS_TURN : 0 });
       this.counts.times.begin(queue, id, this.messages.time);
