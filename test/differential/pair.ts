@@ -77,11 +77,6 @@ export class ReplicaPair {
     this.#rebuilt?.evict();
   }
 
-  /** Lets paged tables store their row counts, as a node does once all members support that. */
-  countRows(): void {
-    this.#rebuilt?.machine.countRows();
-  }
-
   /** Restarts the second replica. With `isCheckpointed` it has no entries to replay. */
   restart(isCheckpointed: boolean): void {
     this.#note(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));

@@ -65,6 +65,7 @@ export class Replica {
   /** Writes one slice of a checkpoint, beginning a new one if necessary. Returns true if that committed it. */
   writeSlice(bytes: number): boolean {
     const { machine } = this;
+    if (this.#writing === undefined) machine.countRows();
     this.#writing ??= { cut: machine.cut(), slices: [], time: machine.time, entries: this.#log.length };
     const { cut, slices, time, entries } = this.#writing;
     const slice = cut.next(bytes, Buffer.allocUnsafeSlow(bytes));

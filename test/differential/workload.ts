@@ -156,7 +156,6 @@ export class Workload {
     const [dice, pair] = [this.#dice, this.#pair];
     if (dice.chance(0.2)) pair.writeSlice(dice.pick([1, 200, 4096]));
     if (dice.chance(0.03)) pair.evict();
-    if (dice.chance(0.005)) pair.countRows();
     if (!dice.chance(this.#mix.restart)) return;
     // A restart would hide a difference that is only in memory.
     if (dice.chance(0.2)) pair.compare();
