@@ -1,13 +1,30 @@
 /**
  * Computes the next time of a cron expression. Nodes may have different data on time zones, so only the leader of a shard computes it, and tells the others by
  * an entry.
+ *
+ * Croner parses the expression and matches it against the calendar. Its own search is not used, because it visits each
+ * matching second of each skipped hour for up to 8,000 years. This search takes at most a few steps per year, in at
+ * most 17 years, and returns the same times.
  */
-import { Cron } from 'croner';
+import { Cron, CronDate, CronPattern } from 'croner';
+import { TimeZone } from './time-zone.js';
+
+const SECOND_MS = 1000;
+const DAY_MS = 86_400_000;
+/** The longest interval that repeats when clocks are set back. */
+const REPEAT_MS_MAX = 3 * 3_600_000;
 
 /** The first time of an expression after `wall`, both ms since 1970; null when there is none. @throws Error when the expression or the time zone is invalid */
 export function nextTime(expression: string, timezone: string, wall: number): number | null {
-  const cron = new Cron(expression, timezone === '' ? { timezone: 'UTC', paused: true } : { timezone, paused: true });
-  return cron.nextRun(new Date(wall))?.getTime() ?? null;
+  const zone = TimeZone.named(timezone);
+  // A date such as 2030-01-01T08:00 needs no search.
+  if (expression.indexOf(':') > 0) {
+    const once = new Cron(expression, { timezone: timezone.toLowerCase() || 'UTC', paused: true });
+    return once.nextRun(new Date(wall))?.getTime() ?? null;
+  }
+  const pattern = new CronPattern(expression);
+  keepDistinctYears(pattern, new Date(wall).getUTCFullYear());
+  return search(pattern, zone, (Math.floor(wall / SECOND_MS) + 1) * SECOND_MS);
 }
 
 /** Why this expression never has a next time, or undefined when it has one. */
@@ -17,4 +34,68 @@ export function whyNever(expression: string, timezone: string, wall: number): st
   } catch (error) {
     return (error as Error).message.split('Original error: ').at(-1);
   }
+}
+
+/**
+ * There are only 14 calendars: a year begins on one of seven weekdays, and is a leap year or not. If a pattern does not
+ * match in a year, it does not match in a later year with the same calendar, so such years are removed from it.
+ */
+function keepDistinctYears(pattern: CronPattern, present: number): void {
+  const calendars = new Set<number>();
+  // The years around the present one are searched in part only, so they stand for no other year.
+  let year = present + 2;
+  for (; year < pattern.year.length && calendars.size < 14; year++) {
+    if (pattern.year[year] === 0) continue;
+    const first = Date.UTC(year, 0, 1) / DAY_MS;
+    const calendar = 7 * (Date.UTC(year + 1, 0, 1) / DAY_MS - first) + (first % 7);
+    if (calendars.has(calendar)) pattern.year[year] = 0;
+    calendars.add(calendar);
+  }
+  pattern.year.fill(0, year);
+  pattern.starYear = false;
+}
+
+/**
+ * The first run at or after `start`. A pattern with one time of day runs once on a day on which the offset changes: at
+ * the transition if its time is skipped, and at the first occurrence if its time repeats. Other patterns follow the
+ * local clock. Assumes that the offset changes at most once in 24 hours.
+ */
+function search(pattern: CronPattern, zone: TimeZone, start: number): number | null {
+  // Starting a second early finds a transition at `start`.
+  let offset = zone.offsetAt(start - SECOND_MS);
+  for (let from = start; ; ) {
+    const local = findLocalTime(pattern, from + offset);
+    const run = local - offset;
+    const horizon = Math.min(run, from + DAY_MS);
+    if (zone.offsetAt(horizon) !== offset) {
+      from = zone.findTransition(from - SECOND_MS, horizon);
+      offset = zone.offsetAt(from);
+      const resumes = from + offset;
+      if (pattern.isFixedTime && local < resumes && dayOf(local) === dayOf(resumes)) return from;
+    } else if (run === horizon) {
+      if (!pattern.isFixedTime || !isRepeated(zone, run, offset)) return run;
+      from = run + SECOND_MS;
+    } else if (run === Number.POSITIVE_INFINITY) return null;
+    else {
+      // Transitions that are more than a day from both ends cannot matter.
+      from = Math.max(horizon, run - DAY_MS);
+      offset = zone.offsetAt(from - SECOND_MS);
+    }
+  }
+}
+
+/** The first matching time at or after `from`, or Infinity. Local times are written as if they were UTC. */
+function findLocalTime(pattern: CronPattern, from: number): number {
+  const found = new CronDate(new Date(from - SECOND_MS), 0).increment(pattern, {}, false);
+  return found?.getTime() ?? Number.POSITIVE_INFINITY;
+}
+
+/** True if the local time at `instant` has already occurred, before the clocks were set back. */
+function isRepeated(zone: TimeZone, instant: number, offset: number): boolean {
+  const earlier = zone.offsetAt(instant - REPEAT_MS_MAX);
+  return earlier > offset && zone.offsetAt(instant - (earlier - offset)) === earlier;
+}
+
+function dayOf(local: number): number {
+  return Math.floor(local / DAY_MS);
 }

@@ -1,30 +1,110 @@
-/** Patterns with `*` (any text) and `?` (any character). Patterns come from clients, so the work is limited by the lengths of pattern and name. */
+/**
+ * Patterns with `*` (any text) and `?` (any character). Patterns come from clients and a listing matches one against
+ * up to 250,000 names, so matching never backtracks: it takes one pass over the name.
+ */
+
+/** Compiled patterns that are cached. The cache never affects a result. */
+const COMPILED_MAX = 256;
+const compiled = new Map<string, readonly Segment[]>();
 
 /** True when the pattern matches the whole name. */
 export function fitsGlob(name: string, pattern: string): boolean {
-  let at = 0;
-  let next = 0;
-  let star = -1;
-  let taken = 0;
-  // Only the last star has to be tried again: text that an earlier star could take can be taken by this one.
-  while (at < name.length) {
-    const wanted = pattern[next];
-    if (wanted === '*') {
-      star = next++;
-      taken = at;
-    } else if (wanted === '?' || wanted === name[at]) {
-      at++;
-      next++;
-    } else if (star >= 0) {
-      next = star + 1;
-      at = ++taken;
-    } else return false;
-  }
-  while (pattern[next] === '*') next++;
-  return next === pattern.length;
+  const segments = segmentsOf(pattern);
+  const first = segments[0] as Segment;
+  if (segments.length === 1) return name.length === first.length && first.isAt(name, 0);
+  const last = segments[segments.length - 1] as Segment;
+  const end = name.length - last.length;
+  if (end < first.length || !first.isAt(name, 0) || !last.isAt(name, end)) return false;
+  // The leftmost match of a segment leaves the most room for the following ones.
+  let at = first.length;
+  for (let i = 1; i < segments.length - 1 && at <= end; i++) at = (segments[i] as Segment).endOfNext(name, at);
+  return at <= end;
 }
 
 /** The text with which every matching name begins. */
 export function beginningOf(pattern: string): string {
   return /^[^*?]*/.exec(pattern)?.[0] ?? '';
+}
+
+function segmentsOf(pattern: string): readonly Segment[] {
+  let segments = compiled.get(pattern);
+  if (segments === undefined) {
+    if (compiled.size === COMPILED_MAX) compiled.clear();
+    segments = pattern.split(/\*+/).map((text) => new Segment(text));
+    compiled.set(pattern, segments);
+  }
+  return segments;
+}
+
+const ANY = '?'.charCodeAt(0);
+
+/** A part of a pattern without `*`. */
+class Segment {
+  readonly length: number;
+  readonly #text: string;
+  readonly #isLiteral: boolean;
+  #search: BitSearch | undefined;
+
+  constructor(text: string) {
+    this.length = text.length;
+    this.#text = text;
+    this.#isLiteral = !text.includes('?');
+  }
+
+  /** The name must have room for the segment at `start`. */
+  isAt(name: string, start: number): boolean {
+    if (this.#isLiteral) return name.startsWith(this.#text, start);
+    for (let i = 0; i < this.length; i++) {
+      const wanted = this.#text.charCodeAt(i);
+      if (wanted !== ANY && wanted !== name.charCodeAt(start + i)) return false;
+    }
+    return true;
+  }
+
+  /** The end of the first match at or after `from`, or Infinity. */
+  endOfNext(name: string, from: number): number {
+    if (this.#isLiteral) {
+      const start = name.indexOf(this.#text, from);
+      return start < 0 ? Number.POSITIVE_INFINITY : start + this.length;
+    }
+    this.#search ??= new BitSearch(this.#text);
+    return this.#search.endOfNext(name, from);
+  }
+}
+
+/** Shift-and search: bit i of the state is set if the last i + 1 characters match the beginning of the text. */
+class BitSearch {
+  readonly #last: number;
+  /** The positions of `?`. */
+  readonly #anyMask: Int32Array;
+  /** For each character of the text, the positions that it matches. */
+  readonly #masks = new Map<number, Int32Array>();
+  readonly #state: Int32Array;
+
+  constructor(text: string) {
+    this.#last = text.length - 1;
+    this.#anyMask = new Int32Array((this.#last >> 5) + 1);
+    this.#state = this.#anyMask.slice();
+    const set = (mask: Int32Array, i: number) => mask.fill((mask[i >> 5] as number) | (1 << i), i >> 5, (i >> 5) + 1);
+    for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) === ANY) set(this.#anyMask, i);
+    for (let i = 0; i < text.length; i++) {
+      const unit = text.charCodeAt(i);
+      this.#masks.set(unit, set(this.#masks.get(unit) ?? this.#anyMask.slice(), i));
+    }
+  }
+
+  endOfNext(name: string, from: number): number {
+    const state = this.#state.fill(0);
+    for (let at = from; at < name.length; at++) {
+      const mask = this.#masks.get(name.charCodeAt(at)) ?? this.#anyMask;
+      let carry = 1;
+      for (let word = 0; word < state.length; word++) {
+        const before = state[word] as number;
+        state[word] = ((before << 1) | carry) & (mask[word] as number);
+        carry = before >>> 31;
+      }
+      if ((state[this.#last >> 5] as number) & (1 << this.#last)) return at + 1;
+    }
+    return Number.POSITIVE_INFINITY;
+  }
 }

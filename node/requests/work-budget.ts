@@ -1,0 +1,31 @@
+/**
+ * Limits the share of the event loop that one kind of expensive request takes. Each such request is bounded, but a
+ * client can pipeline thousands, and a node handles all that arrive together in one turn.
+ */
+export class WorkBudget {
+  readonly #now: () => number;
+  readonly #burst_ms: number;
+  /** Monotonic time until which past work counts, ms. Work counts double, which leaves half of the time to others. */
+  #busyUntil = Number.NEGATIVE_INFINITY;
+
+  /** `burst_ms`: how long requests can run back to back before the budget is exhausted. */
+  constructor(now: () => number, burst_ms: number) {
+    this.#now = now;
+    this.#burst_ms = burst_ms;
+  }
+
+  /** If true, the caller must reject or defer the request. */
+  get isExhausted(): boolean {
+    return this.#busyUntil - this.#now() > this.#burst_ms;
+  }
+
+  /** Runs `work` and charges its duration. */
+  spend<T>(work: () => T): T {
+    const start = this.#now();
+    try {
+      return work();
+    } finally {
+      this.#busyUntil = Math.max(this.#busyUntil, start) + 2 * (this.#now() - start);
+    }
+  }
+}

@@ -1,0 +1,114 @@
+/** Searches that clients control take a bounded number of steps, and return what a simple search would. */
+import { expect } from 'chai';
+import { Cron } from 'croner';
+import fc from 'fast-check';
+import { nextTime } from '../../node/leader/cron.js';
+import { Planner } from '../../node/leader/planner.js';
+import { TimeZone } from '../../node/leader/time-zone.js';
+import { WorkBudget } from '../../node/requests/work-budget.js';
+import { decodeEntry } from '../../node/services/entry.js';
+import { fitsGlob } from '../../node/services/glob.js';
+import { shardMachine } from '../../node/services/machines.js';
+import { Replica } from './replica.js';
+
+const NOW = Date.parse('2026-12-01T00:00:00Z');
+
+describe('the cron search', () => {
+  it('returns the times that Croner does around changes of the UTC offset', () => {
+    const transitions = [
+      ['Europe/Berlin', '2027-03-28T01:00:00Z'],
+      ['Europe/Berlin', '2027-10-31T01:00:00Z'],
+      ['Australia/Lord_Howe', '2027-04-03T15:00:00Z'],
+      ['America/Santiago', '2027-09-05T04:00:00Z'],
+      ['America/Nuuk', '2027-03-28T01:00:00Z'],
+    ] as const;
+    const expressions = ['30 2 * * *', '*/20 2 * * *', '45 1 * * *', '15 0 * * *', '30 23 * * *', '0,45 * * * *'];
+    for (const [timezone, transition] of transitions)
+      for (const expression of [...expressions, '0 0 29 2 +1', '0 0 0 1 1 * 2400', '2027-10-31T02:30'])
+        for (const minutes of [-3000, -61, -1, -1 / 60, 0, 29, 61]) {
+          const wall = Date.parse(transition) + minutes * 60_000;
+          const expected = new Cron(expression, { timezone, paused: true }).nextRun(new Date(wall))?.getTime() ?? null;
+          expect(nextTime(expression, timezone, wall), `${expression} ${timezone} ${minutes}`).to.equal(expected);
+        }
+  });
+
+  it('gives up after a few hundred steps if all times are in a skipped hour', () => {
+    const zone = TimeZone.named('Europe/Berlin');
+    let steps = 0;
+    zone.offsetAt = (instant) => {
+      if (++steps > 1000) throw new Error('too many steps');
+      return TimeZone.prototype.offsetAt.call(zone, instant);
+    };
+    try {
+      expect(nextTime('* * 2 * 3 0#L 1-9999', 'Europe/Berlin', NOW)).to.equal(null);
+      expect(steps).to.be.above(0);
+    } finally {
+      Reflect.deleteProperty(zone, 'offsetAt');
+    }
+  });
+});
+
+describe('the planner', () => {
+  it('yields when its time is used up, and serves all schedules in turn although earlier ones are due again', () => {
+    const replica = new Replica(shardMachine('s0'));
+    for (const [i, name] of ['a', 'b', 'c'].entries())
+      replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '* * * * * *', '', 0, false]);
+    const proposals: Buffer[] = [];
+    let clock = 0;
+    const planner = new Planner({
+      raft: { settled: true },
+      machine: replica.machine,
+      wall: NOW,
+      get applied() {
+        return replica.index;
+      },
+      get time() {
+        clock += 10;
+        return clock;
+      },
+      propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
+        proposals.push(Buffer.concat([Buffer.from([kind]), payload])),
+    } as never);
+    const planned: string[] = [];
+    for (let round = 0; round < 4; round++) {
+      planner.turn(0);
+      replica.wait(0);
+      planner.turn(0);
+      expect(proposals, 'one entry in flight').to.have.length(1);
+      const entry = proposals.pop() as Buffer;
+      const decoded = decodeEntry(entry);
+      if (decoded?.kind === 'plan') planned.push(decoded.plans.map(([, name]) => name).join());
+      replica.apply(entry);
+      replica.wait(5000);
+    }
+    expect(planned).to.deep.equal(['a', 'b', 'c', 'a']);
+  });
+});
+
+describe('glob matching', () => {
+  const textOf = (...units: string[]) => fc.array(fc.constantFrom(...units)).map((parts) => parts.join(''));
+
+  it('agrees with a regular expression, also for segments of more than 32 characters', () => {
+    const run = 'a'.repeat(20);
+    const isSame = (name: string, pattern: string) =>
+      fitsGlob(name, pattern) === new RegExp(`^${pattern.replaceAll('?', '.').replace(/\*+/g, '.*')}$`).test(name);
+    fc.assert(fc.property(textOf('a', 'b', run), textOf('a', 'b', '?', '*', '*', run), isSame), { numRuns: 3000 });
+    expect(fitsGlob(`b${run}b${run}${run}cb`, `*${run}?${run}${run}c*`)).to.equal(true);
+    expect(fitsGlob(`b${run}b${run}${run}bc`, `*${run}?${run}${run}c*`)).to.equal(false);
+  });
+});
+
+describe('a work budget', () => {
+  it('is exhausted after a burst, and then allows work for half of the time', () => {
+    let now = 0;
+    let worked = 0;
+    const budget = new WorkBudget(() => now, 50);
+    const work = () => budget.spend(() => [now++, worked++]);
+    while (!budget.isExhausted) work();
+    expect(worked).to.equal(51);
+    while (now < 1051)
+      if (budget.isExhausted) now++;
+      else work();
+    expect(worked).to.be.closeTo(551, 2);
+  });
+});
