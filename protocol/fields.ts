@@ -8,6 +8,10 @@ export interface Field<T> {
   readonly holds: string;
   /** Absent on a field with a hand-written check, which an operation's argument or result must not use. */
   readonly shape?: Shape;
+  /** True if `check` rejects some values that `shape` allows. */
+  readonly hasExtraRules?: true;
+  /** What new requests can contain (bounds.ts). Required for each number and binary in an operation's argument. */
+  readonly bound?: Bound;
   check(value: unknown): T;
 }
 
@@ -15,11 +19,24 @@ export interface Field<T> {
 export type Shape =
   | { readonly kind: 'integer'; readonly min: number; readonly max: number }
   | { readonly kind: 'flag' | 'any' }
-  | { readonly kind: 'text' | 'bytes'; readonly max: number }
+  | { readonly kind: 'text'; readonly max: number }
+  | { readonly kind: 'bytes'; readonly min?: number; readonly max: number }
   | { readonly kind: 'oneOf'; readonly texts: readonly string[] }
   | { readonly kind: 'orNull'; readonly field: Field<unknown> }
   | { readonly kind: 'list'; readonly item: Field<unknown>; readonly max: number }
   | { readonly kind: 'tuple' | 'either'; readonly items: readonly Field<unknown>[] };
+
+/** The named range of a number or of a text's length, or the rule for an encoded value. */
+export type Bound =
+  | {
+      readonly kind: 'range';
+      readonly name: string;
+      readonly min: number;
+      readonly max: number;
+      readonly code: ErrorCode;
+      readonly note?: string;
+    }
+  | { readonly kind: 'value'; readonly name: string; readonly decoded_max: number };
 
 /** What a field's check found wrong. */
 export class FieldError extends Error {
@@ -97,6 +114,7 @@ export const bytes = (max: number): Field<Buffer> =>
 export function within<T extends string | Buffer>(one: Field<T>, max: number, code: ErrorCode): Field<T> {
   return {
     ...one,
+    shape: { ...one.shape, max } as Shape,
     check(value) {
       const held = one.check(value);
       if (held.length > max) throw new FieldError(`expected ${one.holds}`, code);

@@ -3,6 +3,7 @@ import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import { OPERATIONS, operationOf } from '../../protocol/operations.js';
+import { whyInvalid } from '../../protocol/validate.js';
 import { OUTCOMES } from '../counts/tally.js';
 import { whyNever } from '../leader/cron.js';
 import { type Client, fail } from '../network/client.js';
@@ -11,12 +12,15 @@ import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
 import { type Directory, LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
 import { readArgument } from '../services/values.js';
 import { withLeader } from './redirects.js';
+import { encodeVoidFor, reportingVoidAs } from './rejection.js';
+import { WorkBudget } from './work-budget.js';
 
 const OPEN = OPERATIONS['session.open'].number;
 const CLOSE = OPERATIONS['session.close'].number;
 const TAKE = OPERATIONS['line.take'].number;
 const GIVE = OPERATIONS['line.give'].number;
 const CONFIRM = OPERATIONS['lane.confirm'].number;
+const SCHEDULE = OPERATIONS['queue.schedule'].number;
 
 /**
  * Confirmations are held back for so long, ms, to go into the log together with the next command. Nobody waits for their answers, but a sync for a
@@ -25,6 +29,8 @@ const CONFIRM = OPERATIONS['lane.confirm'].number;
 const HOLD_MS = 10;
 /** Confirmations that are held at once. */
 const HELD_MAX = 1024;
+/** Longest time for which cron expressions are checked back to back, ms. */
+const CRON_BURST_MS = 50;
 
 /** Commands that wait until this node's replica of `c` has caught up with their sessions. */
 export const PARKED_MAX = 16_384;
@@ -49,6 +55,8 @@ interface Command {
   readonly correlation: number;
   readonly session: number;
   readonly operation: number;
+  /** The operation of the rejected command that this `lane.void` stands for (rejection.ts); 0: none. */
+  readonly replaces: number;
   /** It takes space. */
   readonly grows: boolean;
   /** The session that it is to end; 0: none. */
@@ -91,6 +99,7 @@ export class Commands {
   parkedBytes = 0;
   /** The furthest index of `c` that its leader was asked about. */
   #askedFor = 0;
+  readonly #cronBudget = new WorkBudget(() => this.#host.now(), CRON_BURST_MS);
 
   constructor(host: CommandHost, directory: Directory, coordination: Replica) {
     this.#host = host;
@@ -109,7 +118,7 @@ export class Commands {
       fail(client, correlation, new ConcordError('INVALID', `the envelope: ${(error as Error).message}`));
       return;
     }
-    const { group, session, operation, body, deadline_ms } = envelope;
+    const { group } = envelope;
     const replica = this.#host.replica(group);
     if (replica === undefined) {
       this.misdirected++;
@@ -122,12 +131,27 @@ export class Commands {
       fail(client, correlation, elsewhere);
       return;
     }
-    const wrong = operation === SCHEDULE && replica.raft.leads ? whyNoSchedule(body, replica.wall) : undefined;
-    if (wrong !== undefined) {
-      fail(client, correlation, wrong);
-      return;
+    const invalid = whyInvalid(envelope.operation, envelope.body) ?? this.#whyNoSchedule(envelope, replica);
+    if (invalid === undefined) {
+      if (isVerified || !replica.raft.leads || !this.#verify(client, message, envelope))
+        this.#enter(client, correlation, envelope, bytes, replica);
+    } else if (envelope.session === 0 || invalid.code === 'OVERLOADED') fail(client, correlation, invalid);
+    else {
+      const voided = encodeVoidFor(envelope);
+      this.#enter(
+        reportingVoidAs(client, invalid),
+        correlation,
+        decodeEnvelope(voided),
+        voided,
+        replica,
+        envelope.operation,
+      );
     }
-    if (!isVerified && replica.raft.leads && this.#verify(client, message, envelope)) return;
+  }
+
+  /** Proposes, holds or parks a valid command. `replaces`: the operation that this `lane.void` stands for, or 0. */
+  #enter(client: Client, correlation: number, envelope: Envelope, bytes: Buffer, replica: Replica, replaces = 0): void {
+    const { session, operation, body, deadline_ms } = envelope;
     const since = this.#host.now();
     const deadline = since + deadline_ms;
     const closes = closedBy(envelope);
@@ -138,7 +162,20 @@ export class Commands {
       client.user === undefined ? 0 : session,
     );
     const grows = operationOf(operation)?.operation.grows(body) ?? false;
-    const command = { client, correlation, session, operation, grows, closes, names, bytes, replica, since, deadline };
+    const command = {
+      client,
+      correlation,
+      session,
+      operation,
+      replaces,
+      grows,
+      closes,
+      names,
+      bytes,
+      replica,
+      since,
+      deadline,
+    };
     if (operation === CONFIRM && this.#held.length < HELD_MAX) {
       this.#hold(command);
       return;
@@ -154,6 +191,17 @@ export class Commands {
       refuse(command, new ConcordError('OVERLOADED', 'too many commands wait for their sessions'));
     // Copied, because the bytes are a slice of all that the socket read at once, which would stay in memory.
     else this.#park({ ...command, bytes: Buffer.from(bytes) }, until);
+  }
+
+  /** Only the leader checks a cron expression, and never a state machine: time zone data differs between nodes. */
+  #whyNoSchedule({ operation, body }: Envelope, replica: Replica): ConcordError | undefined {
+    if (operation !== SCHEDULE || !replica.raft.leads) return undefined;
+    const [, , , cron = '', timezone = ''] = readArgument('queue.schedule', body) ?? [];
+    if (cron === '') return undefined;
+    if (this.#cronBudget.isExhausted)
+      return new ConcordError('OVERLOADED', 'too many cron expressions to check at once: retry shortly');
+    const why = this.#cronBudget.spend(() => whyNever(cron, timezone, replica.wall));
+    return why === undefined ? undefined : new ConcordError('INVALID', why);
   }
 
   /** True when it goes on later. */
@@ -213,11 +261,14 @@ export class Commands {
 
   /** Proposes a command and returns 0, or refuses it; or returns the index of `c` that this node's replica has to come to first. */
   #admit(command: Command, now = this.#host.now()): number {
-    const { client, correlation, session, operation, grows, names, bytes, replica, since, deadline } = command;
+    const { client, correlation, session, operation, replaces, grows, names, bytes, replica, since, deadline } =
+      command;
     const { machine, raft } = replica;
     const notLeader = () => this.#host.notLeader(replica);
     const givenUp = (error: ConcordError) => fail(client, correlation, withLeader(error, notLeader));
-    const waiter = { client, correlation, session, operation, since, refuse: givenUp };
+    // The client of a rejected command is a wrapper, which must not become the connection of the session.
+    const attaches = replaces === 0 ? session : 0;
+    const waiter = { client, correlation, session: attaches, operation: replaces || operation, since, refuse: givenUp };
     const known = session === 0 || machine.hasLane(session);
     // Its first command here: whether the session is alive is for `c` to say, as far as this node's replica has read it.
     const seen = this.#coordination.known;
@@ -288,13 +339,4 @@ function refuse({ client, correlation, operation, replica }: Command, error: Con
   replica.counts.commands.count(operation, OUTCOMES.failed);
   fail(client, correlation, error);
   return REFUSED;
-}
-
-const SCHEDULE = OPERATIONS['queue.schedule'].number;
-
-/** Why a schedule would never come, or undefined. State machines do not look: what nodes know of time zones differs. */
-function whyNoSchedule(body: Buffer, wall: number): ConcordError | undefined {
-  const [, , , cron = '', timezone = ''] = readArgument('queue.schedule', body) ?? [];
-  const why = cron === '' ? undefined : whyNever(cron, timezone, wall);
-  return why === undefined ? undefined : new ConcordError('INVALID', why);
 }

@@ -2,6 +2,7 @@
 import { decode } from '../../protocol/codec.js';
 import { FieldError } from '../../protocol/fields.js';
 import type { Form, Operation } from '../../protocol/services/service.js';
+import { whyInvalid } from '../../protocol/validate.js';
 import {
   type Command,
   type Effects,
@@ -44,6 +45,12 @@ export class Operations {
   /** The operation with that number; undefined when no service of this group has it. */
   find(number: number): Operation<unknown, unknown> | undefined {
     return this.served.get(number)?.operation;
+  }
+
+  /** Answers a read that did not come through the log, so that the declared bounds apply to it. */
+  read(asked: Asked, now: Instant, effects: Effects): Outcome {
+    const invalid = this.find(asked.operation)?.form === 'read' ? whyInvalid(asked.operation, asked.body) : undefined;
+    return invalid === undefined ? this.run('read', asked, now, effects, true) : refusal(invalid.code, invalid.message);
   }
 
   /**

@@ -11,6 +11,7 @@ import { Command } from 'commander';
 import { formatAddress, parseAddress } from '../../protocol/address.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { invitationAdvice, invitationText, invite, readInvitation } from '../../protocol/client/invitation.js';
+import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { NODE_FILE } from '../../protocol/settings.js';
@@ -228,6 +229,6 @@ async function connected(credentials: Credentials, address: string): Promise<Clu
   const env = { ...realEnv(), network: new TlsNetwork(credentials) };
   const cluster = await connect({ nodes: [address], env, timeout_ms: START_MS_MAX });
   // The node can answer this only after it has joined.
-  await cluster.read('member.list', [], { timeout_ms: START_MS_MAX });
+  await listMembers(cluster, { timeout_ms: START_MS_MAX });
   return cluster;
 }

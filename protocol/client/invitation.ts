@@ -1,9 +1,8 @@
 /** Invitations of new nodes: `10.0.0.11:7101/join-1@concord/...`, members and a secret with which a machine may become one of them, for an hour. */
 import { isAddress } from '../address.js';
 import { ConcordError } from '../errors.js';
-import type { ResultOf } from '../operations.js';
 import { drawSecret, hashOf, readSecret, type Secret } from '../secret.js';
-import { USERS } from '../services/users.js';
+import { listUsers } from './listings.js';
 import type { Cluster } from './types.js';
 
 /** For so long one is good, cluster time. */
@@ -29,8 +28,8 @@ export function readInvitation(text: string): Invitation {
 
 /** A new one, under the next free name. */
 export async function invite(cluster: Cluster, common: Pick<Secret, 'tls_name' | 'root'>): Promise<Invitation> {
-  const { value } = await cluster.read('user.list', ['join-', USERS.limits.user_rows_max.value]);
-  const taken = (value as ResultOf<'user.list'>).map(([name]) => Number(/^join-(\d+)$/.exec(name)?.[1] ?? 0));
+  const { rows } = await listUsers(cluster, 'join-');
+  const taken = rows.map(([name]) => Number(/^join-(\d+)$/.exec(name)?.[1] ?? 0));
   const secret = drawSecret(`join-${Math.max(0, ...taken) + 1}`, common);
   await cluster.command('user.set', [secret.user, [['join', '', '']], 0, hashOf(secret.text), GOOD_MS]);
   const up = cluster.members.filter(({ connected }) => connected).map(({ address }) => address);

@@ -2,7 +2,8 @@
  * The coherent cache, as far as shards have part in it: who holds which line, and the newest value that came back. A *line* is what a cache has of
  * one key; a cache is a client with a session. `state` is 1 for a copy (S), 2 for the line alone (E), 0 for nothing.
  */
-import { between, bytes, either, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
+import { clamped, identifier, opaque, quantity, ranged } from '../bounds.js';
+import { between, either, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
@@ -12,6 +13,7 @@ import { flagText, valueText } from './text.js';
 
 const limits = {
   value_bytes_max: limit(900_000, 'Bytes of the value of a key.'),
+  key_version_max: limit(2 ** 52 + 2 ** 40, 'Highest version in a `record`. Leaves room to increment the version.'),
   writers_max: limit(64, 'Items of the list at the end of a `record`.'),
   lines_per_command_max: limit(1000, 'Lines in one `line.give` or `line.recover`, and rows of one `line.list`.'),
   cache_keys_max: limit(250_000, 'Keys of a shard that have a value, or are held by a cache; then KEY_LIMIT.'),
@@ -67,17 +69,26 @@ export function nodeOfCache(name: string): string | undefined {
   return name.startsWith(CACHE_CLIENT.node) ? name.slice(CACHE_CLIENT.node.length) : undefined;
 }
 
-const session = u53;
+const session = identifier('session', u53);
 const key = text(LIMITS.name_length_max);
-const value = orNull(bytes(limits.value_bytes_max.value));
+const value = orNull(opaque('value', limits.value_bytes_max.value));
 const { lines_per_command_max, sharers_max } = limits;
+const version = identifier('version', u53);
+// A cache acknowledges a write before it flushes the record, so a record must accept every TTL that a write accepts.
+const expire_ms = quantity('expire_ms', u53);
+const rows = clamped('limit', u32, lines_per_command_max.value);
 
 /** [value or null, version, time left in ms or 0 for ever, list]. The list was to name the last writes of clients: it is kept as it comes, and caches send it empty. */
-const RECORD = tuple(value, u53, u53, list(tuple(session, u53, u53), limits.writers_max.value));
+const RECORD = tuple(
+  value,
+  ranged('version', u53, 0, limits.key_version_max.value),
+  expire_ms,
+  list(tuple(session, identifier('number', u53), version), limits.writers_max.value),
+);
 const record = named('record', RECORD);
 
 /** When a write is done: always, if the version is so (0: no such key), or if the value is. */
-const CONDITION = orNull(either(tuple(oneOf('version'), u53), tuple(oneOf('value'), value)));
+const CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('value'), value)));
 
 export const CACHE = {
   home: 'shard',
@@ -125,7 +136,7 @@ export const CACHE = {
       since: 2,
       needs: ([mode], name) => [mode === TAKE.X ? writes('key', name) : reads('key', name)],
       about: KEY,
-      argument: tuple(named('u32', between(TAKE.S, TAKE.X)), session),
+      argument: tuple(named('u32', identifier('mode', between(TAKE.S, TAKE.X))), session),
       takes: 'the argument is none of this command',
       result: tuple(u53, u32, record, session),
       meaning:
@@ -135,7 +146,10 @@ export const CACHE = {
     'line.give': command(81, {
       since: 2,
       needs: (lines) => lines.map(([key, , , , record]) => (record === null ? reads('key', key) : writes('key', key))),
-      argument: list(tuple(key, u53, u32, session, orNull(record)), lines_per_command_max.value),
+      argument: list(
+        tuple(key, identifier('grant', u53), ranged('state', u32, HELD.I, HELD.E), session, orNull(record)),
+        lines_per_command_max.value,
+      ),
       takes: 'give takes lines with their grants',
       result: list(flag, lines_per_command_max.value),
       meaning:
@@ -170,7 +184,7 @@ export const CACHE = {
       needs: { ofName: (name) => writes('key', name) },
       grows: writesValue,
       about: KEY,
-      argument: tuple(value, u53, CONDITION),
+      argument: tuple(value, expire_ms, CONDITION),
       takes: 'the argument is none of this command',
       result: tuple(u53),
       meaning:
@@ -207,6 +221,7 @@ export const CACHE = {
       since: 2,
       needs: { ofName: (name) => reads('key', name) },
       argument: tuple(),
+      ignoresArgument: true,
       result: orNull(
         named(
           '[u53, u32, session, session, list of session, u53, u53, u53]',
@@ -220,7 +235,7 @@ export const CACHE = {
     'line.list': read(87, {
       since: 2,
       needs: READ_ALL,
-      argument: tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u32),
+      argument: tuple(key, key, rows),
       takes: 'list takes a glob, a key and a limit',
       result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
       meaning:
@@ -230,7 +245,7 @@ export const CACHE = {
     'line.keys': read(89, {
       since: 3,
       needs: READ_ALL,
-      argument: tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u32),
+      argument: tuple(key, key, rows),
       result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
       meaning:
         '`[prefix, key after which to begin, limit]` -> `[[key, whether it has a value]...]` by key: those of one shard. Nil: a cache has the line alone, and only that one knows. There may be more behind any answer but an empty one.',

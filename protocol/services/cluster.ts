@@ -2,6 +2,7 @@
  * The map of the cluster: who its members are, and where its shards shall live. Who votes in a group stands in the configuration of that group, which
  * follows the map (node/README.md).
  */
+import { clamped } from '../bounds.js';
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
@@ -26,6 +27,7 @@ const state = named('state', oneOf(...MEMBER_STATES));
 const node = named('id', id);
 const nodes = (what: string) => named(what, list(id, LIMITS.members_max));
 const member = [node, named('address', address), named('incarnation', incarnation)] as const;
+const MEMBER_ROWS = list(tuple(...member, state, index), LIMITS.member_names_max);
 
 export const CLUSTER = {
   home: 'c',
@@ -68,10 +70,18 @@ export const CLUSTER = {
       needs: READ_ALL,
       argument: tuple(),
       takes: 'list takes no argument',
-      result: list(tuple(...member, state, index), LIMITS.member_names_max),
+      result: MEMBER_ROWS,
       meaning:
-        '`[]`: all that ever were members, by id, their state `"member"`, `"leaving"` or `"removed"`, and the index of the entry that last made each a member.',
+        '`[]`: all that ever were members, by id, their state `"member"`, `"leaving"` or `"removed"`, and the index of the entry that last made each a member. TOO_BIG if they do not fit one response: use `member.page`.',
       text: () => 'member.list',
+    }),
+    'member.page': read(68, {
+      since: 4,
+      needs: READ_ALL,
+      argument: tuple(id, clamped('most', u32, LIMITS.member_names_max)),
+      result: tuple(MEMBER_ROWS, named('more', flag)),
+      meaning: '`[id after which to begin, most]` -> `[rows of member.list, whether more members follow]`.',
+      text: () => 'member.page',
     }),
     'shard.map': read(67, {
       since: 1,

@@ -6,11 +6,26 @@
  * hashes of its chunks one behind the other, which is kept as a chunk too. An empty file has no chunk, and the SHA-256 of nothing as its root.
  * A *version* is the number of the change that made it, of all changes to files: none comes twice.
  */
-import { type Field, FieldError, flag, list, named, oneOf, orNull, text, tuple, u32, u53, within } from '../fields.js';
+import { clamped, identifier, ranged } from '../bounds.js';
+import {
+  type Field,
+  FieldError,
+  flag,
+  type Held,
+  list,
+  named,
+  oneOf,
+  orNull,
+  text,
+  tuple,
+  u32,
+  u53,
+  within,
+} from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { OPERATE, READ_ALL, reads, writes } from '../rights.js';
-import { command, limit, read } from './service.js';
+import { command, limit, read, type StagedFile } from './service.js';
 
 const limits = {
   file_bytes_max: limit(4 * 2 ** 30, 'Bytes of a file.'),
@@ -41,6 +56,8 @@ export const HASH_BYTES = 32;
 /** A SHA-256. */
 export const HASH: Field<Buffer> = {
   holds: `${HASH_BYTES} bytes`,
+  shape: { kind: 'bytes', min: HASH_BYTES, max: HASH_BYTES },
+  bound: { kind: 'value', name: 'hash', decoded_max: 0 },
   check(value) {
     if (!Buffer.isBuffer(value) || value.length !== HASH_BYTES) throw new FieldError(`expected ${HASH_BYTES} bytes`);
     return value;
@@ -55,8 +72,8 @@ export const SPREAD = ['quorum', 'all'] as const;
 
 const path = named('path', within(text(Number.POSITIVE_INFINITY), limits.path_bytes_max.value, 'BAD_PATH'));
 const hash = named('hash', HASH);
-const version = named('version', u53);
-const size = u53;
+const version = named('version', identifier('version', u53));
+const size = ranged('size', u53, 0, limits.file_bytes_max.value, 'TOO_BIG');
 const age_ms = u53;
 /** Where the SHA-256 of a file can go on: its eight words after the last whole chunk. */
 const hashState = orNull(HASH);
@@ -64,13 +81,13 @@ const node = named('node', text(LIMITS.id_length_max));
 const nodes = list(node, LIMITS.members_max);
 const condition = named('condition', orNull(tuple(oneOf('version'), version)));
 
-const PAIRS = list(
-  tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value)),
-  LIMITS.items_max,
-);
+const PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value));
+const PAIRS = list(PAIR, LIMITS.items_max);
 /** Names with a text each. */
 const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
   holds: '[[name, text]...]',
+  shape: { kind: 'list', item: PAIR, max: limits.metadata_max.value },
+  hasExtraRules: true,
   check(value) {
     const { metadata_max, metadata_length_max } = limits;
     const pairs = PAIRS.check(value);
@@ -87,8 +104,10 @@ const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
 export const DESCRIPTION = tuple(text(limits.content_type_length_max.value), METADATA);
 const description = named('description', DESCRIPTION);
 
-const PUT = tuple(path, hash, size, orNull(hash), hashState, u53, nodes, condition);
+const PUT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, condition);
 const FOUND = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
+
+const stagedBy = ([path, root, size, , , , nodes]: Held<typeof PUT>): StagedFile => ({ path, root, size, nodes });
 
 const conditionText = (iff: readonly ['version', number] | null): string =>
   iff === null ? '' : ` --if-version ${iff[1]}`;
@@ -116,6 +135,7 @@ export const FILES = {
       needs: ([path]) => [writes('file', path)],
       grows: true,
       argument: PUT,
+      staged: stagedBy,
       takes: 'put takes a path, what was staged, and a condition',
       result: tuple(version),
       meaning:
@@ -177,7 +197,11 @@ export const FILES = {
     'file.list': read(118, {
       since: 2,
       needs: READ_ALL,
-      argument: tuple(text(limits.path_bytes_max.value), text(limits.path_bytes_max.value), u32),
+      argument: tuple(
+        text(limits.path_bytes_max.value),
+        text(limits.path_bytes_max.value),
+        clamped('limit', u32, limits.files_per_list_max.value),
+      ),
       takes: 'list takes a prefix, a path and a limit',
       result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
       meaning:
@@ -199,6 +223,7 @@ export const FILES = {
       grows: true,
       needs: ([[path]]) => [writes('file', path)],
       argument: tuple(PUT, description),
+      staged: ([put]) => stagedBy(put),
       result: tuple(version),
       meaning:
         "`[argument of file.put, [content type, [[name, text]...]]]` -> as `file.put`, of a file that is so described; '' and `[]` for nothing.",

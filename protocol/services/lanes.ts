@@ -1,4 +1,5 @@
 /** Lanes: the numbered commands of a session in one group, each of which runs once, and the answers that it has not confirmed. */
+import { identifier } from '../bounds.js';
 import { any, list, named, tuple, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
@@ -30,6 +31,7 @@ export const LANES = {
       since: 1,
       needs: NOTHING,
       argument: tuple(),
+      ignoresArgument: true,
       result: named('the reply of the command in whose place it is sent', any),
       meaning: '`[]`. Gives a command up: see lanes.',
       text: (_argument, _name, lane) => `void command ${lane}`,
@@ -37,7 +39,7 @@ export const LANES = {
     'lane.confirm': command(4, {
       since: 1,
       needs: NOTHING,
-      argument: tuple(list(u53, LIMITS.window_max)),
+      argument: tuple(list(identifier('number', u53), LIMITS.window_max)),
       takes: 'confirm takes lane numbers',
       result: named('nil', any),
       meaning: '`[numbers]`: these outcomes of pending commands have arrived and may be forgotten.',

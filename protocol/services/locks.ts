@@ -2,6 +2,7 @@
  * Locks: held by owners, of which a session may have many, in a mode that says who else may hold them. All of a request is granted, or nothing. The
  * token of a lock rises whenever it enters or leaves exclusive mode: what carries it is refused once a later holder was seen.
  */
+import { clamped, identifier, quantity, ranged } from '../bounds.js';
 import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
@@ -48,6 +49,16 @@ const limits = {
 const name = text(LIMITS.name_length_max);
 const note = text(limits.note_length_max.value);
 const rows_max = limits.lock_rows_max.value;
+
+// Fields of arguments.
+const byOwner = identifier('owner', u53);
+const wantedMode = ranged('mode', u32, LOCK_MODES.s, LOCK_MODES.x);
+const wait_ms = quantity('wait_ms', u32);
+const birth = identifier('birth', u53);
+const shownToken = identifier('token', u53);
+const ofSession = identifier('session', u53);
+const rows = clamped('limit', u32, rows_max);
+const skip = quantity('skip', u32);
 
 // What results hold, by name.
 const lock = named('lock', name);
@@ -100,7 +111,15 @@ export const LOCKS = {
       since: 1,
       needs: ([, locks]) => locks.map(([one]) => writes('lock', one)),
       grows: true,
-      argument: tuple(u53, list(tuple(name, u32), limits.locks_per_request_max.value), u32, u32, u32, u53, note),
+      argument: tuple(
+        byOwner,
+        list(tuple(name, wantedMode), limits.locks_per_request_max.value),
+        wait_ms,
+        quantity('hold_ms', u32),
+        quantity('delay_ms', u32),
+        birth,
+        note,
+      ),
       takes: 'acquire takes an owner, locks with their modes, a wait, a hold, a delay, a birth and a note',
       result: list(granted, limits.locks_per_request_max.value),
       meaning:
@@ -117,7 +136,7 @@ export const LOCKS = {
     'lock.release': command(33, {
       since: 1,
       needs: ([, one]) => [writes('lock', one)],
-      argument: tuple(u53, name, u53, u32),
+      argument: tuple(byOwner, name, shownToken, quantity('times', u32)),
       takes: 'release takes an owner, a lock, a token and how many times',
       result: tuple(mode, count('times still held'), token),
       meaning:
@@ -128,7 +147,7 @@ export const LOCKS = {
     'lock.convert': command(34, {
       since: 1,
       needs: ([, one]) => [writes('lock', one)],
-      argument: tuple(u53, name, u32, u32, u53),
+      argument: tuple(byOwner, name, wantedMode, wait_ms, birth),
       takes: 'convert takes an owner, a lock, a mode, a wait and a birth',
       result: granted,
       meaning:
@@ -138,7 +157,7 @@ export const LOCKS = {
     'lock.revoke': command(35, {
       since: 1,
       needs: OPERATE,
-      argument: tuple(name, u32),
+      argument: tuple(name, quantity('after_ms', u32)),
       takes: 'revoke takes a lock and the milliseconds until then',
       result: tuple(named('token or 0', u53), count('holders')),
       meaning:
@@ -148,7 +167,7 @@ export const LOCKS = {
     'lock.news': command(36, {
       since: 1,
       needs: NOTHING,
-      argument: tuple(u53, u32),
+      argument: tuple(identifier('seq', u53), wait_ms),
       takes: 'news takes the last number received and the milliseconds to wait',
       result: list(
         tuple(named('seq', u53), named('kind', u53), owner, lock, token, named('ms', u53)),
@@ -161,7 +180,7 @@ export const LOCKS = {
     'lock.find': read(37, {
       since: 1,
       needs: ([one]) => [reads('lock', one)],
-      argument: either(tuple(name), tuple(name, u32, u32)),
+      argument: either(tuple(name), tuple(name, skip, skip)),
       takes: 'find takes a lock',
       result: orNull(
         tuple(
@@ -181,7 +200,7 @@ export const LOCKS = {
     'lock.list': read(38, {
       since: 1,
       needs: READ_ALL,
-      argument: either(tuple(name, u53, u32), tuple(name, u53, u32, name)),
+      argument: either(tuple(name, ofSession, rows), tuple(name, ofSession, rows, name)),
       takes: 'list takes a glob, a session and a limit',
       result: list(
         tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
@@ -194,7 +213,7 @@ export const LOCKS = {
     'lock.waits': read(39, {
       since: 1,
       needs: READ_ALL,
-      argument: either(tuple(u32), tuple(u32, u32)),
+      argument: either(tuple(rows), tuple(rows, skip)),
       takes: 'waits takes a limit',
       result: list(
         tuple(session, owner, named('mode asked', u32), session, owner, lock, named('mode held', u32)),
@@ -207,7 +226,7 @@ export const LOCKS = {
     'lock.fence': read(40, {
       since: 1,
       needs: ([one]) => [reads('lock', one)],
-      argument: tuple(name, u53),
+      argument: tuple(name, shownToken),
       takes: 'fence takes a lock and a token',
       result: tuple(named('valid', flag), token),
       meaning:

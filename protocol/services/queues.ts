@@ -4,7 +4,8 @@
  * A message is *ready*; *delayed*, until its time has come; *taken* by a worker; or *dead*: it has failed too often, or was rejected. Each time it is
  * given to somebody is a *delivery*; (id, number of the delivery) is the receipt with which a worker says what has become of it.
  */
-import { between, bytes, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
+import { clamped, encoded, identifier, opaque, quantity, ranged } from '../bounds.js';
+import { between, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
@@ -48,6 +49,7 @@ const limits = {
     'Ids of messages that come again and again, in a shard; and of all others, while a node of an earlier release is a member.',
   ),
   visibility_ms_max: limit(43_200_000, 'For how long a worker may have a message without saying so again: 12 hours.'),
+  max_deliver_max: limit(255, 'Highest `max_deliver` setting of a queue.'),
   reason_length_max: limit(255, 'Characters of the reason for which a message is dead.'),
   reasons_max: limit(10_000, 'Such reasons that a shard remembers; further messages are dead without one.'),
   stack_length_max: limit(2000, 'Characters of what a worker tells of an error beside the reason: where it arose.'),
@@ -90,18 +92,27 @@ export const ACKED = { done: 0, late: 1, stale: 2, unknown: 3 } as const;
 
 const { messages_per_command_max: many, reason_length_max, stack_length_max } = limits;
 const name = text(LIMITS.name_length_max);
-const body = bytes(LIMITS.body_bytes_max);
+const body = opaque('body', LIMITS.body_bytes_max);
 const reason = text(reason_length_max.value);
 const stack = text(stack_length_max.value);
-const said = orNull(bytes(limits.job_value_bytes_max.value));
+const said = orNull(opaque('result', limits.job_value_bytes_max.value));
+// Status decodes a progress value that is short enough to be a number, to show it as a percentage.
+const progress = orNull(encoded('progress', limits.job_value_bytes_max.value, 9));
 const event: Field<JobEvent> = named('event', oneOf(...JOB_EVENTS));
-const id = named('id', u53);
-const delivery = named('delivery', u32);
+const id = named('id', identifier('id', u53));
+const delivery = named('delivery', identifier('delivery', u32));
+const priority = ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest);
+const most = clamped('most', u32, many.value);
+const wait_ms = quantity('wait_ms', u32);
+const delay_ms = quantity('delay_ms', u53);
+const every_ms = quantity('every_ms', u53);
+/** 0 selects the queue's setting. */
+const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
 const state: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
 const stateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
 const moved = tuple(u53, u53);
 /** [[body, delay_ms, priority, dedup id, expire_ms]...]. */
-const PRODUCTS = list(tuple(body, u53, u32, name, u53), many.value);
+const PRODUCTS = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), many.value);
 
 /** [concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]. */
 export const QUEUE_SETTINGS = tuple(u32, u32, u32, u32, flag);
@@ -175,7 +186,7 @@ export const QUEUES = {
       since: 1,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(u32),
+      argument: tuple(wait_ms),
       takes: 'dequeue takes the milliseconds to wait',
       result: orNull(tuple(id, body)),
       meaning:
@@ -186,7 +197,7 @@ export const QUEUES = {
       since: 2,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(u32),
+      argument: tuple(wait_ms),
       takes: 'dequeue takes the milliseconds to wait',
       result: orNull(tuple(id, body)),
       meaning:
@@ -208,7 +219,7 @@ export const QUEUES = {
       needs: TO_WRITE,
       grows: true,
       about: QUEUE,
-      argument: tuple(PRODUCTS, u53),
+      argument: tuple(PRODUCTS, every_ms),
       result: list(tuple(id, flag), many.value),
       meaning:
         "`[[[body, delay_ms, priority, dedup id or '', expire_ms]...], every_ms]` -> `[[id, duplicate]...]`: all of them or none. Priority 9 comes first, 4 is that of `queue.enqueue`. A dedup id that was used within the window of the queue adds nothing, and answers the id of the message of then. What nobody has taken `expire_ms` after the end of its delay goes; 0: never. With `every_ms` each is delayed for so long, and comes again and again until its id is removed; with the dedup id of one that does so already, and another body, priority or time, it takes its place.",
@@ -226,7 +237,7 @@ export const QUEUES = {
       since: 2,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(u32, u32, u32, flag),
+      argument: tuple(clamped('most', u32, many.value, 1), wait_ms, visibility_ms, flag),
       result: list(tuple(id, body, delivery, u32), many.value),
       meaning:
         '`[most, wait_ms, visibility_ms, auto_ack]` -> `[[id, body, delivery, failures]...]`: takes the first messages, as many as there are and an answer can hold. Without any it answers `pending` when it may wait, and `[]` after that time. Whoever has not acknowledged a message `visibility_ms` after the command was confirmed (0: what is set for the queue) has failed, and it is ready again. Without a failure it is so when the command is given up, when the session ends before it has confirmed it, and after that time, 30 s at most. With `auto_ack` they are gone once the session has confirmed the command, as with `queue.take`.',
@@ -239,7 +250,7 @@ export const QUEUES = {
         [name, ...produced.map(([queue]) => queue)].map((one) => writes('queue', queueOf(one))),
       grows: producesMore,
       about: QUEUE,
-      argument: tuple(list(tuple(id, delivery), many.value), list(tuple(name, body, u53, u32), many.value)),
+      argument: tuple(list(tuple(id, delivery), many.value), list(tuple(name, body, delay_ms, priority), many.value)),
       result: list(tuple(u32, delivery), many.value),
       meaning:
         '`[[[id, delivery]...], [[queue, body, delay_ms, priority]...]]` -> `[[how, present delivery]...]`: the messages are done, and the new ones are produced, in one entry. How: 0 done; 1 done, late: it was back in its queue and nobody had it yet, or gone already; 2 stale: given again, and stays; 3 there was no such delivery. If new ones are to be produced, 2 is refused STALE_RECEIPT, and 3 and what is gone already NOT_FOUND, and nothing is done; nor is it when one of their queues is in another shard (INVALID) or full.',
@@ -255,7 +266,7 @@ export const QUEUES = {
       since: 2,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(id, delivery, orNull(u53), flag),
+      argument: tuple(id, delivery, orNull(delay_ms), flag),
       result: tuple(state, u53),
       meaning:
         '`[id, delivery, delay_ms or nil, release]` -> `[state, ms until it is ready]`: the worker has failed, and it comes back after that time; nil: after 1 s, doubled with each failure up to 5 min, less up to a half of it by chance. It is dead after as many failures as are set for the queue. With `release` it is given back without a failure, and nil is at once.',
@@ -266,7 +277,7 @@ export const QUEUES = {
       since: 2,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(id, delivery, u32),
+      argument: tuple(id, delivery, visibility_ms),
       result: u53,
       meaning:
         '`[id, delivery, visibility_ms]` -> ms that the worker has from now on; 0: what is set for the queue. If its time was up and nobody else has the message yet, it is its own again, unless no more may be taken at once.',
@@ -287,7 +298,7 @@ export const QUEUES = {
       since: 2,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(u32),
+      argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
       result: moved,
       meaning:
         '`[most, or 0 for all]` -> `[how many, how many dead ones are left]`: dead messages are ready again, in their places, with no failures, as many as the queue has room for. At most 10,000 by one command: send it again for the others.',
@@ -316,7 +327,13 @@ export const QUEUES = {
       since: 2,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(orNull(u32), orNull(u32), orNull(u32), orNull(u32), orNull(flag)),
+      argument: tuple(
+        orNull(quantity('concurrency', u32)),
+        orNull(ranged('max_deliver', u32, 0, limits.max_deliver_max.value)),
+        orNull(ranged('visibility_ms', u32, 1, limits.visibility_ms_max.value)),
+        orNull(quantity('dedup_window_ms', u32)),
+        orNull(flag),
+      ),
       result: named('settings', QUEUE_SETTINGS),
       meaning: `\`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\` -> all of them, as they are after it; nil leaves one as it is. Until something else is set: \`${JSON.stringify(Object.values(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. Concurrency: how many messages may be taken at once, by all workers together. \`max_deliver\`: failures after which a message is dead; 0: never. \`dedup_window_ms\`: for how long a dedup id counts; 0: the queue forgets those that it knew. While it is paused nobody is given anything.`,
       text: (given, queue) => {
@@ -331,7 +348,7 @@ export const QUEUES = {
       since: 2,
       about: QUEUE,
       needs: TO_READ,
-      argument: tuple(stateOrAll, u32, u53, u32),
+      argument: tuple(stateOrAll, clamped('priority', u32, PRIORITY.highest), id, most),
       result: list(tuple(id, state, body, u32, u32, u53, reason, u32), many.value),
       meaning:
         '`[state, priority, id, most]` -> `[[id, state, body, deliveries, failures, ms until it is ready or its worker has failed, reason, priority]...]`, state `ready`, `delayed`, `taken` or `dead`: messages in the order in which they are given out, those behind that one; `9, 0` for the first. As many as an answer can hold: only `[]` says that there are no more.',
@@ -341,7 +358,7 @@ export const QUEUES = {
       since: 2,
       about: QUEUE,
       needs: READ_ALL,
-      argument: tuple(name, name, u32),
+      argument: tuple(name, name, most),
       result: list(tuple(name, u32, u32, u32, u32, u53, u32, QUEUE_SETTINGS), many.value),
       meaning:
         '`[glob, name after which to begin, most]` -> `[[name, ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings]...]` by name: those of one shard. Workers are sessions that have messages or wait for some.',
@@ -351,7 +368,7 @@ export const QUEUES = {
       since: 3,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(id, delivery, orNull(u53), reason, stack),
+      argument: tuple(id, delivery, orNull(delay_ms), reason, stack),
       result: tuple(state, u53),
       meaning:
         '`[id, delivery, delay_ms or nil, reason, stack]` -> as `queue.nack`: the worker has failed, and says why, and where the error arose. Both are kept once the message is dead.',
@@ -365,7 +382,7 @@ export const QUEUES = {
       argument: tuple(list(id, many.value)),
       result: list(stack, many.value),
       meaning:
-        "`[[id...]]` -> `[stack...]`: where the errors arose after which these messages were dead; '' of those of which nobody has said so.",
+        "`[[id...]]` -> `[stack...]`: where the errors arose after which these messages were dead; '' of those of which nobody has said so. TOO_BIG if the stacks do not fit one response; those of 170 messages always do.",
       text: (_, queue) => `${of(queue)}queue.stacks`,
     }),
     'queue.find': read(98, {
@@ -382,7 +399,7 @@ export const QUEUES = {
       since: 3,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(u53),
+      argument: tuple(quantity('keep_ms', u53)),
       result: u53,
       meaning:
         '`[keep_ms]` -> the same: for so long the queue keeps what becomes of its jobs, their results among it. 0, as at first: not at all.',
@@ -404,7 +421,7 @@ export const QUEUES = {
       about: QUEUE,
       needs: TO_WRITE,
       grows: true,
-      argument: tuple(id, delivery, said),
+      argument: tuple(id, delivery, progress),
       result: flag,
       meaning: '`[id, delivery, value]` -> whether the queue keeps it: how far the worker of that delivery is.',
       text: ([message, number, value], queue) =>
@@ -414,7 +431,7 @@ export const QUEUES = {
       since: 3,
       about: QUEUE,
       needs: TO_READ,
-      argument: tuple(orNull(u53), u32, u32),
+      argument: tuple(orNull(identifier('number', u53)), most, wait_ms),
       result: tuple(u53, u53, list(tuple(id, event, u53, said), many.value)),
       meaning:
         '`[number, most, wait_ms]` -> `[number of the last one told, how many are missing, [[id, event, ms ago, value]...]]`: what has become of jobs from behind that number on, in order. Events: `progress` with its value, `completed` with the result, `failed` and `dead` with the reason. While there is nothing it may answer `pending`. With nil it tells only the number. Some are missing when they were forgotten before anybody asked.',
@@ -425,7 +442,7 @@ export const QUEUES = {
       about: QUEUE,
       needs: TO_WRITE,
       grows: true,
-      argument: tuple(name, body, u32, name, name, u53, flag),
+      argument: tuple(ranged('name', name, 1, LIMITS.name_length_max), body, priority, name, name, every_ms, flag),
       result: flag,
       meaning:
         "`[name, body, priority, cron or '', time zone, every_ms, skips]` -> true: produces a message again and again, at the times that the cron expression names in that time zone ('' for UTC), or each time after that span. A schedule of that name is changed. What was missed by more than a minute is done once, or left out with `skips`.",
@@ -445,7 +462,7 @@ export const QUEUES = {
       since: 3,
       about: QUEUE,
       needs: TO_READ,
-      argument: tuple(name, u32),
+      argument: tuple(name, most),
       result: list(tuple(name, body, u32, name, name, u53, flag, orNull(u53)), many.value),
       meaning:
         '`[name after which to begin, most]` -> `[[name, body, priority, cron, time zone, every_ms, skips, ms until it comes next or nil]...]` by name. There may be more behind any answer but an empty one.',
@@ -455,7 +472,7 @@ export const QUEUES = {
       since: 3,
       about: QUEUE,
       needs: TO_WRITE,
-      argument: tuple(between(0, limits.rate_max.value)),
+      argument: tuple(quantity('rate', between(0, limits.rate_max.value))),
       result: u32,
       meaning:
         '`[rate]` -> the same: of the queue no more messages a second are given out, by all workers together; 0, as at first: any number. They go out evenly, a tenth of them at once at most.',

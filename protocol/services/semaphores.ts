@@ -1,4 +1,5 @@
 /** Semaphores: so many permits under a name. Owners take several together, first come, first served. */
+import { identifier, quantity, ranged } from '../bounds.js';
 import { list, named, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
@@ -10,6 +11,8 @@ import { flagText, ownerText } from './text.js';
 const name = text(LIMITS.name_length_max);
 const count = (what: string) => named(what, u32);
 const permits = tuple(count('limit'), count('free'), count('held by the owner'));
+const byOwner = identifier('owner', u53);
+const somePermits = ranged('permits', u32, 1, 0xffff_ffff);
 const holder = tuple(named('session', u53), named('client', name), named('owner', u53), count('permits'));
 
 export const SEMAPHORES = {
@@ -29,7 +32,7 @@ export const SEMAPHORES = {
       since: 1,
       needs: ([one]) => [writes('sem', one)],
       grows: true,
-      argument: tuple(name, u32),
+      argument: tuple(name, quantity('limit', u32)),
       takes: 'set takes a name and a number of permits',
       result: tuple(count('limit'), count('free'), count('held by all')),
       meaning:
@@ -40,7 +43,7 @@ export const SEMAPHORES = {
       since: 1,
       needs: ([, one]) => [writes('sem', one)],
       grows: true,
-      argument: tuple(u53, name, u32, u32),
+      argument: tuple(byOwner, name, somePermits, quantity('wait_ms', u32)),
       takes: 'acquire takes an owner, a name, permits and a wait',
       result: permits,
       meaning:
@@ -51,7 +54,7 @@ export const SEMAPHORES = {
     'sem.release': command(50, {
       since: 1,
       needs: ([, one]) => [writes('sem', one)],
-      argument: tuple(u53, name, u32),
+      argument: tuple(byOwner, name, somePermits),
       takes: 'release takes an owner, a name and permits',
       result: permits,
       meaning: '`[owner, name, permits]`: gives them back.',

@@ -17,6 +17,14 @@ export interface Naming {
   readonly rule: string;
 }
 
+/** A file whose chunks a client claims to have sent to `nodes`. */
+export interface StagedFile {
+  readonly path: string;
+  readonly root: Buffer;
+  readonly size: number;
+  readonly nodes: readonly string[];
+}
+
 /** An operation: the argument `A` that stands in the body of a command or a read, and the result `R`, a MessagePack value each. */
 export interface Operation<A, R, F extends Form = Form> {
   readonly number: number;
@@ -24,6 +32,8 @@ export interface Operation<A, R, F extends Form = Form> {
   /** What the envelope names. Left out where that is nothing, or does not matter. */
   readonly about?: Naming;
   readonly argument: Field<A>;
+  /** True if any body is accepted, because the handler never reads it. */
+  readonly ignoresArgument?: true;
   /**
    * What the refusal of any other argument says. Replies stand in the state of a group, and members of several releases have to come to the same one:
    * so what a release has said stays. New operations need none.
@@ -36,6 +46,8 @@ export interface Operation<A, R, F extends Form = Form> {
   needs(body: Buffer, name: string): readonly Need[];
   /** True when it takes space, with this argument: then it is refused while too few members have room on their disks. */
   readonly grows: (argument: Buffer) => boolean;
+  /** The file whose chunks the argument names. The log cannot know whether they exist, so the leader checks first. */
+  staged?(argument: A): StagedFile;
   /** For the table of operations: the names of what argument and result hold, and what it does. */
   readonly meaning: string;
   /**
@@ -47,7 +59,10 @@ export interface Operation<A, R, F extends Form = Form> {
 
 /** What has to be said of an operation. */
 export interface OperationPlan<A, R>
-  extends Pick<Operation<A, R>, 'about' | 'argument' | 'takes' | 'result' | 'since' | 'meaning'> {
+  extends Pick<
+    Operation<A, R>,
+    'about' | 'argument' | 'ignoresArgument' | 'staged' | 'takes' | 'result' | 'since' | 'meaning'
+  > {
   /** Left out for what never takes space. */
   readonly grows?: boolean | ((argument: Buffer) => boolean);
   readonly needs: Needs<A>;

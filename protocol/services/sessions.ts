@@ -1,4 +1,5 @@
 /** Sessions: what a client has at the cluster, and with which all goes that it holds. Opened and ended by entries of `c`. */
+import { identifier, ranged } from '../bounds.js';
 import { flag, list, named, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, limited } from '../metric.js';
@@ -34,7 +35,7 @@ export const SESSIONS = {
       since: 1,
       // Nodes keep each other's newest values: nobody else may pass for the cache of one.
       needs: ([name], of) => (of === OF_CACHE && nodeOfCache(name) !== undefined ? OPERATE : NOTHING),
-      argument: tuple(client, u32),
+      argument: tuple(client, ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max)),
       takes: 'open takes the name of a client and a TTL in milliseconds',
       result: session,
       meaning:
@@ -44,7 +45,7 @@ export const SESSIONS = {
     'session.close': command(2, {
       since: 1,
       needs: ([session]) => [{ session }],
-      argument: tuple(u53),
+      argument: tuple(identifier('session', u53)),
       takes: 'close takes the id of a session',
       result: flag,
       meaning: "`[session]`: ends it, the sender's own or another. False when it had ended before.",

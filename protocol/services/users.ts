@@ -2,7 +2,8 @@
  * Users: programs and people who may come in without the certificate of a node, and what each of them may do. Their secrets are known to nobody else: what is
  * kept is the SHA-256 of each.
  */
-import { bytes, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
+import { clamped, opaque, ranged } from '../bounds.js';
+import { flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
 import { KINDS, LEVELS, OPERATE, type Right, rightsText } from '../rights.js';
@@ -13,7 +14,8 @@ const limits = {
   users_max: limit(10_000, 'Users.'),
   rights_max: limit(64, 'Rights of one user.'),
   secrets_max: limit(2, 'Secrets of one user: the new one works before the old one ends.'),
-  user_rows_max: limit(1000, 'Rows of one answer to `user.list`.'),
+  user_rows_max: limit(1000, 'Rows of one response to `user.list` or `user.page`.'),
+  user_ttl_ms_max: limit(2 ** 52, 'Longest `ttl_ms` of a user. Leaves room to add the cluster time.'),
 };
 
 /** Bytes of the hash of a secret. */
@@ -27,6 +29,12 @@ const right = tuple(
 );
 
 export const RIGHTS = list(right, limits.rights_max.value);
+
+const most = clamped('most', u32, limits.user_rows_max.value);
+const USER_ROWS = list(
+  tuple(named('name', name), named('rights', RIGHTS), named('secrets', u32), named('ms left, or 0', u53)),
+  limits.user_rows_max.value,
+);
 
 /** A right as it travels. */
 export type PackedRight = readonly [level: Right['level'], kind: Right['kind'], names: string];
@@ -47,7 +55,13 @@ export const USERS = {
       since: 3,
       needs: OPERATE,
       grows: true,
-      argument: tuple(name, orNull(RIGHTS), u32, orNull(bytes(SECRET_HASH_BYTES)), u53),
+      argument: tuple(
+        name,
+        orNull(RIGHTS),
+        clamped('secrets', u32, limits.secrets_max.value),
+        orNull(opaque('hash', SECRET_HASH_BYTES)),
+        ranged('ttl_ms', u53, 0, limits.user_ttl_ms_max.value),
+      ),
       result: tuple(named('rights', RIGHTS), named('secrets', u32)),
       meaning:
         '`[name, rights or nil, secrets that stay, SHA-256 of a new secret or nil, ttl_ms]`: makes a user, or changes one. Nil leaves the rights as they are. So many of the newest secrets stay. After `ttl_ms` > 0 the user is gone.',
@@ -68,13 +82,19 @@ export const USERS = {
     'user.list': read(130, {
       since: 3,
       needs: OPERATE,
-      argument: tuple(name, u32),
-      result: list(
-        tuple(named('name', name), named('rights', RIGHTS), named('secrets', u32), named('ms left, or 0', u53)),
-        limits.user_rows_max.value,
-      ),
-      meaning: '`[name after which to begin, most]`: users by name, and what each may do.',
+      argument: tuple(name, most),
+      result: USER_ROWS,
+      meaning:
+        '`[name after which to begin, most]`: users by name, and what each may do. Returns fewer than `most` if they do not fit one response: only an empty list marks the end.',
       text: () => 'user.list',
+    }),
+    'user.page': read(131, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(name, most),
+      result: tuple(USER_ROWS, named('more', flag)),
+      meaning: '`[name after which to begin, most]` -> `[rows of user.list, whether more users follow]`.',
+      text: () => 'user.page',
     }),
   },
 } as const;

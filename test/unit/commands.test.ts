@@ -2,12 +2,13 @@
 import { expect } from 'chai';
 import type { Replica } from '../../node/replicas/replica.js';
 import { Commands } from '../../node/requests/commands.js';
+import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { TAKE } from '../../protocol/services/cache.js';
 import { GroupsWorld, Listener } from './groups-world.js';
-import { bodyOf, envelopeOf } from './replica.js';
+import { answer, bodyOf, envelopeOf } from './replica.js';
 
 const BODY = Buffer.from([1]);
 
@@ -84,6 +85,20 @@ describe('commands on their way into a log', () => {
     expect(said(of)).to.equal(code);
     expect(client.failure(of)?.definite, 'it did not happen').to.equal(true);
   }
+
+  it('are replaced by a lane.void if they are out of range, so that the commands behind them run', () => {
+    const session = world.open('n2');
+    world.pass(200);
+    const schedule = (lane: number, priority: number, cron: string) =>
+      send(session, lane, 'queue.schedule', ['a', BODY, priority, cron, '', cron === '' ? 1000 : 0, false]);
+    const sent = [enqueue(session, 1), schedule(2, 10, ''), schedule(3, 4, '0 0 30 2 *'), enqueue(session, 4)];
+    const retries = [schedule(2, 10, ''), schedule(1, 10, '')];
+    world.pass(200);
+    expect(sent.map(said)).to.deep.equal([1, 'INVALID', 'INVALID', 2]);
+    expect(retries.map(said), 'a command that has run keeps its response').to.deep.equal(['INVALID', 1]);
+    const schedules = OPERATIONS['queue.schedules'].number;
+    expect(answer(world.replica('n1', 's0').machine.read(schedules, encode(['', 10])))).to.deep.equal([]);
+  });
 
   it('run, and are answered', () => {
     const session = world.open('n2');
@@ -204,8 +219,8 @@ describe('commands on their way into a log', () => {
       const sentUntilFull = (body: Buffer) => {
         const envelope = encodeEnvelope({
           ...{ group: 's0', session, lane: 1, confirmed: 0, deadline_ms: 5000, name: '', fence: '', principal: '' },
-          operation: OPERATIONS['queue.size'].number,
-          body,
+          operation: OPERATIONS['queue.enqueue'].number,
+          body: encode([body]),
         });
         let sent = 0;
         while (client.answers.length === 0 && sent < 1_000_000)

@@ -20,6 +20,11 @@ const SENDERS: Record<Sender, string> = {
 /** Which group serves the operations of a service. */
 const HOMES: Record<ServiceDeclaration['home'], string> = { c: '`c`', shard: 'shard', any: 'any' };
 
+const TYPES_BY_MAX = new Map([
+  [0xffff_ffff, 'u32'],
+  [Number.MAX_SAFE_INTEGER, 'u53'],
+]);
+
 /** An example on the page: the array as written, and the bytes beneath it. */
 export interface Example {
   readonly array: string;
@@ -90,10 +95,36 @@ function envelope(inside: string): string {
 function operations(): string {
   const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
     Object.entries(operations).map(([name, { number, form, argument, result, meaning }]) =>
-      row(code(name), number, form, HOMES[home], code(argument.holds), code(result.holds), meaning),
+      row(code(name), number, form, HOMES[home], code(withBounds(argument)), code(result.holds), meaning),
     ),
   );
   return [table('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
+}
+
+/** The type of an argument, with the name and range of each number and encoded value. */
+function withBounds({ holds, shape, bound }: Field<unknown>): string {
+  if (bound?.kind === 'value') {
+    const rule = bound.decoded_max > 0 ? ` (valid MessagePack if at most ${bound.decoded_max})` : '';
+    return holds === bound.name ? holds : `${bound.name}: ${holds}${rule}`;
+  }
+  if (bound !== undefined) {
+    const { name, min, max, note } = bound;
+    const type = TYPES_BY_MAX.get(max);
+    const range = min === 0 && type !== undefined ? type : `${min} to ${max}`;
+    return `${name}: ${shape?.kind === 'text' ? 'text of ' : ''}${range}${note ? ` (${note})` : ''}`;
+  }
+  switch (shape?.kind) {
+    case 'orNull':
+      return `${withBounds(shape.field)} or null`;
+    case 'either':
+      return shape.items.map(withBounds).join(' or ');
+    case 'list':
+      return `list of ${withBounds(shape.item)}, up to ${shape.max}`;
+    case 'tuple':
+      return `[${shape.items.map(withBounds).join(', ')}]`;
+    default:
+      return holds;
+  }
 }
 
 function messages(inside: string): string {

@@ -1,6 +1,8 @@
 /** Adds local nodes to the cluster, and removes nodes from it. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isAddress } from '../../protocol/address.js';
+import { listMembers } from '../../protocol/client/listings.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
@@ -58,14 +60,11 @@ interface MapView {
 
 async function mapOf(cluster: Cluster, call: Call): Promise<MapView> {
   const options = call.asking(undefined);
-  const [members, shards] = await Promise.all([
-    cluster.read('member.list', [], options),
-    cluster.read('shard.map', [], options),
-  ]);
+  const [members, shards] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
   const rows = shards.value as ResultOf<'shard.map'>;
   const ofNode = (node: string) => rows.filter(([, replicas]) => replicas.includes(node));
   return {
-    members: new Map((members.value as ResultOf<'member.list'>).map(([id, , , state]) => [id, state])),
+    members: new Map(members.rows.map(([id, , , state]) => [id, state])),
     replicas: (node) => ofNode(node).length,
     moved: (node) => ofNode(node).filter(([, , , , settled]) => settled).length,
   };

@@ -1,4 +1,5 @@
 /** The words about users: programs and people that come from other machines, and what each of them may do. */
+import { listUsers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { type Right, readRights, rightsText } from '../../protocol/rights.js';
@@ -10,7 +11,6 @@ import { row } from './row.js';
 
 /** Both secrets stay. */
 const BOTH = USERS.limits.secrets_max.value;
-const ROWS_MAX = USERS.limits.user_rows_max.value;
 
 export const USER_WORDS = {
   users: row({
@@ -24,22 +24,16 @@ export const USER_WORDS = {
     examples: ['users'],
     shown: 'rows',
     async run(_, call) {
-      const cluster = await call.cluster();
-      const rows: UserRow[] = [];
-      for (;;) {
-        const after = rows.at(-1)?.user ?? '';
-        const receipt = await cluster.read('user.list', [after, ROWS_MAX], call.asking(call.node));
-        const found = receipt.value as ResultOf<'user.list'>;
-        rows.push(
-          ...found.map(([user, may, secrets, left]) => ({
-            user,
-            may: mayText(unpackRights(may)),
-            secrets,
-            left: left || null,
-          })),
-        );
-        if (found.length < ROWS_MAX) return answerOf(receipt, rows);
-      }
+      const { rows, receipt } = await listUsers(await call.cluster(), '', call.asking(call.node));
+      return answerOf<UserRow[]>(
+        receipt,
+        rows.map(([user, may, secrets, left]) => ({
+          user,
+          may: mayText(unpackRights(may)),
+          secrets,
+          left: left || null,
+        })),
+      );
     },
   }),
   user: row({

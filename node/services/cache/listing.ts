@@ -5,6 +5,7 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { CACHE, KEY, OWNED } from '../../../protocol/services/cache.js';
 import { beginningOf, fitsGlob } from '../glob.js';
 import { type Notices, type Outcome, refusal, result } from '../machine.js';
+import { Page } from '../paging.js';
 import { NULL_VALUE } from '../values.js';
 import { hasToGive, kept, readAsked } from './asked.js';
 import { holdOf, type Line, RECALL } from './rows.js';
@@ -60,36 +61,46 @@ export class Listing {
       owner > 0 ? [] : (line?.holds ?? []).map(({ session }) => session).slice(0, CACHE.limits.sharers_max.value);
     const bytes = this.state.entries.valueOf(key)?.length ?? 0;
     const left_ms = expires === 0 ? 0 : Math.max(1, expires - date);
-    const version = this.state.entries.versionOf(key);
+    const version = reported(this.state.entries.versionOf(key));
     return result(encode([version, stateOf(line), owner, backup, sharers, waiting.length, bytes, left_ms]));
   }
 
   /** `line.list` */
   list([glob, after, limit]: ArgumentOf<'line.list'>): Outcome {
-    const rows: unknown[] = [];
-    const most = Math.min(limit, CACHE.limits.lines_per_command_max.value);
+    const page = new Page(Math.min(limit, CACHE.limits.lines_per_command_max.value));
     const beginning = beginningOf(glob);
     for (const [key, { version }] of this.state.entries.behind(after, beginning)) {
-      if (rows.length >= most || !key.startsWith(beginning)) break;
+      if (page.isFull || !key.startsWith(beginning)) break;
       if (glob !== '' && !fitsGlob(key, glob)) continue;
       const line = this.state.lines.get(key);
       const { owner = 0, waiting = [] } = line ?? {};
-      rows.push([key, version, stateOf(line), owner, owner > 0 ? 0 : (line?.holds.length ?? 0), waiting.length]);
+      page.add([
+        key,
+        reported(version),
+        stateOf(line),
+        owner,
+        owner > 0 ? 0 : (line?.holds.length ?? 0),
+        waiting.length,
+      ]);
     }
-    return result(encode(rows));
+    return result(encode(page.rows));
   }
 
   /** `line.keys` */
   keys([prefix, after, limit]: ArgumentOf<'line.keys'>): Outcome {
-    const rows: [string, boolean | null][] = [];
-    const most = Math.min(limit, CACHE.limits.lines_per_command_max.value);
+    const page = new Page(Math.min(limit, CACHE.limits.lines_per_command_max.value));
     for (const [key, { place }] of this.state.entries.behind(after, prefix)) {
-      if (rows.length >= most || !key.startsWith(prefix)) break;
+      if (page.isFull || !key.startsWith(prefix)) break;
       const isOwned = (this.state.lines.get(key)?.owner ?? 0) > 0;
-      rows.push([key, isOwned ? null : place > 0]);
+      page.add([key, isOwned ? null : place > 0]);
     }
-    return result(encode(rows));
+    return result(encode(page.rows));
   }
+}
+
+/** Rows that release 0.2.0 wrote can hold a version above 2^53 - 1, which clients reject. */
+function reported(version: number): number {
+  return Math.min(version, Number.MAX_SAFE_INTEGER);
 }
 
 function stateOf(line: Line | undefined): number {

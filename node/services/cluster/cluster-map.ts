@@ -9,6 +9,7 @@ import { CLUSTER } from '../../../protocol/services/cluster.js';
 import type { Housekeeping } from '../entry.js';
 import { stringKey } from '../keys.js';
 import { type Handlers, type Holdings, type Position, refusal, result, type Service } from '../machine.js';
+import { allOrTooBig, pageOf } from '../paging.js';
 import type { RowForm } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -53,7 +54,13 @@ export class ClusterMap implements Service<typeof CLUSTER> {
     },
     'member.leave': ([id], _command, { index }) =>
       this.membership.leave(id, index) ?? result(encode(this.member(id)?.state)),
-    'member.list': () => result(encode([...this.membership.all()].map(listed))),
+    'member.list': () =>
+      allOrTooBig([...this.membership.all()].map(listed), Number.POSITIVE_INFINITY, 'use member.page'),
+    'member.page': ([after, most]) => {
+      const members = [...this.membership.all()].filter(({ id }) => id > after);
+      const { rows, hasMore } = pageOf(members.map(listed), most);
+      return result(encode([rows, hasMore]));
+    },
     'shard.map': () => result(encode([...this.placements()].map(mapped))),
   };
 

@@ -18,6 +18,7 @@ import {
   result,
   type Service,
 } from '../machine.js';
+import { Page } from '../paging.js';
 import { numberRow } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -54,7 +55,7 @@ export const FILE_LIMITS: FileLimits = {
   staged_ms: FILES.limits.staged_ms_max.value,
 };
 
-/** Bytes of paths and node names in one answer to `file.list`, so that the whole answer fits a frame. */
+/** Bytes of paths and node names after which a `file.list` page ends. Fenced reads in old logs depend on it. */
 const LIST_BYTES_MAX = 700_000;
 /** An entry comes at least this often, as a share of the time in which a file has to be put. */
 const QUIET_SHARE = 1 / 4;
@@ -368,18 +369,17 @@ export class Files implements Service<typeof FILES> {
   }
 
   private list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number): Outcome {
-    const files: unknown[] = [];
-    const most = Math.min(limit, FILES.limits.files_per_list_max.value);
+    const page = new Page(Math.min(limit, FILES.limits.files_per_list_max.value));
     let bytes = 0;
     for (const [path, { versions, removed }] of this.rows.scan(after < prefix ? prefix : after)) {
-      if (files.length >= most || bytes > LIST_BYTES_MAX || !path.startsWith(prefix)) break;
+      if (page.isFull || bytes > LIST_BYTES_MAX || !path.startsWith(prefix)) break;
       const [newest] = versions;
       if (path === after || removed > 0 || newest === undefined) continue;
       const nodes = this.nodesWith(newest);
-      files.push([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.date, now), nodes]);
+      page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.date, now), nodes]);
       bytes += Buffer.byteLength(path) + nodes.join(' ').length;
     }
-    return result(encode(files));
+    return result(encode(page.rows));
   }
 
   private history([path]: ArgumentOf<'file.versions'>, now: number): Outcome {

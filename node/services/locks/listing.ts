@@ -4,10 +4,11 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { LOCKS } from '../../../protocol/services/locks.js';
 import { beginningOf, fitsGlob } from '../glob.js';
 import { type Outcome, result } from '../machine.js';
+import { Page } from '../paging.js';
 import { NULL_VALUE } from '../values.js';
-import { CONFLICTS, type Mode } from './modes.js';
+import { CONFLICTS, EXCLUSIVE, type Mode } from './modes.js';
 import type { ClientOf } from './refusals.js';
-import { type Hold, holdsAgainst, type Item, isConversion, type Lock, modeOf } from './rows.js';
+import { type Hold, holdOf, holdsAgainst, type Item, isConversion, type Lock, modeOf } from './rows.js';
 import type { LockState } from './state.js';
 
 const ROWS_MAX = LOCKS.limits.lock_rows_max.value;
@@ -74,32 +75,32 @@ export class Listing {
 
   /** `lock.list`: locks by name, those behind `after`. '' as a pattern means all, like '*'. */
   list([glob, session, limit, after]: readonly [string, number, number, string?]): Outcome {
-    const rows: unknown[] = [];
-    const rows_max = Math.min(limit, ROWS_MAX);
+    const page = new Page(Math.min(limit, ROWS_MAX));
     for (const lock of session > 0 ? this.heldBy(session) : this.beginningWith(beginningOf(glob), after)) {
-      if (rows.length >= rows_max) break;
+      if (page.isFull) break;
       if (after !== undefined && lock.name <= after) continue;
-      if (glob === '' || fitsGlob(lock.name, glob)) rows.push(lockRow(lock));
+      if (glob === '' || fitsGlob(lock.name, glob)) page.add(lockRow(lock));
     }
-    return result(encode(rows));
+    return result(encode(page.rows));
   }
 
   /** `lock.waits`: who waits for whom, by the waiting session. A request without a conflicting holder waits for the last conflicting request before it. */
   waits([limit, skip = 0]: readonly [number, number?]): Outcome {
-    const rows: unknown[] = [];
-    const end = skip + Math.min(limit, ROWS_MAX);
-    let found = 0;
+    const page = new Page(Math.min(limit, ROWS_MAX));
+    let toSkip = skip;
     for (const [, { session, owner, items }] of this.state.requests.scan()) {
       for (const item of items) {
-        if (found >= end) return result(encode(rows));
+        if (page.isFull) return result(encode(page.rows));
         if (item.covered) continue;
-        for (const { other, held } of inTheWayOf(item, end - found)) {
-          if (found++ < skip) continue;
-          rows.push([session, owner.number, item.mode, other.session, other.number, item.lock.name, held]);
-        }
+        // Waiters times holders can be billions of rows, so skipped rows are counted and never built.
+        const count = countInTheWayOf(item);
+        if (count > toSkip)
+          for (const { other, held } of inTheWayOf(item, toSkip + ROWS_MAX).slice(toSkip))
+            page.add([session, owner.number, item.mode, other.session, other.number, item.lock.name, held]);
+        toSkip = Math.max(0, toSkip - count);
       }
     }
-    return result(encode(rows));
+    return result(encode(page.rows));
   }
 
   /** `lock.fence`: whether the lock is held with that token. */
@@ -162,6 +163,12 @@ function lockRow(lock: Lock): unknown {
     if (sessions.at(-1) !== owner.session) sessions.push(owner.session);
   }
   return [name, token, modeOf(lock), holds.length, queue?.size ?? 0, sessions];
+}
+
+function countInTheWayOf(item: Item): number {
+  const { lock, mode, request } = item;
+  const holders = mode === EXCLUSIVE ? lock.holds.length - (holdOf(lock, request.owner) === undefined ? 0 : 1) : 0;
+  return holders || inTheWayOf(item, 1).length;
 }
 
 function inTheWayOf(item: Item, count_max: number) {

@@ -3,8 +3,9 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { MESSAGE_STATES, QUEUES } from '../../../protocol/services/queues.js';
 import { fitsGlob } from '../glob.js';
 import { compareStrings } from '../keys.js';
-import type { Instant } from '../machine.js';
+import type { Instant, Outcome } from '../machine.js';
 import { failuresOf } from '../messages/states.js';
+import { allOrTooBig, Page } from '../paging.js';
 import type { Waiters } from '../waiters.js';
 import type { Schedules } from './schedules.js';
 import { ITS_TURN, SHOWN, type Stock, shownState } from './stock.js';
@@ -17,14 +18,14 @@ const ALL = MESSAGE_STATES.reduce((states, state) => states | SHOWN[state], 0);
 /** [[id, state, body, deliveries, failures, ms until its state changes, reason, priority]...]. */
 export function look(stock: Stock, queue: string, argument: ArgumentOf<'queue.look'>, now: Instant): unknown[] {
   const [state, from, id, most] = argument;
-  const rows: unknown[] = [];
+  const page = new Page(Math.min(most, ROWS_MAX));
   let bytes = 0;
   for (const [spot, priority] of stock.messages.find(queue)?.behind(from, id, state === '' ? ALL : SHOWN[state]) ??
     []) {
     const { chunk } = spot;
     // Bodies come back from the state store by the chunk, and that takes time from everybody.
-    bytes += chunk.away ? chunk.bytes : chunk.lengthAt(spot.slot);
-    if (rows.length >= Math.min(most, ROWS_MAX) || (rows.length > 0 && bytes > ANSWER_BYTES_MAX)) break;
+    bytes += chunk.away && !isLogged(now) ? chunk.bytes : chunk.lengthAt(spot.slot);
+    if (page.isFull || (page.rows.length > 0 && bytes > ANSWER_BYTES_MAX)) break;
     const body = spot.backlog.bodyOf(chunk, spot.slot);
     const { word, due } = chunk.fateOf(spot.slot);
     const shown = shownState(word);
@@ -32,9 +33,9 @@ export function look(stock: Stock, queue: string, argument: ArgumentOf<'queue.lo
       shown === 'ready' || due === ITS_TURN ? 0 : Math.max(0, due - (shown === 'taken' ? now.time : now.date));
     const reason = stock.ends.reasonOf(queue, spot.id);
     const deliveries = stock.deliveriesOf(queue, spot.id, word);
-    rows.push([spot.id, shown, body, deliveries, failuresOf(word), left_ms, reason, priority]);
+    page.add([spot.id, shown, body, deliveries, failuresOf(word), left_ms, reason, priority]);
   }
-  return rows;
+  return page.rows;
 }
 
 /** A queue as it is now. */
@@ -68,20 +69,28 @@ function workersOf(stock: Stock, waiters: Waiters, name: string): number[] {
 }
 
 /** [[name, ready, delayed, taken, dead, age of the oldest that is ready, workers, settings]...] by name. */
-export function list(stock: Stock, waiters: Waiters, argument: ArgumentOf<'queue.list'>, time: number): unknown[] {
+export function list(stock: Stock, waiters: Waiters, argument: ArgumentOf<'queue.list'>, now: Instant): unknown[] {
   const [glob, after, most] = argument;
   const names = new Set([...waiters.names(), ...stock.settings.names()]);
   for (const { name } of stock.messages.filled()) names.add(name);
   const wanted = [...names]
     .filter((name) => name > after && (glob === '' || fitsGlob(name, glob)))
     .sort(compareStrings);
-  return wanted.slice(0, Math.min(most, ROWS_MAX)).map((name) => [name, ...rowOf(stock, waiters, name, time)]);
+  const page = new Page(Math.min(most, ROWS_MAX));
+  for (const name of wanted) if (page.isFull || !page.add([name, ...rowOf(stock, waiters, name, now)])) break;
+  return page.rows;
+}
+
+/** `queue.stacks`. Clients match stacks to ids by position, so a partial response would mislead them. */
+export function stacks(stock: Stock, queue: string, [ids]: ArgumentOf<'queue.stacks'>): Outcome {
+  const found = ids.map((id) => stock.ends.stackOf(queue, id));
+  return allOrTooBig(found, ids.length, 'request fewer stacks at a time');
 }
 
 /** [ready, delayed, taken, dead, age of the oldest that is ready, workers, settings] of one queue. */
-export function rowOf(stock: Stock, waiters: Waiters, name: string, time: number): unknown[] {
+export function rowOf(stock: Stock, waiters: Waiters, name: string, now: Instant): unknown[] {
   const counts = MESSAGE_STATES.map((state) => stock.count(name, SHOWN[state]));
-  const age = stock.messages.find(name)?.age(time) ?? 0;
+  const age = isLogged(now) ? 0 : (stock.messages.find(name)?.age(now.time) ?? 0);
   return [...counts, age, workersOf(stock, waiters, name).length, stock.settings.of(name)];
 }
 
@@ -92,12 +101,20 @@ export function schedulesIn(
   [after, most]: ArgumentOf<'queue.schedules'>,
   date: number,
 ): unknown[] {
-  const rows: unknown[] = [];
+  const page = new Page(Math.min(most, ROWS_MAX));
   let size = 0;
   for (const [name, { body, priority, cron, timezone, every_ms, skips }, left_ms] of schedules.of(queue, after, date)) {
     size += body.length;
-    if (rows.length >= Math.min(most, ROWS_MAX) || (rows.length > 0 && size > ANSWER_BYTES_MAX)) break;
-    rows.push([name, body, priority, cron, timezone, every_ms, skips, left_ms]);
+    if (page.isFull || (page.rows.length > 0 && size > ANSWER_BYTES_MAX)) break;
+    page.add([name, body, priority, cron, timezone, every_ms, skips, left_ms]);
   }
-  return rows;
+  return page.rows;
+}
+
+/**
+ * True for a fenced read, which runs as a log entry. Its response is stored in a row, so it must not depend on what
+ * only this replica knows: which bodies are in memory, and since when.
+ */
+function isLogged(now: Instant): boolean {
+  return 'index' in now;
 }

@@ -48,7 +48,7 @@ import {
 import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
 import { QueueCounts } from './counts.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
-import { ANSWER_BYTES_MAX, list, look, type QueueView, rowOf, schedulesIn, view } from './listing.js';
+import { ANSWER_BYTES_MAX, list, look, type QueueView, rowOf, schedulesIn, stacks, view } from './listing.js';
 import { FORMS, type Loan, Loans, type Request } from './loans.js';
 import { type Order, Orders } from './orders.js';
 import type { Choice } from './returned.js';
@@ -128,10 +128,10 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.set': this.on((argument, order) => this.orders.set(argument, order)),
     'queue.size': about((_, queue) => result(writeInteger(this.messages.find(queue)?.ready ?? 0))),
     'queue.look': about((argument, queue, now) => result(encode(look(this.stock, queue, argument, now)))),
-    'queue.list': (argument, _asked, { time }) => result(encode(list(this.stock, this.waiters, argument, time))),
-    'queue.find': about((_, queue, { time }) => {
+    'queue.list': (argument, _asked, now) => result(encode(list(this.stock, this.waiters, argument, now))),
+    'queue.find': about((_, queue, now) => {
       const { events, rates } = this.stock;
-      return result(encode([...rowOf(this.stock, this.waiters, queue, time), events.keptBy(queue), rates.of(queue)]));
+      return result(encode([...rowOf(this.stock, this.waiters, queue, now), events.keptBy(queue), rates.of(queue)]));
     }),
     'queue.recall': about(([id], queue, { date }) => this.stock.events.find(queue, id, date)),
     'queue.keep': this.on((argument, order) => this.orders.keep(argument, order)),
@@ -146,7 +146,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     ),
     'queue.listen': (argument, command, at, effects) =>
       this.stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
-    'queue.stacks': about(([ids], queue) => result(encode(ids.map((id) => this.stock.ends.stackOf(queue, id))))),
+    'queue.stacks': about((argument, queue) => stacks(this.stock, queue, argument)),
   };
 
   /** `messages`: an empty store for the messages of all queues. */

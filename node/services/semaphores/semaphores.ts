@@ -24,6 +24,7 @@ import {
   type Service,
   TOO_MANY_PENDING,
 } from '../machine.js';
+import { Page } from '../paging.js';
 import { numberRow, type RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -107,12 +108,11 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
   private find(name: string): Outcome {
     const row = this.rows.get(name);
     if (row === undefined) return result(NULL_VALUE);
-    const holders: unknown[] = [];
+    const holders = new Page(LOCKS.limits.lock_rows_max.value);
     for (const [[of, session, owner], permits] of this.holders.scan([name, 0, 0])) {
-      if (of !== name || holders.length === LOCKS.limits.lock_rows_max.value) break;
-      holders.push([session, this.clientOf(session), owner, permits]);
+      if (of !== name || !holders.add([session, this.clientOf(session), owner, permits])) break;
     }
-    return result(encode([row.limit, free(row), holders, this.waiters.lengthOf(name)]));
+    return result(encode([row.limit, free(row), holders.rows, this.waiters.lengthOf(name)]));
   }
 
   abandon(commands: readonly CommandId[], _at: Position, effects: Effects): void {

@@ -1,7 +1,7 @@
 /** The users of the cluster, kept by `c`, of which every node has a replica: so each knows them without asking. */
 import { timingSafeEqual } from 'node:crypto';
 import { encode } from '../../../protocol/codec.js';
-import { bytes, list, tuple, u53 } from '../../../protocol/fields.js';
+import { bytes, type Field, list, tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { isPrintable } from '../../../protocol/printable.js';
 import type { Right } from '../../../protocol/rights.js';
@@ -18,6 +18,7 @@ import {
   result,
   type Service,
 } from '../machine.js';
+import { Page } from '../paging.js';
 import type { RowForm } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -34,13 +35,18 @@ export interface User {
 /** Limits that a test may turn down. */
 export type UserLimits = ValuesOf<typeof USERS.limits>;
 
-const ROW = tuple(RIGHTS, list(bytes(SECRET_HASH_BYTES), USERS.limits.secrets_max.value), u53);
+/** Release 0.2.0 stored `time + ttl_ms` even if the sum exceeded 2^53 - 1. */
+const END: Field<number> = {
+  holds: u53.holds,
+  check: (value) => u53.check(typeof value === 'number' ? saturate(value) : value),
+};
+const ROW = tuple(RIGHTS, list(bytes(SECRET_HASH_BYTES), USERS.limits.secrets_max.value), END);
 const USER_ROW: RowForm<string, User> = {
   since: 4,
   pack: ({ rights, secrets, ends }) => [packRights(rights), secrets, ends],
   unpack(packed) {
     const [rights, secrets, ends] = ROW.check(packed);
-    return { rights: unpackRights(rights), secrets: secrets.map((hash) => Buffer.from(hash)), ends };
+    return { rights: unpackRights(rights), secrets: secrets.map((hash) => Buffer.from(hash)), ends: saturate(ends) };
   },
 };
 
@@ -56,7 +62,11 @@ export class Users implements Service<typeof USERS> {
   readonly handlers: Handlers<typeof USERS> = {
     'user.set': (argument, _command, at) => this.set(argument, at),
     'user.remove': ([name]) => this.remove(name),
-    'user.list': (argument, _command, { time }) => this.list(argument, time),
+    'user.list': (argument, _command, { time }) => result(encode(this.list(argument, time).rows)),
+    'user.page': (argument, _command, { time }) => {
+      const { rows, hasMore } = this.list(argument, time);
+      return result(encode([rows, hasMore]));
+    },
   };
 
   constructor(tables: Tables, limits: UserLimits = valuesOf(USERS.limits)) {
@@ -87,14 +97,13 @@ export class Users implements Service<typeof USERS> {
     return result(encode(isGone ? name : null));
   }
 
-  private list([after, most]: ArgumentOf<'user.list'>, time: number): Outcome {
-    const rows: unknown[] = [];
+  private list([after, most]: ArgumentOf<'user.list'>, time: number): Page {
+    const page = new Page(Math.min(most, this.limits.user_rows_max));
     for (const [name, { rights, secrets, ends }] of this.table.scan(after)) {
-      if (rows.length >= Math.min(most, this.limits.user_rows_max)) break;
-      if (name !== after)
-        rows.push([name, packRights(rights), secrets.length, ends === 0 ? 0 : Math.max(1, ends - time)]);
+      if (name === after) continue;
+      if (!page.add([name, packRights(rights), secrets.length, ends === 0 ? 0 : Math.max(1, ends - time)])) break;
     }
-    return result(encode(rows));
+    return page;
   }
 
   advance({ time }: Position): void {
@@ -122,8 +131,12 @@ export class Users implements Service<typeof USERS> {
       return refusal('USER_LIMIT', `the cluster has the ${this.limits.users_max} users that it may`);
     const kept = known?.secrets.slice(0, stay) ?? [];
     const secrets = [...(hash === null ? [] : [Buffer.from(hash)]), ...kept].slice(0, this.limits.secrets_max);
-    this.table.put(name, { rights, secrets, ends: ttl_ms === 0 ? 0 : at.time + ttl_ms });
+    this.table.put(name, { rights, secrets, ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
     this.restored();
     return result(encode([packRights(rights), secrets.length]));
   }
+}
+
+function saturate(time: number): number {
+  return Math.min(time, Number.MAX_SAFE_INTEGER);
 }

@@ -47,7 +47,8 @@ export async function schedulesOf<Job>(
 ): Promise<Schedule<Job>[]> {
   const all: Schedule<Job>[] = [];
   for (;;) {
-    const after = all.at(-1)?.name ?? '';
+    // Release 0.2.0 accepted a schedule with an empty name, and '' as a cursor would restart the listing.
+    const after = all.length === 0 ? '' : all.at(-1)?.name || '\0';
     const page = await connection.askAt(place, 'queue.schedules', [after, PAGE], options, valueIn<Listed>);
     if (page.length === 0) return all;
     all.push(...page.map(scheduleOf<Job>));

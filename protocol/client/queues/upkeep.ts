@@ -143,6 +143,9 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
   }
 }
 
+/** This many stacks of the maximum length fit one response. */
+const STACKS_PAGE = 170;
+
 /** Where the errors arose after which these messages were dead, '' where nobody has said so. `read` asks for some of them. */
 export async function stacksOf(
   ids: readonly number[],
@@ -150,7 +153,8 @@ export async function stacksOf(
 ): Promise<string[]> {
   const stacks: string[] = [];
   try {
-    for (let at = 0; at < ids.length; at += PAGE) stacks.push(...(await read([ids.slice(at, at + PAGE)])));
+    for (let at = 0; at < ids.length; at += STACKS_PAGE)
+      stacks.push(...(await read([ids.slice(at, at + STACKS_PAGE)])));
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
   }

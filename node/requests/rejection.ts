@@ -1,0 +1,38 @@
+/**
+ * Rejects a command without proposing it, and still consumes its sequence number: a `lane.void` is proposed in its
+ * place. A plain `failure` would leave a gap in the lane, and clients retry acknowledgements and releases for ever.
+ */
+import { decode, encode } from '../../protocol/codec.js';
+import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
+import type { ConcordError } from '../../protocol/errors.js';
+import type { Message } from '../../protocol/messages.js';
+import { OPERATIONS, REFUSAL } from '../../protocol/operations.js';
+import { type Client, failureOf } from '../network/client.js';
+
+const VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
+
+/** The envelope of the `lane.void` that replaces a command. It keeps the fence, as any rejected command does. */
+export function encodeVoidFor(command: Envelope): Buffer {
+  return encodeEnvelope({ ...command, ...VOID });
+}
+
+/**
+ * Wraps `client` so that it receives `error` in place of VOID. Other responses pass unchanged: if an earlier leader has
+ * accepted the command, the `lane.void` returns the cached response.
+ */
+export function reportingVoidAs(client: Client, error: ConcordError): Client {
+  const { code, message, details } = failureOf(error);
+  const result = encode([code, message, details]);
+  const isVoided = (response: Message) =>
+    response.kind === 'reply' && !response.ok && REFUSAL.check(decode(response.result))[0] === 'VOID';
+  return {
+    number: client.number,
+    user: client.user,
+    answer: (response) => client.answer(isVoided(response) ? ({ ...response, result } as Message) : response),
+    letGo: () => client.letGo(),
+    inTurn: (begin) => client.inTurn(begin),
+    push: (pushed) => client.push(pushed),
+    trace: (correlation, traced) => client.trace(correlation, traced),
+    traced: (correlation) => client.traced(correlation),
+  };
+}

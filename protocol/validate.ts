@@ -1,0 +1,78 @@
+/** Checks the argument of a new request against the types and bounds that its operation declares (bounds.ts). */
+import { compileAccepts } from './accepts.js';
+import { decode } from './codec.js';
+import { ConcordError } from './errors.js';
+import { type Bound, type Field, FieldError } from './fields.js';
+import { OPERATIONS, operationOf } from './operations.js';
+
+const ACCEPTS = new Map(Object.values(OPERATIONS).map(({ number, argument }) => [number, compileAccepts(argument)]));
+
+/**
+ * The error for a request whose argument is malformed or out of range; undefined if the argument is valid or the
+ * operation is unknown. Must not be called during apply: committed entries can predate a bound.
+ */
+export function whyInvalid(number: number, body: Buffer): ConcordError | undefined {
+  if (ACCEPTS.get(number)?.(body)) return undefined;
+  const declared = operationOf(number);
+  if (declared === undefined || declared.operation.ignoresArgument) return undefined;
+  const { name, operation } = declared;
+  let argument: unknown;
+  try {
+    argument = operation.argument.check(decode(body));
+  } catch (error) {
+    const code = error instanceof FieldError ? error.code : undefined;
+    const message = `${name}: ${(error as Error).message}`;
+    return new ConcordError(code ?? 'INVALID', code === undefined ? (operation.takes ?? message) : message);
+  }
+  const violation = findViolation(operation.argument, argument);
+  return violation && new ConcordError(violation.code ?? 'INVALID', `${name}: ${violation.message}`);
+}
+
+/** The first bound that `value` violates. `value` must have passed the field's `check`. */
+export function findViolation({ shape, bound }: Field<unknown>, value: unknown): FieldError | undefined {
+  if (bound !== undefined) return checkBound(bound, value as number | string | Buffer);
+  switch (shape?.kind) {
+    case 'orNull':
+      return value === null ? undefined : findViolation(shape.field, value);
+    case 'either':
+      return findViolation(shape.items.find((item) => passes(item, value)) as Field<unknown>, value);
+    case 'list':
+    case 'tuple':
+      for (const [i, inside] of (value as unknown[]).entries()) {
+        const violation = findViolation(
+          shape.kind === 'list' ? shape.item : (shape.items[i] as Field<unknown>),
+          inside,
+        );
+        if (violation !== undefined) return violation;
+      }
+      return undefined;
+    default:
+      return undefined;
+  }
+}
+
+function checkBound(bound: Bound, value: number | string | Buffer): FieldError | undefined {
+  if (bound.kind === 'value') return checkEncoded(bound.name, bound.decoded_max, value as Buffer);
+  const { name, min, max, code } = bound;
+  const [size, unit] = typeof value === 'number' ? [value, ''] : [value.length, ' characters'];
+  if (size >= min && size <= max) return undefined;
+  return new FieldError(`${name} must be ${min} to ${max}${unit}, got ${size}`, code);
+}
+
+function checkEncoded(name: string, decoded_max: number, value: Buffer): FieldError | undefined {
+  try {
+    if (decoded_max > 0 && value.length <= decoded_max) decode(value);
+    return undefined;
+  } catch (error) {
+    return new FieldError(`${name} must be one MessagePack value without extensions (${(error as Error).message})`);
+  }
+}
+
+function passes(field: Field<unknown>, value: unknown): boolean {
+  try {
+    field.check(value);
+    return true;
+  } catch {
+    return false;
+  }
+}

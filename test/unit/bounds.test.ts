@@ -1,0 +1,160 @@
+/** The bounds that operations declare, and the validator that enforces them before proposal. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { FAILURES_MAX } from '../../node/services/messages/states.js';
+import { compileAccepts } from '../../protocol/accepts.js';
+import { decode, encode } from '../../protocol/codec.js';
+import { type Field, list, orNull, tuple, u32 } from '../../protocol/fields.js';
+import { LIMITS } from '../../protocol/limits.js';
+import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { QUEUES } from '../../protocol/services/queues.js';
+import { findViolation, whyInvalid } from '../../protocol/validate.js';
+
+const BODY = Buffer.from([1]);
+const HASH = Buffer.alloc(32);
+const U32_MAX = 0xffff_ffff;
+const U53_MAX = Number.MAX_SAFE_INTEGER;
+
+/** The types inside `field` that lack a bound. */
+function unbounded({ holds, shape, bound }: Field<unknown>): string[] {
+  switch (shape?.kind) {
+    case undefined:
+    case 'any':
+      return [holds];
+    case 'integer':
+    case 'bytes':
+      return bound === undefined ? [holds] : [];
+    case 'text':
+      return shape.max <= LIMITS.body_bytes_max ? [] : [holds];
+    case 'list':
+      return shape.max <= LIMITS.window_max ? unbounded(shape.item) : [holds];
+    case 'orNull':
+      return unbounded(shape.field);
+    case 'tuple':
+    case 'either':
+      return shape.items.flatMap(unbounded);
+    default:
+      return [];
+  }
+}
+
+/** Values of a field, mostly at the edges of its type and its bound, and sometimes just beyond. */
+function nearEdges({ shape, bound }: Field<unknown>): fc.Arbitrary<unknown> {
+  const edges = (...limits: number[]) =>
+    fc.constantFrom(1, ...[...limits, ...(bound?.kind === 'range' ? [bound.min, bound.max] : [])].flatMap(around));
+  const around = (limit: number) => [limit, limit, limit, Math.max(0, limit - 1), limit + 1];
+  switch (shape?.kind) {
+    case 'integer':
+      return edges(shape.min, shape.max);
+    case 'text':
+      return fc.tuple(fc.constantFrom('a', '€'), edges(0, shape.max)).map(([unit, length]) => unit.repeat(length));
+    case 'bytes':
+      return fc
+        .tuple(fc.constantFrom(1, 0xc1), edges(shape.min ?? 0, Math.min(shape.max, 300)))
+        .map(([fill, length]) => Buffer.alloc(length, fill));
+    case 'oneOf':
+      return fc.constantFrom(...shape.texts);
+    case 'orNull':
+      return fc.option(nearEdges(shape.field));
+    case 'list':
+      return fc.array(nearEdges(shape.item), { maxLength: 2 });
+    case 'tuple':
+      return fc.tuple(...shape.items.map(nearEdges));
+    case 'either':
+      return fc.oneof(...shape.items.map(nearEdges));
+    default:
+      return fc.boolean();
+  }
+}
+
+const verdict = (name: OperationName, argument: unknown) => whyInvalid(OPERATIONS[name].number, encode(argument));
+
+describe('declared bounds', () => {
+  it('cover every number, size and encoded value of every operation', () => {
+    const bare = Object.entries(OPERATIONS).flatMap(([name, { argument }]) =>
+      unbounded(argument).map((holds) => `${name}: ${holds}`),
+    );
+    expect(bare, 'declare these with a function of protocol/bounds.ts').to.deep.equal([]);
+    expect(unbounded(tuple(list(orNull(u32), 1)))).to.deep.equal(['u32']);
+  });
+
+  it('allow as many failures as a message can count', () => {
+    expect(QUEUES.limits.max_deliver_max.value).to.equal(FAILURES_MAX);
+  });
+
+  const rejected: readonly (readonly [OperationName, unknown, string, string?])[] = [
+    ['queue.schedule', ['a', BODY, 10, '', '', 1000, false], 'priority must be 0 to 9, got 10'],
+    ['queue.schedule', ['', BODY, 4, '', '', 1000, false], 'name must be 1 to 255 characters, got 0'],
+    ['queue.ack', [[], [['q', BODY, 0, 10]]], 'priority must be 0 to 9, got 10'],
+    ['queue.progress', [1, 1, Buffer.from([0xc1])], 'progress must be one MessagePack value'],
+    ['queue.progress', [1, 1, Buffer.alloc(0)], 'progress must be one MessagePack value'],
+    ['user.set', ['ann', [], 0, null, U53_MAX], 'ttl_ms must be 0 to'],
+    ['line.give', [['k', 1, 0, 0, [BODY, U53_MAX, 0, []]]], 'version must be 0 to'],
+    ['file.put', ['a', HASH, 2 ** 33, HASH, null, 0, [], null], 'size must be 0 to', 'TOO_BIG'],
+  ];
+  for (const [name, argument, message, code = 'INVALID'] of rejected)
+    it(`reject a new ${name} with "${message}", but not a committed one`, () => {
+      expect(verdict(name, argument)?.message).to.contain(`${name}: ${message}`);
+      expect(verdict(name, argument)?.code).to.equal(code);
+      expect(() => OPERATIONS[name].argument.check(argument)).to.not.throw();
+    });
+
+  it('keep the error codes of malformed arguments', () => {
+    expect(verdict('queue.enqueue', [1])?.code).to.equal('INVALID');
+    expect(verdict('queue.finish', [1, 1, Buffer.alloc(65_537)])?.code).to.equal('TOO_BIG');
+    expect(verdict('file.find', ['a'.repeat(1025), 0])?.code).to.equal('BAD_PATH');
+  });
+
+  it('accept what worked in earlier releases', () => {
+    const accepted: readonly (readonly [OperationName, unknown])[] = [
+      ['queue.consume', [U32_MAX, U32_MAX, 0, false]],
+      ['queue.listen', [0, U32_MAX, U32_MAX]],
+      ['queue.produce', [[[Buffer.alloc(10, 0xc1), U53_MAX, 9, '', U53_MAX]], U53_MAX]],
+      ['queue.progress', [1, 1, Buffer.from('d7ff0000000000000000', 'hex')]],
+      ['line.find', 'never read'],
+      ['lane.void', 'never read'],
+    ];
+    for (const [name, argument] of accepted) expect(verdict(name, argument), name).to.equal(undefined);
+  });
+
+  it('accept the flush of the largest write that a cache can acknowledge', () => {
+    const [key, value] = ['€'.repeat(255), Buffer.alloc(900_000, 0xc1)];
+    const record = [value, 2 ** 52 + 1, U53_MAX, []];
+    expect(verdict('line.write', [value, U53_MAX, null])).to.equal(undefined);
+    expect(verdict('line.give', [[key, U53_MAX, 2, U53_MAX, record]])).to.equal(undefined);
+    expect(verdict('line.save', [1, [[key, record]]])).to.equal(undefined);
+    expect(verdict('line.recover', [1, true, [[key, record]]])).to.equal(undefined);
+  });
+});
+
+describe("the validator's fast path", () => {
+  it('accepts the commands of producers and workers', () => {
+    const products = new Array(1000).fill([Buffer.alloc(300), 2 ** 33, 4, 'order-1', 0]);
+    for (const [name, argument] of [
+      ['queue.enqueue', [Buffer.alloc(70_000)]],
+      ['queue.produce', [products, 0]],
+      ['queue.consume', [100, 30_000, 0, false]],
+      ['queue.ack', [[[2 ** 40, 1]], []]],
+      ['lane.confirm', [[1, 200, 70_000]]],
+    ] as const)
+      expect(compileAccepts(OPERATIONS[name].argument)(encode(argument)), name).to.equal(true);
+  });
+
+  it('never accepts a body that the slow path rejects', () => {
+    let accepted = 0;
+    for (const [name, { argument }] of Object.entries<{ argument: Field<unknown> }>(OPERATIONS)) {
+      const accepts = compileAccepts(argument);
+      const cases = fc.sample(fc.tuple(nearEdges(argument), fc.nat(), fc.nat(255)), { numRuns: 80, seed: 1 });
+      for (const [value, place, byte] of cases) {
+        const body = encode(value);
+        const changed = Buffer.from(body).fill(byte, place % body.length, (place % body.length) + 1);
+        for (const one of [body, changed, body.subarray(0, place % body.length), Buffer.concat([body, BODY])]) {
+          if (!accepts(one)) continue;
+          accepted++;
+          expect(findViolation(argument, argument.check(decode(one))), name).to.equal(undefined);
+        }
+      }
+    }
+    expect(accepted).to.be.above(1000);
+  });
+});
