@@ -1,14 +1,15 @@
 /** The bytes of files on this node: serves requests of clients and other nodes, and sees by itself to it that this node has every chunk that it should. */
 import { Reminder } from '../../protocol/alarms.js';
+import { decode } from '../../protocol/codec.js';
 import type { Env } from '../../protocol/env.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
+import { operationOf } from '../../protocol/operations.js';
 import { FILES } from '../../protocol/services/files.js';
 import { type Client, fail } from '../network/client.js';
 import type { Files } from '../services/files/files.js';
 import { hashBytes, hashText, type Version } from '../services/files/rows.js';
-import { readArgument } from '../services/values.js';
 import type { Files as Disk } from '../world/world.js';
 import { Appending } from './appending.js';
 import { Checking } from './checking.js';
@@ -32,7 +33,6 @@ import { FileWords } from './words.js';
 /** Removed versions whose chunks are still to be touched. The chunks of any further ones stay for a shorter time. */
 const GONE_MAX = 10_000;
 
-const PUT = FILES.operations['file.put'].number;
 const TAKING_BYTES_MAX = FILES.limits.taking_bytes_max.value;
 
 /** The folder of the chunks, and how long chunks stay. */
@@ -150,16 +150,26 @@ export class NodeFiles {
   }
 
   /**
-   * Checks that the bytes which a `file.put` names exist: the log cannot tell. Looks for their root before the command is proposed, because without the root no
-   * other node could ever get the file. Returns false when there is nothing to wait for: the root is here, or the command needs no check.
+   * Checks before proposal that the chunks which a command names exist, because the log cannot know. The command must be
+   * valid. Returns false if there is nothing to wait for: the only chunk is here, or the command names no chunks.
    */
   verify({ operation, body }: Envelope, done: (error: ConcordError | null) => void): boolean {
-    const [path, root, size = 0, , , , nodes = []] = (operation === PUT && readArgument('file.put', body)) || [];
-    if (root === undefined || size === 0 || this.store.knows(hashText(root))) return false;
+    const declared = operationOf(operation)?.operation;
+    if (declared?.staged === undefined) return false;
+    const { path, root: hash, size, nodes } = declared.staged(decode(body));
+    const root = hashText(hash);
+    if (size === 0 || (!hasIndex(size) && this.store.knows(root))) return false;
     const members = this.#host.members().filter((id) => nodes.includes(id));
-    this.#spreading.isThere(hashText(root), members, (isThere) =>
-      done(isThere ? null : new ConcordError('RESTAGE', `no node has the bytes of ${path}`)),
-    );
+    const check = (chunks: readonly ChunkName[]) =>
+      this.#spreading.areThere(
+        chunks.filter((chunk) => !this.store.knows(chunk)),
+        members,
+        (areThere) => done(areThere ? null : new ConcordError('RESTAGE', `no node has the bytes of ${path}`)),
+      );
+    this.#chunksOf(root, size, (error, chunks) => {
+      if (error?.code === 'INVALID') done(error);
+      else check(error === null ? chunks : [root]);
+    });
     return true;
   }
 

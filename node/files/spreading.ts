@@ -129,11 +129,18 @@ export class Spreading {
         });
   }
 
-  /** True unless each of these nodes answers that it does not have the chunk. */
-  isThere(chunk: ChunkName, nodes: readonly string[], done: (isThere: boolean) => void): void {
-    const ask = (node: string, over: (found: true | null) => void) =>
-      this.#have(node, [chunk], (error, _, [has]) => over(error !== null || has === true ? true : null));
-    someAtATime(nodes, nodes.length, ask, (found) => done(found === true));
+  /** Whether each chunk is on one of `nodes`. A node that does not respond is assumed to have all chunks. */
+  areThere(chunks: readonly ChunkName[], nodes: readonly string[], done: (areThere: boolean) => void): void {
+    const missing = new Set(chunks);
+    const questions: (readonly [node: string, some: readonly ChunkName[]])[] = [];
+    for (let at = 0; at < chunks.length; at += HASHES_MAX)
+      for (const node of nodes) questions.push([node, chunks.slice(at, at + HASHES_MAX)]);
+    const ask = ([node, some]: (typeof questions)[number], over: (error: null) => void) =>
+      this.#have(node, some, (error, _, flags) => {
+        for (const [i, chunk] of some.entries()) if (error !== null || flags[i] === true) missing.delete(chunk);
+        over(null);
+      });
+    someAtATime(questions, nodes.length, ask, () => done(missing.size === 0));
   }
 
   get #unknown(): string {

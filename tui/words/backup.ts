@@ -38,9 +38,9 @@ export const BACKUP_WORDS = {
     arguments: [{ name: 'file', kind: 'path', help: 'a new file of this machine, or a folder' }],
     flags: [],
     effect: 'changes',
-    returns: '{file, bytes, groups, chunks}',
+    returns: '{file, bytes, groups, chunks, missing}',
     help: 'write everything that the cluster holds into a file',
-    text: 'The cluster works on meanwhile. `concord-node setup --from file` begins a new cluster with it. The key of the cluster is not in it.',
+    text: 'The cluster works on meanwhile. `concord-node setup --from file` begins a new cluster with it. The key of the cluster is not in it. missing: chunks of files that no node could supply.',
     examples: ['backup monday.backup'],
     shown: 'record',
     async run({ arguments: { file } }, call) {
@@ -57,15 +57,21 @@ export const BACKUP_WORDS = {
       } finally {
         call.meter('');
       }
-      const { bytes, groups, chunks } = backup;
+      const { bytes, groups, chunks, missing } = backup;
+      const notes: string[] = [];
+      if (away.length > 0)
+        notes.push(`the cache of ${listOf(away)} could not be flushed: its last writes may not be in the backup`);
+      if (missing > 0)
+        notes.push(
+          `no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: run \`verify\` to list the affected files`,
+        );
       return {
-        result: { file: destination.file, bytes, groups, chunks },
-        ...(away.length === 0
-          ? {}
-          : { notes: [`the cache of ${listOf(away)} could not be flushed: its last writes may not be in the backup`] }),
+        result: { file: destination.file, bytes, groups, chunks, missing },
+        ...(notes.length === 0 ? {} : { notes }),
       };
     },
-    said: ({ file, bytes }) => `all of it is in ${file}, ${size(bytes)}`,
+    said: ({ file, bytes, missing }) =>
+      `${missing > 0 ? 'everything except the missing chunks' : 'all of it'} is in ${file}, ${size(bytes)}`,
   }),
 } as const;
 
@@ -87,6 +93,8 @@ class Backup {
   bytes = 0;
   groups = 0;
   chunks = 0;
+  /** Chunks that a file version names and no node could supply. */
+  missing = 0;
   readonly #cluster: Cluster;
   readonly #call: Call;
   readonly #writer = new BackupWriter();
@@ -144,25 +152,40 @@ class Backup {
   /** The chunks of these files, each once, checked. */
   async *#chunksOf(files: Part['files']): AsyncGenerator<Buffer, void, undefined> {
     const seen = new Set<string>();
-    const isNew = (hash: Buffer) => seen.size < seen.add(hash.toString('latin1')).size;
+    const indexes = new Set<string>();
     for (const [root, bytes] of files) {
       // Of an empty file no node has any bytes.
-      if (bytes === 0 || !isNew(root)) continue;
+      if (bytes === 0) continue;
+      // An index can also be the content of another file, so having seen the chunk does not mean having followed it.
+      const isNewIndex = bytes > CHUNK_BYTES && addNew(indexes, root);
+      const isNewChunk = addNew(seen, root);
+      if (!isNewIndex && !isNewChunk) continue;
       const first = await this.#chunk(root);
-      yield first;
+      if (isNewChunk) yield* this.#orCountMissing(first);
       // The root of a file of several chunks is the list of their hashes.
-      if (bytes <= CHUNK_BYTES) continue;
-      for (let at = 0; at < first.length; at += HASH_BYTES) {
-        const hash = first.subarray(at, at + HASH_BYTES);
-        if (isNew(hash)) yield await this.#chunk(hash);
-      }
+      for (const hash of isNewIndex ? hashesIn(first, bytes) : [])
+        if (addNew(seen, hash)) yield* this.#orCountMissing(await this.#chunk(hash));
     }
   }
 
-  async #chunk(hash: Buffer): Promise<Buffer> {
-    const data = (await this.#ask({ chunk: hash }, undefined)) as Buffer;
-    if (createHash('sha256').update(data).digest().equals(hash)) return data;
-    throw new ConcordError('NO_COPY', `the chunk ${hash.toString('hex')} came damaged: back up once more`);
+  *#orCountMissing(chunk: Buffer | null): Generator<Buffer, void, undefined> {
+    if (chunk === null) this.missing++;
+    else yield chunk;
+  }
+
+  /** Null if no node has the chunk. A node can be cut off from the node that has it, so all members are asked. */
+  async #chunk(hash: Buffer): Promise<Buffer | null> {
+    const members = this.#cluster.members.filter(({ connected }) => connected).map(({ id }) => id);
+    for (const node of [undefined, ...members]) {
+      const data = (await this.#ask({ chunk: hash }, node).catch((error: unknown) => {
+        if (error instanceof ConcordError && error.code === 'NO_COPY') return null;
+        throw error;
+      })) as Buffer | null;
+      if (data === null) continue;
+      if (createHash('sha256').update(data).digest().equals(hash)) return data;
+      throw new ConcordError('NO_COPY', `the chunk ${hash.toString('hex')} came damaged: back up once more`);
+    }
+    return null;
   }
 
   async #ask(argument: object, node: string | undefined): Promise<unknown> {
@@ -178,4 +201,16 @@ class Backup {
     if (text !== null) this.#call.meter(text);
     return piece;
   }
+}
+
+/** Adds a hash to a set. Returns false if it was already there. */
+function addNew(hashes: Set<string>, hash: Buffer): boolean {
+  return hashes.size < hashes.add(hash.toString('latin1')).size;
+}
+
+/** The hashes in the index of a file of `bytes` bytes; none if the chunk is missing or is not such an index. */
+function hashesIn(index: Buffer | null, bytes: number): Buffer[] {
+  const length = Math.ceil(bytes / CHUNK_BYTES);
+  if (index?.length !== length * HASH_BYTES) return [];
+  return Array.from({ length }, (_, i) => index.subarray(i * HASH_BYTES, (i + 1) * HASH_BYTES));
 }

@@ -1,0 +1,34 @@
+/** A backup of a cluster in which a file version names chunks that no node has. */
+import { createHash } from 'node:crypto';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { useClusters } from './cluster.js';
+import { Program } from './program.js';
+
+const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+
+describe('a backup', () => {
+  const make = useClusters();
+
+  it('is written and reports the missing chunks if a live or removed version has no bytes', async () => {
+    const cluster = await make({ shards: 1 });
+    await cluster.start();
+    const client = await cluster.client();
+    const chunks = [Buffer.alloc(1 << 19, 1), Buffer.alloc(10, 2)];
+    // The content of the first file is the index of the second.
+    await client.files.put('a', Buffer.concat(chunks.map((chunk) => createHash('sha256').update(chunk).digest())));
+    await client.files.put('b', Buffer.concat(chunks));
+    // The leader assumes that a node which does not respond has the chunks.
+    await cluster.node('n3').stop();
+    for (const [i, path] of ['live', 'removed'].entries())
+      await client.command('file.put', [path, Buffer.alloc(32, i), 10, null, null, 0, ['n1', 'n2', 'n3'], null]);
+    await client.files.remove('removed');
+    await cluster.node('n3').start();
+
+    const file = join(cluster.folder, 'all.backup');
+    const backup = new Program(TERMINAL, '--connect', cluster.addresses.join(), '--json', 'backup', file);
+    expect(await backup.ended, backup.complaints).to.equal(0);
+    expect(JSON.parse(backup.lines.join('')).result).to.include({ chunks: 3, missing: 2 });
+  });
+});
