@@ -9,7 +9,7 @@ import type { Declared } from '../../protocol/operations.js';
 import type { Request } from './clients.js';
 import type { Dice } from './dice.js';
 import type { ReplicaPair } from './pair.js';
-import { shapeOf, textLengthOf } from './values.js';
+import { shapeOf } from './values.js';
 import type { Workload } from './workload.js';
 
 /** `items`: many small items, to exceed the codec's item limit. `bytes`: large items, to exceed a frame. */
@@ -24,7 +24,9 @@ type Plan = ReadonlyMap<string, Variation>;
 
 /** Enough repetitions to exceed the item limit with rows of four values. */
 const ITEM_REPEATS = Math.ceil(LIMITS.items_max / 5) + 100;
-const BYTES_MAX = 3 * LIMITS.frame_bytes_max;
+const BYTES_MAX = 1.5 * LIMITS.frame_bytes_max;
+/** More than the 1,000 rows that most responses are limited to. */
+const LARGE_REPEATS_MAX = 1100;
 const BODY_BYTES = 3000;
 const LIST_ITEMS = 64;
 const SEARCH_ROUNDS = 60;
@@ -51,7 +53,7 @@ export class Bulk {
   fill(declared: Declared): Request | undefined {
     for (let round = 0, trials = 0; round < SEARCH_ROUNDS && trials < TRIALS_MAX; round++) {
       for (let i = 0; i < 10; i++) this.#workload.step();
-      const request = this.#findAccepted(declared);
+      const request = this.#workload.search(declared);
       if (request === undefined) continue;
       trials++;
       const plan = this.#plan(request);
@@ -59,8 +61,8 @@ export class Bulk {
       if (this.#repeat(request, plan, TRIAL_REPEATS) < TRIAL_REPEATS) continue;
       const growth = (this.#pair.bytes - before) / TRIAL_REPEATS;
       if (growth < 8) continue;
-      const repeats = Math.min(BYTES_MAX / growth, this.#excess === 'items' ? ITEM_REPEATS : 1100);
-      this.#repeat(request, plan, repeats);
+      const repeats = this.#excess === 'items' ? ITEM_REPEATS / longestList(request.argument) : LARGE_REPEATS_MAX;
+      this.#repeat(request, plan, Math.min(repeats, BYTES_MAX / growth));
       return request;
     }
     return undefined;
@@ -79,14 +81,6 @@ export class Bulk {
           );
           clients.send({ declared, session: this.#workload.anySession(), name: filled.name, argument });
         }
-  }
-
-  #findAccepted(declared: Declared): Request | undefined {
-    for (let i = 0; i < 5; i++) {
-      const request = { ...this.#workload.request(declared), fence: '' };
-      if (this.#repeat(request, new Map(), 1) === 1) return request;
-    }
-    return undefined;
   }
 
   /** Adds one variation after the other, and keeps those with which the command is still accepted. */
@@ -129,7 +123,7 @@ export class Bulk {
       return all.map((item) => this.#vary(shape.item, item, `${path}.*`, plan));
     }
     if (variation === undefined) return value;
-    if (shape.kind === 'text') return `u${this.#serial++}`.padEnd(textLengthOf(shape), variation.filler);
+    if (shape.kind === 'text') return `u${this.#serial++}`.padEnd(shape.max, variation.filler);
     return shape.kind === 'bytes' ? Buffer.alloc(Math.min(shape.max, BODY_BYTES), 1) : value;
   }
 }
@@ -143,8 +137,12 @@ function* variableParts(field: Field<unknown>, path: string): Generator<readonly
   const shape = shapeOf(field);
   if (shape.kind === 'orNull') yield* variableParts(shape.field, path);
   if (shape.kind === 'tuple') for (const [i, item] of shape.items.entries()) yield* variableParts(item, `${path}.${i}`);
-  if (shape.kind === 'list' && shape.item !== field) yield* variableParts(shape.item, `${path}.*`);
+  if (shape.kind === 'list') yield* variableParts(shape.item, `${path}.*`);
   if (shape.kind === 'text' || shape.kind === 'bytes' || shape.kind === 'list') yield [path, shape.kind];
+}
+
+function longestList(argument: unknown): number {
+  return Math.max(1, ...(argument as unknown[]).map((part) => (Array.isArray(part) ? part.length : 1)));
 }
 
 function hasList(field: Field<unknown>): boolean {

@@ -4,7 +4,7 @@ import { VALUES_TABLE, Values } from '../../node/services/cache/entries.js';
 import { type Cut, prefixOf } from '../../node/services/cut.js';
 import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
-import { coordinationMachine, type MachineLimits, shardMachine } from '../../node/services/machines.js';
+import { coordinationMachine, type MachineLimits, ServiceCounts, shardMachine } from '../../node/services/machines.js';
 import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
@@ -32,6 +32,7 @@ export class Replica {
   readonly #group: string;
   readonly #limits: MachineLimits;
   readonly #store: RowStore;
+  readonly #counts = new ServiceCounts();
   #state: State;
   /** Cluster time of the last committed checkpoint, ms. */
   #checkpointTime: number;
@@ -114,8 +115,8 @@ export class Replica {
     const tables = new Tables(undefined, (table) => new GroupRows(store, group, prefixOf(table)));
     const machine =
       group === COORDINATION
-        ? coordinationMachine(tables, this.#limits).machine
-        : shardMachine(group, tables, this.#limits, messages, values);
+        ? coordinationMachine(tables, this.#limits, this.#counts).machine
+        : shardMachine(group, tables, this.#limits, messages, values, this.#counts);
     for (let after: Buffer | undefined = Buffer.alloc(0); after !== undefined; ) {
       const rows = store.rowsBehind(group, after);
       after = undefined;

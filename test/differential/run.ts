@@ -12,14 +12,20 @@ import { type Mix, Workload } from './workload.js';
 
 export const DECLARED: readonly Declared[] = Object.keys(OPERATIONS).map((name) => declaredAs(name as OperationName));
 
-/** The cases of bulk mode. Seed n runs case n modulo their number. */
-export const BULK_CASES: readonly (readonly [Declared, Excess])[] = DECLARED.filter(
+/** Consecutive seeds focus on these in turn. The workload sends the commands of lanes in every run. */
+export const COMMANDS = DECLARED.filter(
   ({ operation, service }) => operation.form === 'command' && service.home !== 'any',
-).flatMap((declared) => [[declared, 'items'] as const, [declared, 'bytes'] as const]);
+);
+
+/** The cases of bulk mode. Seed n runs case n modulo their number. */
+export const BULK_CASES = COMMANDS.flatMap((declared): [Declared, Excess][] => [
+  [declared, 'items'],
+  [declared, 'bytes'],
+]);
 
 const SHARD = 's0';
 const NAMES = ['a', 'b', 'n2', 'default'];
-const STEPS = 400;
+const STEPS = 300;
 
 /** A failed check or an exception, with what is needed to reproduce it. */
 export class Finding extends Error {
@@ -41,8 +47,7 @@ export class Finding extends Error {
 /** Runs a random sequence. Returns the names of the operations that succeeded. @throws Finding */
 export function runSequence(seed: number): Iterable<string> {
   const dice = new Dice(seed);
-  // Drawing an operation weights each service by the number of its operations.
-  const focus = dice.pick(DECLARED.filter(({ service }) => service.home !== 'any'));
+  const focus = COMMANDS[seed % COMMANDS.length] as Declared;
   const pair = new ReplicaPair(groupOf(focus), dice.chance(0.3) ? lowLimits(dice) : {});
   const workload = new Workload(dice, pair, drawMix(dice, focus));
   const switchAt = dice.pick([0, 0, dice.below(STEPS), dice.below(STEPS), STEPS]);
@@ -58,7 +63,7 @@ export function runSequence(seed: number): Iterable<string> {
     }
     finish(pair);
   });
-  return workload.succeeded.keys();
+  return workload.succeeded;
 }
 
 /** Runs one case of bulk mode. Returns true if the case's command grew the state. @throws Finding */
@@ -72,6 +77,7 @@ export function runBulk(seed: number): boolean {
     names: ['a'],
     sessions: 2,
     boundary: 0,
+    variety: 0.1,
     fence: 0,
     sessionEnd: 0,
     clockStep: 0,
@@ -106,12 +112,15 @@ function drawMix(dice: Dice, focus: Declared): Mix {
     operations: [
       ...dice.subset(ofGroup, dice.pick([0, 0.1, 0.5])),
       ...dice.subset(ofService, dice.pick([0.5, 1])),
+      // Little else can succeed without the commands that create something.
+      ...commands.filter(({ operation }) => operation.grows(Buffer.alloc(0))),
       ...favorites.flatMap((favorite) => new Array<Declared>(dice.pick([2, 4, 8])).fill(favorite)),
     ],
     names: NAMES.slice(0, dice.pick([1, 1, 2, 4])),
     sessions: dice.pick([2, 3, 6]),
     boundary: dice.pick([0, 0.01, 0.05, 0.2]),
-    fence: dice.pick([0, 0.02, 0.3]),
+    variety: dice.pick([0.05, 0.2, 0.5]),
+    fence: dice.pick([0, 0, 0.02, 0.3]),
     sessionEnd: dice.pick([0, 0.02, 0.08]),
     clockStep: dice.pick([0.05, 0.3, 0.8]),
     restart: dice.pick([0.01, 0.05, 0.2]),

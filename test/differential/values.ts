@@ -3,7 +3,7 @@ import type { Field, Shape } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Dice } from './dice.js';
 
-/** A value, or a part of one, from an earlier argument or result. `label` is the `holds` of its field. */
+/** A value, or a part of one, from an earlier argument or result. `label`: see `labelOf`. */
 export interface Hint {
   readonly label: string;
   readonly value: unknown;
@@ -15,11 +15,15 @@ export interface Recipe {
   readonly hints: readonly Hint[];
   /** The probability that a number, text, byte string or list is a boundary value. */
   readonly boundary: number;
+  /** The probability that an ordinary value is an unusual one. If it is low, operations meet more often. */
+  readonly variety: number;
   /** The few names that most texts are drawn from, so that operations meet. */
   readonly names: readonly string[];
 }
 
-const SMALL = [0, 0, 0, 0, 1, 1, 1, 2, 3, 3, 5, 10, 10, 100, 1000, 1000, 5000, 60_000, 3_600_000];
+const SMALL = [0, 0, 1, 1, 2, 3];
+const LARGER = [2, 3, 5, 10, 20, 100, 1000];
+const DURATIONS_MS = [1, 10, 100, 1000, 5000, 60_000, 3_600_000];
 const EDGES = [9, 10, 11, 127, 128, 255, 256, 65_535, 65_536, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 48, 2 ** 52];
 /** Texts with a syntax that some operation requires or treats specially. */
 const WELL_FORMED = [
@@ -40,31 +44,27 @@ const ODD = ['constructor', '__proto__', '\0', '\u0001', 'a\u00029', ' ', '\n', 
 const FILLERS = ['x', 'é', '€', '\u{1f600}'];
 /** MessagePack values, and bytes that are not one. */
 const BODIES = [[1], [2], [50], [0xc0], [0xa1, 0x61], [], [0xc1], [0xd4, 1, 1], [0x91]].map((one) => Buffer.from(one));
-/** The longest text that is generated for a field whose shape has no maximum. */
-const TEXT_LENGTH_MAX = 1024;
 /** The number of items of one list that are kept as hints. */
 const HINTED_ITEMS_MAX = 4;
 
 /** @throws Error if the field has a hand-written check, because no values can be generated for it */
 export function shapeOf(field: Field<unknown>): Shape {
   if (field.shape !== undefined) return field.shape;
-  // PENDING
-  if (field.holds === '32 bytes') return { kind: 'bytes', max: 32 };
-  return { kind: 'list', max: 0, item: field };
+  throw new Error(`the field "${field.holds}" has no shape: build it from protocol/fields.ts`);
 }
 
-export function fits(field: Field<unknown>, value: unknown): boolean {
+/** The name of a field, such as `id`, or its type if it has no name. */
+function labelOf({ bound, holds }: Field<unknown>): string {
+  return bound?.name ?? holds;
+}
+
+function fits(field: Field<unknown>, value: unknown): boolean {
   try {
     field.check(value);
     return true;
   } catch {
     return false;
   }
-}
-
-/** The length of the longest text that is generated for a shape. */
-export function textLengthOf({ max }: { readonly max: number }): number {
-  return Math.min(max, TEXT_LENGTH_MAX);
 }
 
 /** Appends a value that fits `field`, and all its parts, to `hints`. */
@@ -75,10 +75,23 @@ export function collectHints(field: Field<unknown>, value: unknown, hints: Hint[
     collectHints(shape.field, value, hints);
     return;
   }
-  hints.push({ label: field.holds, value });
+  hints.push({ label: labelOf(field), value });
   if (!Array.isArray(value)) return;
   if (shape.kind === 'list') for (const item of value.slice(0, HINTED_ITEMS_MAX)) collectHints(shape.item, item, hints);
   if (shape.kind === 'tuple') for (const [i, item] of shape.items.entries()) collectHints(item, value[i], hints);
+}
+
+interface Range {
+  readonly min: number;
+  readonly max: number;
+}
+
+function clamp(value: number, { min, max }: Range): number {
+  return Math.min(Math.max(value, min), max);
+}
+
+function isInBounds({ bound }: Field<unknown>, value: unknown): boolean {
+  return bound?.kind !== 'range' || typeof value !== 'number' || clamp(value, bound) === value;
 }
 
 export class ValueGenerator {
@@ -135,15 +148,15 @@ export class ValueGenerator {
     this.#budget -= 20;
     switch (shape.kind) {
       case 'integer':
-        return isBoundary ? this.#edge(shape) : Math.min(Math.max(dice.pick(SMALL), shape.min), shape.max);
+        return isBoundary ? this.#edge(field, shape) : this.#integer(field, shape, recipe);
       case 'flag':
         return dice.chance(0.3);
       case 'any':
         return dice.pick([null, 1, 'a', [], { a: 1 }]);
       case 'text':
-        return this.#text(textLengthOf(shape), isBoundary, recipe.names);
+        return this.#text(shape.max, isBoundary, recipe);
       case 'bytes':
-        return this.#bytes(field, shape.max, isBoundary);
+        return this.#bytes(shape, isBoundary);
       case 'oneOf':
         return dice.pick(shape.texts);
       case 'orNull':
@@ -157,35 +170,43 @@ export class ValueGenerator {
     }
   }
 
-  /** Prefers hints from fields with the same name, such as `id`. A label with a digit or space is only a type. */
+  /** Prefers hints with the field's label, and otherwise sometimes takes any hint of the field's type. */
   #hint(field: Field<unknown>, { kind }: Shape, hints: readonly Hint[]): Hint | undefined {
     const dice = this.#dice;
     if (hints.length === 0 || kind === 'orNull' || kind === 'flag') return undefined;
-    const isNamed = /^[a-z_]+$/.test(field.holds);
-    if (!dice.chance(isNamed || kind === 'text' ? 0.8 : 0.35)) return undefined;
-    const namesakes = hints.filter(({ label }) => label === field.holds);
-    const isTyped = (value: unknown) =>
-      kind === 'integer'
-        ? typeof value === 'number'
-        : kind === 'text'
-          ? typeof value === 'string'
-          : Array.isArray(value);
-    const candidates =
-      namesakes.length > 0 && dice.chance(0.8) ? namesakes : hints.filter(({ value }) => isTyped(value));
+    const label = labelOf(field);
+    const isScalar = kind === 'integer' || kind === 'text';
+    const type = kind === 'integer' ? 'number' : kind === 'text' ? 'string' : 'object';
+    let candidates = dice.chance(isScalar ? 0.8 : 0.2) ? hints.filter((hint) => hint.label === label) : [];
+    if (candidates.length === 0 && !label.endsWith('_ms') && dice.chance(0.3))
+      candidates = hints.filter(({ value }) => typeof value === type);
     const hint = candidates.length === 0 ? undefined : dice.pick(candidates);
-    return hint !== undefined && fits(field, hint.value) ? hint : undefined;
+    return hint !== undefined && isInBounds(field, hint.value) && fits(field, hint.value) ? hint : undefined;
   }
 
-  #edge({ min, max }: { readonly min: number; readonly max: number }): number {
+  #integer(field: Field<unknown>, wire: Range, { variety }: Recipe): number {
     const dice = this.#dice;
-    const edge = dice.chance(0.5) ? dice.pick([min, max, max, max - 1]) : dice.pick(EDGES);
-    return Math.min(Math.max(edge, min), max);
+    const isDuration = labelOf(field).endsWith('_ms');
+    const usual = isDuration ? [0, dice.pick(DURATIONS_MS)] : dice.chance(0.2 + variety) ? LARGER : SMALL;
+    return clamp(dice.pick(usual), field.bound?.kind === 'range' ? field.bound : wire);
   }
 
-  #text(max: number, isBoundary: boolean, names: readonly string[]): string {
+  /** A value at an end of the declared range or of the wire type. Committed entries can predate a declared range. */
+  #edge({ bound }: Field<unknown>, wire: Range): number {
     const dice = this.#dice;
-    if (!isBoundary && dice.chance(0.1)) return `k${dice.below(30)}`.slice(0, max);
-    if (!isBoundary) return dice.chance(0.25) ? '' : dice.pick(dice.chance(0.2) ? WELL_FORMED : names).slice(0, max);
+    const { min, max } = bound?.kind === 'range' && dice.chance(0.5) ? bound : wire;
+    return clamp(dice.chance(0.7) ? dice.pick([min - 1, min, max - 1, max, max, max + 1]) : dice.pick(EDGES), wire);
+  }
+
+  #text(max: number, isBoundary: boolean, { names, variety }: Recipe): string {
+    const dice = this.#dice;
+    if (!isBoundary) {
+      const usual = dice.chance(0.15) ? '' : dice.pick(names);
+      return (dice.chance(variety) ? dice.pick(['', dice.pick(WELL_FORMED), `k${dice.below(30)}`]) : usual).slice(
+        0,
+        max,
+      );
+    }
     if (dice.chance(0.4) || this.#budget < 3 * max) return dice.pick(ODD).slice(0, max);
     const filler = dice.pick(FILLERS);
     this.#budget -= 3 * max;
@@ -193,12 +214,11 @@ export class ValueGenerator {
     return filler.repeat(Math.floor(max / (dice.chance(0.7) ? filler.length : Buffer.byteLength(filler))));
   }
 
-  #bytes(field: Field<unknown>, max: number, isBoundary: boolean): Buffer {
+  #bytes({ min = 0, max }: Extract<Shape, { kind: 'bytes' }>, isBoundary: boolean): Buffer {
     const dice = this.#dice;
-    const body = dice.pick(BODIES);
     // A short maximum is usually an exact length, such as that of a hash.
-    if (max <= 64 && (dice.chance(0.8) || !fits(field, body))) return Buffer.alloc(max, dice.below(3));
-    if (!isBoundary) return body;
+    if (min > 0 || (max <= 64 && !isBoundary)) return Buffer.alloc(max, dice.below(3));
+    if (!isBoundary) return dice.pick(BODIES);
     const wanted = dice.chance(0.1) ? max : dice.pick([0, 255, 256, 4000, 20_000, 65_536]);
     const length = Math.max(0, Math.min(wanted, max, this.#budget));
     this.#budget -= length;

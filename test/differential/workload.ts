@@ -18,6 +18,7 @@ export interface Mix {
   readonly sessions: number;
   /** The following are probabilities per value or per step. */
   readonly boundary: number;
+  readonly variety: number;
   readonly fence: number;
   readonly sessionEnd: number;
   readonly clockStep: number;
@@ -25,21 +26,24 @@ export interface Mix {
   readonly clockSteps_ms: readonly number[];
 }
 
-/** The number of recent exchanges from which requests take hints. */
-const RECENT_MAX = 12;
+/** The most attempts of one search for an accepted request. */
+const ATTEMPTS_MAX = 12;
 /** Cluster time is stored in 48 bits, so the clock does not jump to deadlines that are further away. */
 const JUMP_MS_MAX = 2 ** 33;
 
 export class Workload {
   readonly clients: Clients;
   readonly values: ValueGenerator;
-  /** The last successful exchange of each operation, by name. */
-  readonly succeeded = new Map<string, Exchange>();
+  /** The names of the operations that have succeeded. */
+  readonly succeeded = new Set<string>();
   readonly #dice: Dice;
   readonly #pair: ReplicaPair;
   readonly #mix: Mix;
   readonly #housekeeper: Housekeeper;
-  readonly #recent: Exchange[] = [];
+  /** By operation: its last exchange with an effect or a result that is not empty. The most recent comes last. */
+  readonly #latest = new Map<Declared, Exchange>();
+  /** By operation: the operation that it last continued with success, as an acknowledgement continues a consume. */
+  readonly #predecessors = new Map<Declared, Declared>();
 
   constructor(dice: Dice, pair: ReplicaPair, mix: Mix) {
     this.#dice = dice;
@@ -61,7 +65,36 @@ export class Workload {
     if (dice.chance(mix.sessionEnd)) this.housekeep(this.#pair.group === COORDINATION ? 'expire' : 'sweep');
     else if (dice.chance(0.08)) this.housekeep(dice.pick(kinds));
     else if (dice.chance(0.12)) this.#exerciseLane(dice.pick(sessions));
-    else this.clients.send(this.request(dice.pick(mix.operations)), dice.chance(0.7));
+    else {
+      const declared = dice.pick(mix.operations);
+      const isSearch = declared.operation.form === 'command' && dice.chance(this.#latest.has(declared) ? 0.1 : 0.3);
+      this.search(declared, isSearch ? ATTEMPTS_MAX : 1);
+    }
+  }
+
+  /**
+   * Sends variants of a request until one is accepted, and returns that one. A variant that gets a new refusal has
+   * probably passed one more check, so the search continues from it.
+   */
+  search(declared: Declared, attempts = ATTEMPTS_MAX): Request | undefined {
+    const related = this.#relatedTo(declared);
+    const recipe = this.recipe(related);
+    const refusals = new Set<string>();
+    let best = this.#request(declared, related, recipe);
+    for (let attempt = 0; attempt < attempts; attempt++) {
+      const variant = () => this.values.mutate(declared.operation.argument, best.argument, { ...recipe, variety: 0.6 });
+      const request = attempt === 0 ? best : { ...best, argument: variant() };
+      const before = this.#latest.get(declared);
+      const outcome = this.clients.send(request, this.#dice.chance(0.7));
+      if (outcome?.form === 'pending' || this.#latest.get(declared) !== before) {
+        if (related !== undefined) this.#predecessors.set(declared, related.declared);
+        return request;
+      }
+      const message = outcome?.form === 'refusal' ? outcome.message : '';
+      if (message === '' || !refusals.has(message)) best = request;
+      refusals.add(message);
+    }
+    return undefined;
   }
 
   housekeep(kind: Housekeeping['kind']): void {
@@ -72,13 +105,19 @@ export class Workload {
     if (decoded?.kind === 'sweep' && this.#pair.group !== COORDINATION) this.clients.forget(decoded.sessions);
   }
 
-  /** A request that often continues a recent exchange: it has the same session and name, and reuses its values. */
-  request(declared: Declared): Request {
+  /** The earlier exchange that a request continues: it usually has the same session and name, and reuses its values. */
+  #relatedTo(declared: Declared): Exchange | undefined {
+    const dice = this.#dice;
+    const predecessor = this.#predecessors.get(declared);
+    if (predecessor !== undefined && dice.chance(0.5)) return this.#latest.get(predecessor);
+    const candidates = [...this.#latest.values()].filter((one) => one.declared.service === declared.service);
+    return candidates.length > 0 && dice.chance(0.8) ? dice.pick(candidates.slice(-dice.pick([2, 8]))) : undefined;
+  }
+
+  #request(declared: Declared, related: Exchange | undefined, recipe: Recipe): Request {
     const [dice, mix] = [this.#dice, this.#mix];
-    const related = this.#recent.length > 0 && dice.chance(0.8) ? dice.pick(this.#recent) : undefined;
-    const recipe = this.recipe(related);
     const { argument: field, about } = declared.operation;
-    const earlier = dice.chance(0.3) ? this.succeeded.get(declared.name) : undefined;
+    const earlier = dice.chance(0.3) ? this.#latest.get(declared) : undefined;
     const argument = earlier
       ? this.values.mutate(field, earlier.argument, recipe)
       : this.values.generate(field, recipe);
@@ -98,7 +137,7 @@ export class Workload {
   }
 
   recipe(related?: Exchange): Recipe {
-    const { boundary, names } = this.#mix;
+    const { boundary, variety, names } = this.#mix;
     const hints: Hint[] = [
       { label: 'u53', value: this.#pair.time },
       { label: 'session', value: this.anySession() },
@@ -111,17 +150,15 @@ export class Workload {
       collectHints(declared.operation.argument, argument, hints);
       collectHints(declared.operation.result, result, hints);
     }
-    return { hints, boundary, names };
+    return { hints, boundary, variety, names };
   }
 
   #remember(exchange: Exchange): void {
-    this.succeeded.set(exchange.declared.name, exchange);
     const { result, declared } = exchange;
-    // Empty results and housekeeping of lanes would crowd out the exchanges that have ids in them.
-    const isEmpty = result === null || result === false || (Array.isArray(result) && result.length === 0);
-    if (isEmpty || declared.service.home === 'any') return;
-    if (declared.operation.form === 'read' && this.#dice.chance(0.7)) return;
-    if (this.#recent.push(exchange) > RECENT_MAX) this.#recent.shift();
+    this.succeeded.add(declared.name);
+    if (isEmpty(result)) return;
+    this.#latest.delete(declared);
+    this.#latest.set(declared, exchange);
   }
 
   #fence(): string {
@@ -162,4 +199,9 @@ export class Workload {
     pair.restart(dice.chance(0.8));
     if (dice.chance(0.2)) pair.compare();
   }
+}
+
+/** True for a result that reports that nothing was found or done. */
+function isEmpty(result: unknown): boolean {
+  return Array.isArray(result) ? result.every(isEmpty) : !result;
 }
