@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { compareStrings, stringKey } from '../../node/services/keys.js';
+import { ReadBudget } from '../../node/services/read-cache.js';
 import { RowsInMemory } from '../../node/services/rows-below.js';
 import { numberRow } from '../../node/services/stored-table.js';
 import type { Index } from '../../node/services/table.js';
@@ -14,16 +15,31 @@ const NAME = 'many';
 class Store {
   readonly rows = new RowsInMemory();
   reads = 0;
+  /** Rows that scans have read. */
+  scanned = 0;
+  readonly #budget: ReadBudget;
+
+  constructor(budget = new ReadBudget(1 << 20)) {
+    this.#budget = budget;
+  }
 
   /** What a table sees of it, which writes nothing itself. */
   get view() {
     return {
+      budget: this.#budget,
       get: (key: Buffer) => {
         this.reads++;
         return this.rows.get(key);
       },
-      behind: (after: Buffer) => this.rows.behind(after),
+      behind: (after: Buffer) => this.#behind(after),
     };
+  }
+
+  *#behind(after: Buffer) {
+    for (const row of this.rows.behind(after)) {
+      this.scanned++;
+      yield row;
+    }
   }
 }
 
@@ -110,6 +126,33 @@ describe('a table that outgrows memory', () => {
     subject.store.reads = 0;
     for (let i = 0; i < 10; i++) expect([subject.table.get('a'), subject.table.get('b')]).to.deep.equal([1, undefined]);
     expect(subject.store.reads).to.equal(2);
+  });
+
+  it('empties the read caches of all tables when they exceed their shared budget', () => {
+    const budget = new ReadBudget(1000);
+    const [one, other] = [new Subject(), new Subject()];
+    for (const subject of [one, other]) {
+      subject.store = new Store(budget);
+      subject.restart();
+      for (let i = 0; i < 10; i++) subject.table.put(`${i}`, i);
+      subject.cut();
+    }
+    one.table.get('0');
+    for (let i = 0; i < 5; i++) other.table.get(`${i}`);
+    one.table.get('0');
+    expect(one.store.reads).to.equal(1);
+    for (let i = 5; i < 10; i++) other.table.get(`${i}`);
+    one.table.get('0');
+    expect(one.store.reads).to.equal(2);
+  });
+
+  it('does not rescan deleted rows when it is consumed from the front', () => {
+    const subject = new Subject();
+    const { table } = subject;
+    for (let i = 0; i < 200; i++) table.put(`${i}`, i);
+    subject.cut();
+    for (let first = table.first(); first !== undefined; first = table.first()) table.delete(first[0]);
+    expect(subject.store.scanned).to.be.at.most(2 * 200);
   });
 
   it('goes on with a scan behind the row that was given last, whatever has changed since', () => {

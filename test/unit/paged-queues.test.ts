@@ -1,0 +1,299 @@
+/** Job events, message groups, schedules and dead-letter texts stay in the state store instead of in memory. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { GroupRows } from '../../node/groups/group-rows.js';
+import { prefixOf } from '../../node/services/cut.js';
+import { dateEntry, tickEntry } from '../../node/services/entry.js';
+import { shardMachine } from '../../node/services/machines.js';
+import { Groups } from '../../node/services/queues/groups.js';
+import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
+import { Queues } from '../../node/services/queues/queues.js';
+import { RULES_V4, Rules } from '../../node/services/rules.js';
+import { Tables } from '../../node/services/tables.js';
+import { encode } from '../../protocol/codec.js';
+import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
+import { RowStore } from '../differential/store.js';
+import { Replica } from './replica.js';
+
+const SESSION = 11;
+const HOUR = 3_600_000;
+const SWITCH = { index: 0, term: 1, time: 0, version: RULES_V4 };
+const NO_KEY = Buffer.alloc(0);
+
+/** A state store that counts what its tables read, and is written and loaded as by a node. */
+class Disk extends RowStore {
+  reads = 0;
+  bytesRead = 0;
+
+  override row(group: string, key: Buffer): Buffer | undefined {
+    const value = super.row(group, key);
+    this.reads++;
+    this.bytesRead += value?.length ?? 0;
+    return value;
+  }
+
+  override *rowsBehind(group: string, after: Buffer) {
+    for (const row of super.rowsBehind(group, after)) {
+      this.reads++;
+      this.bytesRead += row.value.length;
+      yield row;
+    }
+  }
+
+  newTables(): Tables {
+    return new Tables(undefined, (name) => new GroupRows(this, 's0', prefixOf(name)));
+  }
+
+  /** `meanwhile` runs while the checkpoint is being written. */
+  checkpoint(tables: Tables, meanwhile = () => {}): void {
+    tables.countRows();
+    const cut = tables.cut();
+    meanwhile();
+    const slices: Buffer[] = [];
+    for (let slice = cut.next(4096); slice !== null; slice = cut.next(4096)) slices.push(slice);
+    this.commit(slices);
+    cut.flushed();
+  }
+
+  load(tables: Tables, after: Buffer = NO_KEY): void {
+    for (const { key, value } of this.rowsBehind('s0', after)) {
+      const behind = tables.feed(key, value);
+      if (behind === undefined) continue;
+      this.load(tables, behind);
+      return;
+    }
+  }
+}
+
+class Shard {
+  readonly disk = new Disk();
+  readonly #limits: QueueLimits;
+  tables = this.disk.newTables();
+  replica: Replica;
+  #lane = 0;
+
+  constructor(limits: Partial<QueueLimits> = {}) {
+    this.#limits = { ...QUEUE_LIMITS, ...limits };
+    this.replica = new Replica(shardMachine('s0', this.tables, { queue: this.#limits }));
+    this.replica.apply(dateEntry(1_700_000_000_000, false));
+    this.ask('queue.keep', [HOUR]);
+  }
+
+  ask<N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs'): unknown {
+    return this.replica.ask(SESSION, ++this.#lane, operation, argument, { name, confirmed: this.#lane - 1 });
+  }
+
+  switchRules(): this {
+    const { replica } = this;
+    replica.machine.applyEntry(tickEntry(), { ...SWITCH, index: ++replica.index, time: replica.time });
+    return this;
+  }
+
+  /** Returns the id of a new message that is in flight. */
+  take(name = 'jobs'): number {
+    const id = this.ask('queue.enqueue', [encode(0)], name) as number;
+    this.ask('queue.consume', [1, 0, 0, false], name);
+    return id;
+  }
+
+  finish(bytes: number, count = 1, name = 'jobs'): void {
+    for (let i = 0; i < count; i++) this.ask('queue.finish', [this.take(name), 1, Buffer.alloc(bytes, i)], name);
+  }
+
+  schedule(name: string, bytes: number, cron = ''): void {
+    this.ask('queue.schedule', [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false]);
+  }
+
+  /** Uses every paged table. */
+  fill(): void {
+    this.finish(10_000, 20);
+    this.ask('queue.progress', [this.take(), 1, encode(40)]);
+    for (let i = 0; i < 20; i++) this.schedule(`s${i}`, 10_000, i < 10 ? '' : '* * * * *');
+    this.ask('queue.set', [null, 1, null, null, null], 'dead');
+    for (let i = 0; i < 20; i++) this.ask('queue.fail', [this.take('dead'), 1, 0, 'why', 'at'.repeat(1000)], 'dead');
+    this.ask('queue.line', ['g'.repeat(250), new Array(200).fill([encode(0), 0, 4, '', 0])], 'lines');
+  }
+
+  /** What reads return about the data of `fill`. */
+  view(): unknown {
+    const { replica } = this;
+    return [
+      replica.look('queue.recall', [7], 'jobs'),
+      replica.look('queue.stacks', [[1, 20, 21]], 'dead'),
+      replica.look('queue.schedules', ['s3', 2], 'jobs'),
+      replica.machine
+        .service(Queues)
+        ?.recentQueues()
+        .find(({ name }) => name === 'jobs')?.progress,
+      [...replica.machine.unplanned()],
+      replica.machine.deadline(),
+      replica.machine.fingerprint(),
+    ];
+  }
+
+  /** Returns the bytes that the start has read. */
+  restart(): number {
+    const { disk, replica } = this;
+    disk.checkpoint(this.tables);
+    disk.bytesRead = 0;
+    this.tables = disk.newTables();
+    const machine = shardMachine('s0', this.tables, { queue: this.#limits });
+    disk.load(this.tables);
+    machine.restored(replica.time);
+    this.replica = Object.assign(new Replica(machine), { index: replica.index, time: replica.time });
+    return disk.bytesRead;
+  }
+
+  /** [events missed, events returned] for a listener that starts at the beginning. */
+  events(name = 'jobs'): number[] {
+    const [, missed, events] = this.ask('queue.listen', [0, 1000, 0], name) as [number, number, unknown[]];
+    return [missed, events.length];
+  }
+}
+
+describe('queue data in the state store', () => {
+  it('stores no row counts and no derived rows before the switch, and rebuilds the indexes at a start', () => {
+    const shard = new Shard();
+    shard.fill();
+    const before = shard.view();
+    shard.restart();
+    expect(shard.view()).to.deep.equal(before);
+    expect(shard.tables.version).to.equal(4);
+    const ofQueues = (keys: Buffer[]) => keys.map(String).filter((key) => key.startsWith('queues.'));
+    const stored = [...shard.disk.rowsBehind('s0', NO_KEY)].map(({ key }) => key);
+    expect(ofQueues(stored)).to.deep.equal(ofQueues([...shard.tables.rows()].map(([key]) => key)));
+  });
+
+  it('wants a checkpoint of the derived rows at the switch, and reads little at later starts', () => {
+    const shard = new Shard();
+    shard.fill();
+    expect(shard.restart()).to.be.above(450_000);
+    expect(shard.tables.dirty).to.equal(0);
+    const before = shard.switchRules().view();
+    expect(shard.tables.dirty).to.be.above(50_000);
+    expect(shard.restart()).to.be.below(30_000);
+    expect(shard.view()).to.deep.equal(before);
+  });
+
+  it('counts results and schedule bodies as unwritten by their size', () => {
+    const shard = new Shard();
+    shard.finish(60_000, 10);
+    expect(shard.tables.dirty).to.be.within(600_000, 620_000);
+    shard.schedule('large', 900_000);
+    shard.schedule('large', 400_000);
+    expect(shard.tables.dirty).to.be.within(1_000_000, 1_020_000);
+  });
+
+  it('does not read the state store for each job of a queue that uses none of these features', () => {
+    const shard = new Shard().switchRules();
+    shard.fill();
+    shard.restart();
+    shard.finish(1, 1, 'plain');
+    shard.disk.reads = 0;
+    shard.finish(1, 50, 'plain');
+    expect(shard.disk.reads).to.equal(0);
+  });
+
+  it('evicts all displaced events in the same entry before the switch', () => {
+    const shard = new Shard({ job_events_bytes_max: 1200 });
+    shard.finish(1, 1100);
+    shard.finish(1150);
+    expect(shard.replica.machine.deadline()).to.be.above(0);
+    expect(shard.events()).to.deep.equal([1050, 51]);
+  });
+
+  it('evicts displaced events over several entries after the switch, and only from the same queue', () => {
+    const shard = new Shard({ job_events_bytes_max: 1200 }).switchRules();
+    shard.ask('queue.keep', [HOUR], 'other');
+    shard.finish(10, 1, 'other');
+    const id = shard.take('other');
+    shard.finish(1, 1100);
+    shard.finish(1150);
+    shard.restart();
+    expect(shard.replica.machine.deadline()).to.equal(0);
+    shard.ask('queue.finish', [id, 1, null], 'other');
+    expect(shard.replica.machine.deadline()).to.equal(0);
+    shard.replica.wait(0);
+    expect(shard.replica.machine.deadline()).to.be.above(0);
+    expect([shard.events(), shard.events('other')]).to.deep.equal([
+      [1060, 41],
+      [0, 2],
+    ]);
+  });
+
+  it('limits the bytes of due schedules in one entry only after the switch', () => {
+    const shard = new Shard();
+    for (let i = 0; i < 7; i++) shard.schedule(`s${i}`, 999_000);
+    const sizeAfter = (ms: number) => shard.replica.wait(ms) && shard.replica.look('queue.size', [], 'jobs');
+    expect(sizeAfter(1000)).to.equal(7);
+    shard.switchRules();
+    expect([sizeAfter(1000), sizeAfter(0)]).to.deep.equal([12, 14]);
+  });
+
+  it('offers schedules for one plan only up to 16 MiB of bodies', () => {
+    const shard = new Shard();
+    for (let i = 0; i < 18; i++) shard.schedule(`s${i}`, 999_000, '* * * * *');
+    expect([...shard.replica.machine.unplanned()]).to.have.length(17);
+  });
+
+  it('gives the turn to the lowest waiting id of a message group, across checkpoints, restarts and the switch', () => {
+    const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
+    const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
+    const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
+      const disk = new Disk();
+      const open = () => {
+        const tables = disk.newTables();
+        const opened = { tables, groups: new Groups(tables), rules: new Rules(tables) };
+        disk.load(tables);
+        return opened;
+      };
+      let state = open();
+      let last = 0;
+      const model = { a: new GroupModel(), b: new GroupModel() };
+      for (const [kind, name, count] of steps) {
+        const group = model[name];
+        const join = (id: number, isNew: boolean) => {
+          state.groups.join('q', name, id, isNew);
+          group.join(id);
+        };
+        const leave = (id: number | undefined, isGone: boolean) => {
+          if (id !== undefined) expect(state.groups.leave('q', id, isGone)).to.equal(group.leave(id, isGone));
+        };
+        const actions = {
+          join: () => join(++last, true),
+          next: () => leave(group.turn, true),
+          die: () => leave(count % 2 === 0 ? group.turn : group.waiting.at(-1), false),
+          remove: () => leave(group.waiting[(7 * count) % group.waiting.length] ?? group.dead[0], true),
+          redrive: () => group.dead.length > 0 && join(group.dead.pop() as number, false),
+        };
+        if (kind === 'switch') state.rules.advance(SWITCH);
+        else if (kind === 'cut') disk.checkpoint(state.tables, actions.next);
+        else if (kind === 'restart') {
+          disk.checkpoint(state.tables);
+          state = open();
+        } else for (let i = 0; i < (kind === 'join' ? 2 * count : count / 2); i++) actions[kind]();
+        expect(state.groups.isBusy('q', name)).to.equal(group.turn !== undefined);
+      }
+    });
+    fc.assert(property, { numRuns: 40 });
+  });
+});
+
+class GroupModel {
+  turn: number | undefined;
+  waiting: number[] = [];
+  dead: number[] = [];
+
+  join(id: number): void {
+    if (this.turn === undefined) this.turn = id;
+    else this.waiting = [...this.waiting, id].sort((a, b) => a - b);
+  }
+
+  leave(id: number, isGone: boolean): number | undefined {
+    this.waiting = this.waiting.filter((one) => one !== id);
+    this.dead = isGone ? this.dead.filter((one) => one !== id) : [...this.dead, id];
+    if (id !== this.turn) return undefined;
+    this.turn = this.waiting.shift();
+    return this.turn;
+  }
+}
