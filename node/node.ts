@@ -138,6 +138,7 @@ export class Node {
         now,
         wake,
         wall: ({ configuration }) => this.#network.members.clocks.time(configuration),
+        spread: ({ configuration }) => this.#network.members.clocks.spread(configuration),
         outdated: (raft, version) => this.#network.members.outdated(version, (id) => raft.hasVoter(id)),
         read: (place, done) => this.#readRun(place, done),
         forgotten: (version) => this.files.forgotten(version),

@@ -69,6 +69,8 @@ export interface GroupsHost {
   wake(): void;
   /** The date by the clocks of a majority of the group's voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
   wall(raft: RaftGroup): number | undefined;
+  /** How much later than `wall` the true time can be, ms. Default: 0. */
+  spread?(raft: RaftGroup): number;
   /** A member that is not known to understand entries of that version, or ''. */
   outdated(raft: RaftGroup, version: number): string;
   /** Reads a run's bytes from its place on disk. `done` is not called when that part of the log was removed. */
@@ -438,6 +440,7 @@ export class Groups {
       nextContext: () => ++this.#context,
       nextRound: () => this.multi.nextRound,
       wall: (one) => this.#host.wall(one),
+      spread: (one) => this.#host.spread?.(one) ?? 0,
       outdated: (one, version) => this.#host.outdated(one, version),
       self: options.self,
       trip: (member) => this.multi.trip(member),

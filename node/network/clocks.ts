@@ -23,6 +23,12 @@ const PATIENCE_MS = 3000;
 /** A clock that has moved by more than this against this node's clock was set, ms: rates differ by less between two readings. */
 const SET_MS = 1000;
 
+/**
+ * Clocks that differ by at most this much count as equal, ms. The wrong one of them can make a date early by this much,
+ * which leaves half of the permitted second for the error of the readings.
+ */
+const EQUAL_MS = 500;
+
 /** Errors of clocks are reported in whole minutes, because the report would change all the time otherwise. */
 const MINUTE_MS = 60_000;
 
@@ -38,6 +44,13 @@ export interface ClocksHost {
   moved(): void;
 }
 
+/** What a majority of the voters' clocks shows. */
+interface Agreement {
+  /** The earliest possible wall time minus the monotonic time, ms. Undefined if no majority agrees. */
+  readonly ahead: number | undefined;
+  readonly spread: number;
+}
+
 export class Clocks {
   readonly #self: string;
   readonly #host: ClocksHost;
@@ -48,7 +61,7 @@ export class Clocks {
   /** The earliest of these. */
   #nextAt = Number.NEGATIVE_INFINITY;
   /** The time of a majority, minus the monotonic clock. Forgotten at each reading. */
-  #agreed = new WeakMap<Configuration, { readonly ahead: number | undefined }>();
+  #agreed = new WeakMap<Configuration, Agreement>();
   readonly #patientUntil: number;
 
   constructor(self: string, host: ClocksHost) {
@@ -85,15 +98,21 @@ export class Clocks {
 
   /** The date by a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
   time(configuration: Configuration): number | undefined {
-    let agreed = this.#agreed.get(configuration);
-    if (agreed === undefined) {
-      agreed = { ahead: agreedTime(configuration, (id) => this.#ahead.get(id)) };
-      this.#agreed.set(configuration, agreed);
-    }
+    const { ahead, spread } = this.#agreement(configuration);
     const now = this.#host.now();
-    if (agreed.ahead !== undefined) return Math.max(0, Math.floor(now + agreed.ahead));
-    const voters = [...configuration.voters, ...configuration.outgoing];
-    return now >= this.#patientUntil || voters.every((id) => this.#ahead.has(id)) ? 0 : undefined;
+    if ((ahead === undefined || spread > 0) && now < this.#patientUntil) {
+      const voters = [...configuration.voters, ...configuration.outgoing];
+      if (!voters.every((id) => this.#ahead.has(id))) return undefined;
+    }
+    return ahead === undefined ? 0 : Math.max(0, Math.floor(now + ahead));
+  }
+
+  /**
+   * How much later than `time` the true time can be, ms. It is 0 if the right clocks outvote a wrong one. If only two
+   * clocks of three are known and they differ, either can be the wrong one, so the spread is their difference.
+   */
+  spread(configuration: Configuration): number {
+    return this.#agreement(configuration).spread;
   }
 
   /** Members whose clocks are wrong, as far as this node can tell; null when there are none. */
@@ -105,6 +124,19 @@ export class Clocks {
       return minutes === 0 ? [] : [[id, minutes * MINUTE_MS]];
     });
     return apart.length === 0 ? null : { agreed: agreed !== undefined, ahead_ms: Object.fromEntries(apart) };
+  }
+
+  #agreement(configuration: Configuration): Agreement {
+    let agreement = this.#agreed.get(configuration);
+    if (agreement === undefined) {
+      const earliest = agreedTime(configuration, (id) => this.#ahead.get(id));
+      // The same rule on negated clocks yields the earliest time that a majority has not passed.
+      const latest = negate(agreedTime(configuration, (id) => negate(this.#ahead.get(id))));
+      const spread = earliest === undefined || latest === undefined ? 0 : Math.ceil(latest - earliest);
+      agreement = { ahead: earliest, spread: spread > EQUAL_MS ? spread : 0 };
+      this.#agreed.set(configuration, agreement);
+    }
+    return agreement;
   }
 
   #look(member: string, now: number): void {
@@ -130,4 +162,8 @@ export class Clocks {
     this.#agreed = new WeakMap();
     if (before === undefined || Math.abs(ahead - before) > SET_MS) this.#host.moved();
   }
+}
+
+function negate(ms: number | undefined): number | undefined {
+  return ms === undefined ? undefined : -ms;
 }

@@ -4,15 +4,24 @@
  * remembers what it told in its term.
  */
 import { dateEntry } from '../services/entry.js';
+import { RULES_V4 } from '../services/rules.js';
 
 /** Dates may be wrong by less than this, ms. */
 const WRONG_MS = 100;
-/** A clock that has moved by more than this against the leader's monotonic clock was set, ms. */
-const SET_MS = 60_000;
+/**
+ * If the clocks jump by more than this against the leader's monotonic clock, they were set, ms. Following a forward jump
+ * would make dates early, so its limit is just above the error of a reading. Following a backward jump only delays them.
+ */
+const SET_FORWARD_MS = 850;
+const SET_BACK_MS = 60_000;
+/** If the spread of the clocks has shrunk by more than this, ms, the leader logs that without waiting for a batch. */
+const NARROWED_MS = 1000;
 
 /** A date that was told, and the counted time then; both ms. */
 export interface Told {
   readonly wall: number;
+  /** How much later than `wall` the true time can be. */
+  readonly spread: number;
   readonly time: number;
 }
 
@@ -21,6 +30,8 @@ export class DateTeller {
   #term = 0;
   /** Date of the majority when it was last known, minus monotonic time; undefined when it has not been known. */
   #ahead: number | undefined;
+  /** The spread that belongs to `#ahead`. */
+  #spread = 0;
   #told: Told | undefined;
   /** True when the next entry has to say that clocks were set: dates then go on from the last one by counted time. */
   isSet = false;
@@ -30,32 +41,50 @@ export class DateTeller {
     return this.#told === undefined || term !== this.#term;
   }
 
-  /** The date for the leader of `term`, ms since 1970; 0 when it is not known. `wall`: the date of a majority, or 0. */
-  look(term: number, wall: number, now: number): number {
+  /**
+   * The date for the leader of `term`. Its `wall` is 0 if the date is unknown. `clocks`: the date of a majority (`wall`
+   * is 0 if there is none) and the counted time. `now`: the monotonic time.
+   */
+  look(term: number, clocks: Told, now: number): Told {
     if (term !== this.#term) {
       this.#term = term;
       this.#ahead = undefined;
       this.#told = undefined;
       this.isSet = false;
     }
-    if (wall === 0) return this.#ahead === undefined ? 0 : Math.floor(now + this.#ahead);
+    const { wall, spread, time } = clocks;
+    if (wall === 0) {
+      if (this.#ahead === undefined) return { wall, spread: 0, time };
+      return { wall: Math.floor(now + this.#ahead), spread: this.#spread, time };
+    }
     const ahead = wall - now;
-    if (Math.abs(ahead - (this.#ahead ?? ahead)) > SET_MS) this.isSet = true;
+    const jump = ahead - (this.#ahead ?? ahead);
+    // A move within the spread is no jump: another clock has become known, and has outvoted the wrong one.
+    if (jump - this.#spread > SET_FORWARD_MS || -jump - spread > SET_BACK_MS) this.isSet = true;
     this.#ahead = ahead;
-    return wall;
+    this.#spread = spread;
+    return clocks;
+  }
+
+  /**
+   * True if an entry is needed even though no batch is waiting. `logged`: the spread in the group's last date entry.
+   * While that spread is too wide, dates can run slow, and a stop of the cluster is not counted in full.
+   */
+  isUrgent(logged: number): boolean {
+    return this.isSet || (this.#ahead !== undefined && logged - this.#spread > NARROWED_MS);
   }
 
   /** True when the dates of a batch at that counted time would be wrong without an entry before it. */
-  isWanted({ wall, time }: Told): boolean {
+  isWanted({ wall, spread, time }: Told): boolean {
     const told = this.#told;
     if (told === undefined || this.isSet) return true;
     if (told.wall === 0 || wall === 0) return told.wall !== wall;
-    return Math.abs(wall - told.wall - (time - told.time)) >= WRONG_MS;
+    return Math.abs(wall - told.wall - (time - told.time)) >= WRONG_MS || Math.abs(spread - told.spread) >= WRONG_MS;
   }
 
-  /** The entry that tells a date. */
-  entry({ wall }: Told): Buffer {
-    return dateEntry(wall, this.isSet);
+  /** The entry that tells a date. Versions before 4 cannot express a spread, so they log such a date as unknown. */
+  entry({ wall, spread }: Told, version: number): Buffer {
+    return spread > 0 && version < RULES_V4 ? dateEntry(0, this.isSet) : dateEntry(wall, this.isSet, spread);
   }
 
   /** That entry has been proposed: dates go on from there. */

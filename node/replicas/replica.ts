@@ -95,6 +95,8 @@ export interface ReplicaHost {
   wake(): void;
   /** The date by the clocks of a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
   wall(raft: RaftGroup): number | undefined;
+  /** How much later than `wall` the true time can be, ms. Default: 0. */
+  spread?(raft: RaftGroup): number;
   /** A member that is not known to understand entries of that version, or ''. */
   outdated(raft: RaftGroup, version: number): string;
   /** An entry has been applied. */
@@ -259,7 +261,8 @@ export class Replica {
   /** Answers a read from applied state. False when the state machine refused the read. */
   answer(client: Client, request: MessageOf<'read'>): boolean {
     const wall = this.#host.wall(this.raft) ?? 0;
-    const outcome = this.#machine.read(request.operation, request.body, request.name, this.time, wall);
+    const spread = this.#host.spread?.(this.raft) ?? 0;
+    const outcome = this.#machine.read(request.operation, request.body, request.name, this.time, wall, spread);
     client.answer(this.#reply(request.correlation, this.#applied, this.raft.term, outcome));
     if (outcome.form !== 'result') return false;
     if (request.operation === WATCH) this.#watch(client, request.body);
@@ -284,7 +287,7 @@ export class Replica {
     const date = this.#dateFor(isDue);
     if (date !== undefined) {
       const version = this.outdated(RULES_V4) === '' ? RULES_V4 : DATES_SINCE;
-      queue.unshift({ proposal: proposalOf(this.#dates.entry(date), version), waiter: null });
+      queue.unshift({ proposal: proposalOf(this.#dates.entry(date, version), version), waiter: null });
     } else if (isDue) queue.push({ proposal: proposalOf(tickEntry()), waiter: null });
     this.#tickProposed ||= isDue;
     const first = this.raft.propose(
@@ -531,13 +534,13 @@ export class Replica {
   #dueAt(): number {
     const { time } = this;
     const machine = this.#machine;
-    const { wall } = this.#look();
+    const { wall, spread } = this.#look();
     // An entry is wanted at once in two cases. Without a first date, dates do not count stops. And when clocks were set, dates follow them until an entry says
     // so.
     const isBehind = machine.dates.dated
-      ? this.#dates.isSet
+      ? this.#dates.isUrgent(machine.dates.spread)
       : machine.waitsForDate && this.outdated(DATES_SINCE) === '';
-    return isBehind ? time : Math.min(machine.deadline(time, wall), machine.quietUntil());
+    return isBehind ? time : Math.min(machine.deadline(time, wall, spread), machine.quietUntil());
   }
 
   /** True when time alone has made something due, and no proposed entry covers it. */
@@ -553,8 +556,9 @@ export class Replica {
 
   /** On a leader: the present date and cluster time. */
   #look(): Told {
-    const wall = this.#dates.look(this.raft.term, this.#host.wall(this.raft) ?? 0, this.#host.now());
-    return { wall, time: this.time };
+    const { raft, time } = this;
+    const clocks = { wall: this.#host.wall(raft) ?? 0, spread: this.#host.spread?.(raft) ?? 0, time };
+    return this.#dates.look(raft.term, clocks, this.#host.now());
   }
 
   /** True while this leader has proposed nothing yet, and would know in a moment how long the cluster was stopped. */

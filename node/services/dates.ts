@@ -6,7 +6,7 @@
 import { tuple, u53 } from '../../protocol/fields.js';
 import { numberKey } from './keys.js';
 import type { LogPosition } from './machine.js';
-import { plainRow } from './stored-table.js';
+import { numberRow, plainRow } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 
@@ -25,14 +25,20 @@ export class Dates {
   private readonly table: Table<number, Line>;
   /** The only row of the table. */
   private line: Line | undefined;
+  /** The spread of the last date entry, ms. */
+  spread = 0;
+  /** Has a row only while the spread is not 0. */
+  readonly #spreads: Table<number, number>;
 
   constructor(tables: Tables) {
     this.table = tables.open('dates', numberKey, { ...plainRow(ROW), since: 4 });
+    this.#spreads = tables.open('dates.spread', numberKey, { ...numberRow, since: 5 });
   }
 
   /** Reads the row back, if there is one. */
   restored(): void {
     this.line = this.table.get(KEY);
+    this.spread = this.#spreads.get(KEY) ?? 0;
   }
 
   /** True when an entry has told a date. */
@@ -63,33 +69,56 @@ export class Dates {
   }
 
   /** The date at a counted time when the clocks of a majority say `wall` (0: not known). `last`: counted time of the last entry, as in `tell`. */
-  now(time: number, last: number, wall: number): number {
-    return this.next(wall, false, time, last)[0];
+  now(time: number, last: number, wall: number, spread = 0): number {
+    return this.next(wall, spread, false, time, last)[0];
   }
 
   /**
    * An entry tells that the clocks of a majority say `wall`, ms since 1970. 0: they are not known, nor how long the cluster was stopped. `set`: the clocks may
    * have been set since the last such entry. In both cases dates go on by counted time.
+   * `spread`: how much later than `wall` the true time can be, ms. Only entries of version 4 have one.
    */
-  tell(wall: number, set: boolean, last: number, { index, time }: LogPosition): void {
-    const [date, ahead] = this.next(wall, set, time, last);
+  tell(wall: number, set: boolean, last: number, { index, time }: LogPosition, spread = 0): void {
+    const [date, ahead] = this.next(wall, spread, set, time, last);
     const moved = date > this.at(time) ? index : this.moved;
     this.line = [time, date, wall, ahead, moved];
     this.table.put(KEY, this.line);
+    if (spread > 0) this.#spreads.put(KEY, spread);
+    else if (this.spread > 0) this.#spreads.delete(KEY);
+    this.spread = spread;
   }
 
   /**
    * The next date, and how far it is ahead of the clocks. The clocks may be behind the counted time, if that ran fast. Since dates never go backwards, they
    * then advance more slowly than time until the clocks have caught up.
    */
-  private next(wall: number, set: boolean, time: number, last: number): readonly [date: number, ahead: number] {
-    const [, date, before, ahead] = this.line ?? [0, 0, 0, 0];
+  private next(
+    wall: number,
+    spread: number,
+    set: boolean,
+    time: number,
+    last: number,
+  ): readonly [date: number, ahead: number] {
+    const [counted, date, before, ahead] = this.line ?? [0, 0, 0, 0];
     if (before === 0 || wall === 0 || set) return [this.at(time), 0];
-    const byClocks = date - ahead + wall - before;
+    const byClocks = date - ahead + elapsed(wall - before, this.spread, spread, time - counted);
     const least = this.at(last) + slowed(time - last);
     if (least - byClocks > AHEAD_MS_MAX) return [this.at(time), 0];
     return [Math.max(byClocks, least), Math.max(0, least - byClocks)];
   }
+}
+
+/**
+ * The time that has certainly passed between two date entries, ms. `advance`: the difference of their wall times.
+ * `before`, `after`: their spreads. `counted`: the counted time between them.
+ */
+function elapsed(advance: number, before: number, after: number, counted: number): number {
+  if (before === 0 && after === 0) return advance;
+  // Either end of a spread can be the true time, so the clocks prove only the gap between the two ranges.
+  const proven = advance - before;
+  // Counted time is a lower bound too, unless the leader's monotonic clock runs fast, which it does by at most 5 %.
+  const slowerEnd = Math.min(advance, advance + after - before);
+  return Math.max(proven, Math.min(counted, slowerEnd), Math.floor((counted * 19) / 20));
 }
 
 /** The least by which a date advances in that counted time, ms. */

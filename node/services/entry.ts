@@ -18,7 +18,10 @@ export const ENTRY_KINDS = {
   tick: 20,
   /** No holder of a lock has a token below this one: [floor]. Only in shards. */
   fences: 21,
-  /** The date by the wall clocks of a majority: [ms since 1970 or 0, whether the clocks may have been set since the last such entry]. Version 3. */
+  /**
+   * The date by the wall clocks of a majority: [ms since 1970 or 0, whether the clocks may have been set since the last
+   * such entry]. Version 3. Version 4 can append the spread: how much later the true time can be, ms.
+   */
   date: 22,
   /** Next times of schedules with cron expressions: [date, [[queue, name, `made`, next date or 0 for never]...]], dates in ms since 1970. In shards. Version 3. */
   plan: 23,
@@ -55,7 +58,7 @@ export type Entry =
   | { readonly kind: 'expire'; readonly sessions: readonly number[] }
   | { readonly kind: 'tick' }
   | { readonly kind: 'fences'; readonly floor: number }
-  | { readonly kind: 'date'; readonly wall: number; readonly set: boolean }
+  | { readonly kind: 'date'; readonly wall: number; readonly set: boolean; readonly spread?: number }
   | { readonly kind: 'plan'; readonly wall: number; readonly plans: readonly Plan[] }
   | {
       readonly kind: 'found';
@@ -76,6 +79,7 @@ const SWEEP = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
 const EXPIRE = list(u53, ENTRY_SESSIONS_MAX);
 const FENCES = tuple(u53);
 const DATE = tuple(u53, flag);
+const SPREAD_DATE = tuple(u53, flag, u53);
 const PLAN = tuple(u53, list(tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53, u53), PLANS_MAX));
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
@@ -119,8 +123,8 @@ export function fencesEntry(floor: number): Buffer {
 }
 
 /** The entry that tells the date by the wall clocks of a majority, 0 when it is not known, and whether clocks may have been set. See dates.ts. */
-export function dateEntry(wall: number, set: boolean): Buffer {
-  return withHead(ENTRY_KINDS.date, 1, encode([wall, set]));
+export function dateEntry(wall: number, set: boolean, spread = 0): Buffer {
+  return withHead(ENTRY_KINDS.date, 1, encode(spread === 0 ? [wall, set] : [wall, set, spread]));
 }
 
 /** An entry with the next times of at most PLANS_MAX schedules. `wall`: the present date, ms since 1970. */
@@ -179,7 +183,12 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
         return { kind: 'fences', floor };
       }
       case ENTRY_KINDS.date: {
-        const [wall, set] = DATE.check(decode(bytes.subarray(1)));
+        const payload = decode(bytes.subarray(1));
+        if (Array.isArray(payload) && payload.length === 3) {
+          const [wall, set, spread] = SPREAD_DATE.check(payload);
+          return { kind: 'date', wall, set, spread };
+        }
+        const [wall, set] = DATE.check(payload);
         return { kind: 'date', wall, set };
       }
       case ENTRY_KINDS.plan: {

@@ -163,7 +163,7 @@ export class GroupMachine {
     this.time = position.time;
     const entry = decodeEntry(bytes);
     // Things that are due at a new date happen in the entry that tells the date.
-    if (entry?.kind === 'date') this.dates.tell(entry.wall, entry.set, last, position);
+    if (entry?.kind === 'date') this.dates.tell(entry.wall, entry.set, last, position, entry.spread);
     // Field by field, because every command comes here: to spread two objects would take longer than all the rest.
     const { dates } = this;
     const { index, term, time, version = Number.POSITIVE_INFINITY } = position;
@@ -197,11 +197,11 @@ export class GroupMachine {
 
   /**
    * Answers a read from applied state. `time`: the present cluster time, ms, if it is known better than from the last entry. `wall`: the date by the clocks of
-   * a majority, or 0.
+   * a majority, or 0. `spread`: how much later than `wall` the true time can be, ms.
    */
-  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0): Outcome {
+  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
     const { dated } = this.dates;
-    const now = { time, date: this.dates.now(time, this.time, wall), dated, rules: this.rules.version };
+    const now = { time, date: this.dates.now(time, this.time, wall, spread), dated, rules: this.rules.version };
     return this.operations.run('read', { operation, body, name }, now, this.effects, true);
   }
 
@@ -254,7 +254,7 @@ export class GroupMachine {
    * The earliest cluster time, ms, at which an entry is wanted so that something due can happen, or Infinity. `time` and `wall`: as in `read`. What is due at a
    * date counts as due once the clocks say so, if the entry tells them.
    */
-  deadline(time = this.time, wall = 0): number {
+  deadline(time = this.time, wall = 0, spread = 0): number {
     let counted = Number.POSITIVE_INFINITY;
     let date = Number.POSITIVE_INFINITY;
     for (const service of this.services) {
@@ -262,7 +262,8 @@ export class GroupMachine {
       date = Math.min(date, dateDue(service));
     }
     if (date === Number.POSITIVE_INFINITY) return counted;
-    return Math.min(counted, wall === 0 ? this.dates.when(date) : time + date - this.dates.now(time, this.time, wall));
+    if (wall === 0) return Math.min(counted, this.dates.when(date));
+    return Math.min(counted, time + date - this.dates.now(time, this.time, wall, spread));
   }
 
   /** Schedules whose next time the leader has to compute. */

@@ -123,6 +123,26 @@ describe('the clocks of members', () => {
     expect(clocks.time(all)).to.equal(0);
   });
 
+  for (const wrong of [-50_000, -1000, 1000, 50_000])
+    it(`have a spread until the third clock outvotes one that is wrong by ${wrong} ms`, () => {
+      for (const id of ['n2', 'n3']) clocks.up(id);
+      clocks.heard('n2', 1000, NOON + wrong);
+      expect(clocks.time(all), 'the third clock may be known in a moment').to.equal(undefined);
+      pass(3000);
+      expect([clocks.time(all), clocks.spread(all)]).to.deep.equal([NOON + 3000 + Math.min(0, wrong), Math.abs(wrong)]);
+      clocks.heard('n3', 4000, NOON + 3000);
+      expect([clocks.time(all), clocks.spread(all)]).to.deep.equal([NOON + 3000, 0]);
+    });
+
+  it('have no spread if four clocks of five are known and one of them is wrong', () => {
+    const five = among(['n1', 'n2', 'n3', 'n4', 'n5']);
+    clocks.heard('n2', 1000, NOON - 50_000);
+    clocks.heard('n3', 1000, NOON);
+    expect(clocks.spread(five)).to.equal(50_000);
+    clocks.heard('n4', 1000, NOON);
+    expect([clocks.time(five), clocks.spread(five)]).to.deep.equal([NOON, 0]);
+  });
+
   it('are asked again where the answer came late, which tells of a time long past', () => {
     clocks.up('n2');
     pass(600);

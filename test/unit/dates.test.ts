@@ -129,6 +129,46 @@ describe('the line of dates', () => {
     );
   });
 
+  it('never advances by more than the true time if that is within the spread of each entry', () => {
+    const step = fc.record({ stopped: fc.nat(100_000), counted: fc.nat(100_000), slow: fc.nat(2), fast: fc.nat(2) });
+    fc.assert(
+      fc.property(fc.array(step), fc.nat(30_000), (steps, unit) => {
+        const line = new Dates(new Tables());
+        let time = 0;
+        let wall = EPOCH;
+        line.tell(wall, false, 0, { index: 1, term: 1, time });
+        steps.forEach(({ stopped, counted, slow, fast }, i) => {
+          const [before, date, spread] = [time, line.at(time), line.spread];
+          time += counted;
+          wall += counted + stopped;
+          line.tell(wall - slow * unit, false, before, { index: i + 2, term: 1, time }, (slow + fast) * unit);
+          expect(line.at(time) - date).to.be.within(counted + stopped - spread - slow * unit, counted + stopped);
+        });
+      }),
+    );
+  });
+
+  it('follows the slower clock if the faster one gains on it and drives the counted time', () => {
+    dates.tell(EPOCH, false, 0, { index: 1, term: 1, time: 0 }, 2000);
+    dates.tell(EPOCH + HOUR, false, 0, { index: 2, term: 1, time: HOUR + 3000 }, 5000);
+    expect(dates.at(HOUR + 3000)).to.equal(HOUR);
+  });
+
+  it('restores the spread from its rows', () => {
+    const tables = new Tables();
+    shardMachine('s0', tables).applyEntry(dateEntry(EPOCH - 50_000, false, 50_000), {
+      index: 1,
+      term: 1,
+      time: 0,
+      version: 4,
+    });
+    const copy = shardMachine('s0');
+    for (const [key, value] of tables.rows()) copy.feed(key, value);
+    copy.restored(0);
+    copy.applyEntry(dateEntry(EPOCH + 1000, false), { index: 2, term: 1, time: 1000, version: 4 });
+    expect([copy.dates.at(1000), copy.dates.spread]).to.deep.equal([1000, 0]);
+  });
+
   it('stands in the state of its group, and is told to its services in the entry that moves it', () => {
     const tables = new Tables();
     const machine = shardMachine('s0', tables);

@@ -37,9 +37,9 @@ export const DATE_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: DATES,
-        before: '    const [date, ahead] = this.next(wall, set, time, last);\n',
+        before: '    const [date, ahead] = this.next(wall, spread, set, time, last);\n',
         after:
-          '    if (wall === 0 && this.dated) return;\n    const [date, ahead] = this.next(wall, set, time, last);\n',
+          '    if (wall === 0 && this.dated) return;\n    const [date, ahead] = this.next(wall, spread, set, time, last);\n',
       },
     ],
   },

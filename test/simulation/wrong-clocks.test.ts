@@ -1,0 +1,132 @@
+/** One wall clock that is wrong by seconds or hours never makes a delay, an expiry or a schedule early. */
+import { expect } from 'chai';
+import type { Cluster } from '../../protocol/client/types.js';
+import type { SimulatedCluster } from './cluster.js';
+import { EARLY_MS_MAX } from './date-watch.js';
+import { lead, led, running } from './words.js';
+
+const HOUR_MS = 3_600_000;
+/** Longer than a node waits for unknown clocks after its start, and than the interval between two readings. */
+const SETTLE_MS = 5500;
+
+describe('a simulated cluster with one wrong clock', () => {
+  let cluster: SimulatedCluster;
+  let client: Cluster;
+  /** How far the dates of s0 were behind the true time at each probe, ms. */
+  let lags: number[];
+
+  /** Starts a cluster in which the clock of n1 is wrong. */
+  const begin = async (size: number, wrong_ms: number) => {
+    const ids = Array.from({ length: size }, (_, i) => `n${i + 1}`);
+    const errors = [wrong_ms];
+    cluster = await running({ ids, copies: size, wrong_ms: () => errors.pop() ?? 0 });
+    client = await cluster.result(cluster.client('a', { timeout_ms: 30_000 }));
+    lags = [];
+    await probe();
+  };
+  /** Logs an entry. If the lag of its date is below an earlier lag, whatever was dated back then is early. */
+  const probe = async () => {
+    await cluster.result(client.queue().enqueue('x'));
+    const machine = cluster.replica(await led(cluster), 's0')?.machine;
+    const lag = cluster.date - (machine?.dates.at(machine.time) ?? 0);
+    expect(Math.max(...lags) - lag, `early at probe ${lags.length}`).to.be.at.most(EARLY_MS_MAX);
+    lags.push(lag);
+  };
+  const late = () => (lags.at(-1) ?? 0) - (lags[0] ?? 0);
+  const restart = (ids: readonly string[], stopped_ms = 0) => {
+    for (const id of cluster.ids) if (cluster.isUp(id)) cluster.kill(id);
+    cluster.leap(stopped_ms);
+    cluster.start(...ids);
+  };
+  const majority = () => cluster.ids.slice(0, (cluster.ids.length >> 1) + 1);
+  const startAbsent = () => cluster.start(...cluster.ids.filter((id) => !cluster.isUp(id)));
+
+  const tag = (size: number, wrong_ms: number) => (wrong_ms === (size === 5 ? -1200 : -50_000) ? '' : ' @long');
+  for (const size of [2, 3, 5])
+    for (const wrong_ms of [-1200, 1200, -50_000, 50_000, -HOUR_MS, HOUR_MS])
+      it(`dates nothing early across restarts (${size} nodes, ${wrong_ms} ms)${tag(size, wrong_ms)}`, async () => {
+        await begin(size, wrong_ms);
+        restart(majority(), HOUR_MS);
+        for (const leader of ['n2', 'n1']) {
+          await lead(cluster, leader, 's0');
+          await probe();
+        }
+        // The leader that logged the uncertain time does not see the absent nodes return.
+        restart(cluster.ids);
+        await probe();
+        restart(majority());
+        await probe();
+        startAbsent();
+        await cluster.pass(1000);
+        await probe();
+      });
+
+  it('keeps a delay, an expiry and a schedule on time when the third node outvotes a slow clock', async () => {
+    await begin(3, -50_000);
+    restart(majority(), HOUR_MS);
+    await probe();
+    const began = cluster.date;
+    const delayed = client.queue('delayed');
+    const every = client.queue('every');
+    await cluster.result(delayed.produce('x', { delay_ms: 15_000 }));
+    await cluster.result(client.cache().set('key', 1, { expire_ms: 15_000, durability: 'quorum' }));
+    await cluster.result(every.schedule('s', 'x', { every_ms: 15_000 }));
+    const observe = async () => [
+      ...(await cluster.result(Promise.all([delayed, every].map((queue) => queue.size())))),
+      await cluster.result(client.cache().get('key')),
+    ];
+    startAbsent();
+    await cluster.pass(began + 14_000 - cluster.date);
+    expect(await observe()).to.deep.equal([0, 0, 1]);
+    await cluster.pass(2000);
+    expect(await observe()).to.deep.equal([1, 1, undefined]);
+  });
+
+  it('plans a cron schedule by the slower of two clocks', async () => {
+    await begin(2, 3000);
+    const queue = client.queue('cron');
+    await cluster.result(queue.schedule('s', 'x', { cron: '0 * * * *', timezone: 'UTC' }));
+    await cluster.pass(1000);
+    const [schedule] = await cluster.result(queue.schedules());
+    expect(schedule?.next_ms).to.be.closeTo(HOUR_MS - (cluster.date % HOUR_MS), 200);
+  });
+
+  it('counts a stop of two nodes, less the difference of their clocks', async () => {
+    await begin(2, -3000);
+    restart(cluster.ids, 8 * HOUR_MS);
+    await probe();
+    expect(late()).to.be.closeTo(3000, 200);
+  });
+
+  it('counts a stop in full if the third node starts a second after the others', async () => {
+    await begin(3, -50_000);
+    restart(majority(), 8 * HOUR_MS);
+    const probed = client.queue().enqueue('x');
+    await cluster.pass(1000);
+    startAbsent();
+    await cluster.result(probed);
+    await probe();
+    expect(late()).to.be.closeTo(0, 200);
+  });
+
+  it('does not slow the dates of an idle group after a fast clock is outvoted', async () => {
+    await begin(3, 50_000);
+    restart(majority());
+    await probe();
+    lags = lags.slice(-1);
+    startAbsent();
+    await cluster.pass(20_000);
+    await probe();
+    expect(late()).to.be.closeTo(0, 200);
+  });
+
+  for (const size of [1, 2])
+    it(`dates nothing early if the clock is set while the nodes run (cluster of ${size})`, async () => {
+      await begin(size, -20_000);
+      for (const wrong_ms of [20_000, 0, 2000]) {
+        cluster.machine('n1').wrong_ms = wrong_ms;
+        await cluster.pass(SETTLE_MS);
+        await probe();
+      }
+    });
+});
