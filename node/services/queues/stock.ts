@@ -5,7 +5,7 @@
 
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { ACKED, type MessageState } from '../../../protocol/services/queues.js';
+import { ACKED, type MessageState, PRIORITY } from '../../../protocol/services/queues.js';
 import type { Instant, Outcome } from '../machine.js';
 import { MessageIds } from '../message-ids.js';
 import type { Message, Spot } from '../messages/backlog.js';
@@ -26,6 +26,7 @@ import {
   unconfirmed,
   withState,
 } from '../messages/states.js';
+import { RULES_V4 } from '../rules.js';
 import type { Tables } from '../tables.js';
 import { backOff, shortly } from './back-off.js';
 import type { FailureCause, QueueCounts } from './counts.js';
@@ -105,6 +106,10 @@ const ENDS: Readonly<Record<FailureCause, End>> = {
 /** Nobody has a message for longer than this who has not confirmed that it came, ms: a program that computes cannot take it. */
 const UNCONFIRMED_MS = 30_000;
 
+/** The most messages, and bytes of bodies, that one call of `refile` moves. */
+const REFILED_MAX = 1000;
+const REFILED_BYTES_MAX = 4 << 20;
+
 /** The messages of the queues of a shard. */
 export class Stock {
   readonly messages: Messages;
@@ -170,7 +175,7 @@ export class Stock {
     const waits = this.groups.isBusy(queue, group);
     const word = mortal(waits ? withState(NEW, STATES.delayed) : NEW, end > 0);
     const id = this.add(queue, body, priority, { word, due: waits ? ITS_TURN : end, holder: 0, end });
-    this.groups.join(queue, group, id);
+    this.groups.join(queue, group, id, true);
     return id;
   }
 
@@ -182,6 +187,20 @@ export class Stock {
     const { word, end } = spot.chunk.fateOf(spot.slot);
     of.turn(spot, { word: withState(word, STATES.ready), due: end, holder: 0, end });
     this.counts.times.begin(queue, spot.id, this.messages.time);
+  }
+
+  /**
+   * Makes messages deliverable that a schedule produced before the switch with a priority above the highest. They get
+   * the highest priority and new ids, since no client has seen the old ones. Each call moves a bounded part of them.
+   */
+  refile(queue: MessageQueue | undefined, { rules }: Instant): void {
+    if (queue?.hasMisfiled !== true || rules < RULES_V4) return;
+    for (let count = 0, bytes = 0; count < REFILED_MAX && bytes < REFILED_BYTES_MAX; count++) {
+      const body = queue.shiftMisfiled();
+      if (body === undefined) return;
+      queue.append(this.ids.next(queue.name), body, PRIORITY.highest);
+      bytes += body.length;
+    }
   }
 
   /** True for the message that comes again and again as that product would. */
@@ -224,8 +243,16 @@ export class Stock {
   }
 
   /** How many messages of a queue may be given out now, whoever asks. */
-  free(queue: string): number {
-    return Math.min(this.open(queue), this.rates.free(queue, this.messages.time));
+  free(queue: string, at: Instant): number {
+    return Math.min(this.open(queue), this.rates.free(queue, this.#rateTime(at)));
+  }
+
+  /**
+   * The time by which the rate limiter decides. Release 0.2.0 used the time of the last queue command or timer, which
+   * is in no row. Entries before the switch keep that meaning, or replaying them would deliver other messages.
+   */
+  #rateTime({ rules, time }: Instant): number {
+    return rules >= RULES_V4 ? time : this.messages.time;
   }
 
   /** How many more workers may have, however fast they get them. */
@@ -235,9 +262,9 @@ export class Stock {
   }
 
   /** The first message is gone to somebody for good. */
-  give(queue: MessageQueue, first: Message): void {
+  give(queue: MessageQueue, first: Message, at: Instant): void {
     const { counts } = this;
-    this.rates.take(queue.name, this.messages.time);
+    this.rates.take(queue.name, this.#rateTime(at));
     counts.deliveries++;
     counts.acknowledged++;
     counts.times.end(queue.name, first.id, this.messages.time, counts.times.waits);
@@ -330,9 +357,9 @@ export class Stock {
   }
 
   /** A worker has done what a message asks for. */
-  acknowledge(queue: string, spot: Spot, { date }: Instant, value: Buffer | null = null): void {
+  acknowledge(queue: string, spot: Spot, at: Instant, value: Buffer | null = null): void {
     const { times } = this.counts;
-    this.events.note(queue, spot.id, 'completed', value, date);
+    this.events.note(queue, spot.id, 'completed', value, at);
     if (spot.chunk.stateAt(spot.slot) === STATES.taken) times.end(queue, spot.id, this.messages.time, times.works);
     this.drop(queue, spot);
     this.counts.acknowledged++;
@@ -361,7 +388,7 @@ export class Stock {
     const mayDie = !at.dated || this.room.takesDead(queue, spot.chunk.lengthAt(spot.slot));
     const isDead = max_deliver > 0 && failures >= max_deliver && mayDie;
     if (this.events.keptBy(queue) > 0)
-      this.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at.date);
+      this.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at);
     if (isDead) {
       this.die(of, spot, word);
       if (at.dated) this.ends.keep(queue, spot.id, end);
@@ -402,10 +429,10 @@ export class Stock {
   }
 
   /** No worker shall get a message again. */
-  reject(queue: string, spot: Spot, reason: string, { date }: Instant): void {
+  reject(queue: string, spot: Spot, reason: string, at: Instant): void {
     const { word } = spot.chunk.fateOf(spot.slot);
     if (stateOf(word) !== STATES.dead) {
-      if (this.events.keptBy(queue) > 0) this.events.note(queue, spot.id, 'dead', encode(reason), date);
+      if (this.events.keptBy(queue) > 0) this.events.note(queue, spot.id, 'dead', encode(reason), at);
       this.die(this.messages.of(queue), spot, word);
     }
     this.ends.keep(queue, spot.id, { reason, stack: '' });
@@ -426,7 +453,7 @@ export class Stock {
       this.ends.forget(queue, id);
       const group = this.groups.of(queue, id);
       const waits = group !== '' && this.groups.isBusy(queue, group);
-      if (group !== '') this.groups.join(queue, group, id);
+      if (group !== '') this.groups.join(queue, group, id, false);
       const state = waits ? STATES.delayed : STATES.ready;
       of.turn(spot, { ...FRESH, word: withState(pardoned(word), state), due: waits ? ITS_TURN : 0 });
       this.counts.times.begin(queue, id, this.messages.time);
