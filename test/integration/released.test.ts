@@ -1,6 +1,7 @@
 /** What a released version stored: its data folder opens, and the cluster goes on from there. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
@@ -8,12 +9,14 @@ import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { BootOptions } from '../../node/startup/boot.js';
 import { Restarts } from '../../node/startup/restarts.js';
+import { restoreBackup } from '../../node/startup/restore-backup.js';
 import type { World } from '../../node/world/world.js';
 import { realWorld } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import type { Network } from '../../protocol/env.js';
 import { freeAddresses } from '../../tui/cluster/ports.js';
 import { projectRoot } from '../mutations/source.js';
+import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
 import { refusal } from './local-cluster.js';
 
 /** Of the local clusters whose data folders are kept: three nodes, of which two are a majority. */
@@ -23,6 +26,7 @@ const MEMBERS = new Map([
   ['n3', '127.0.0.1:7103'],
 ]);
 const STARTED = ['n1', 'n2'];
+const [LEFT, CTRL_D] = ['\u001b[D', '\u0004'];
 
 describe('the data folder of main b0681a1', () => {
   const released = opened('b0681a1');
@@ -100,23 +104,140 @@ describe('the data folder of main bb9b011', () => {
   });
 });
 
+describe('the data directories of release 0.2.0', () => {
+  testContentsOfRelease020(opened('1c86feaa'));
+});
+
+describe('the backup of release 0.2.0', () => {
+  testContentsOfRelease020(restored('1c86feaa'));
+});
+
+describe('the recording of release 0.2.0', () => {
+  it('replays with its nodes and command output, and rewinds', async () => {
+    const main = join(projectRoot(), 'dist/tui/main.js');
+    const terminal = new PseudoTerminal(main, ['replay', fixture('1c86feaa.recording')], { columns: 120, rows: 40 });
+    try {
+      for (const part of ['n1 ●', 'n2 ●', 'n3 ★', 'read city @n2', 'Tromsø', 'size orders']) await terminal.shows(part);
+      terminal.keys(LEFT.repeat(30));
+      await terminal.until('a moment before `size orders`', (screen) => !screen.text().includes('size orders'));
+      terminal.keys(CTRL_D);
+      expect(await terminal.exited).to.equal(0);
+    } finally {
+      await terminal.close();
+    }
+  });
+});
+
+/** The archive and the backup come from one cluster, so both must pass the same tests. */
+function testContentsOfRelease020(released: { readonly cluster: Cluster }): void {
+  it('preserves waiting messages and a paused queue', async () => {
+    const { cluster } = released;
+    expect((await cluster.queue().peek()).map(({ body }) => body)).to.deep.equal([5]);
+    const paused = cluster.queue('paused');
+    expect(await paused.settings()).to.include({ paused: true });
+    expect(await paused.peek()).to.have.lengthOf(1);
+    expect(await paused.consume()).to.deep.equal([]);
+  });
+
+  it('preserves queue settings and schedules', async () => {
+    const reports = released.cluster.queue('reports');
+    expect(await reports.settings()).to.include({ rate: 10, concurrency: 3, max_deliver: 7 });
+    const schedules = await reports.schedules();
+    expect(schedules).to.have.lengthOf(1);
+    expect(schedules[0]).to.include({ name: 'yearly', cron: '0 3 29 2 *', timezone: 'Europe/Berlin', missed: 'skip' });
+  });
+
+  it('delivers the messages of each message group in order', async () => {
+    const orders = released.cluster.queue<{ n: number }>('orders');
+    expect(await orders.counts()).to.include({ ready: 2 });
+    for (const expected of [[1, 4], [2], [3], []]) {
+      const messages = await orders.consume({ n: 10 });
+      expect(messages.map(({ body }) => body.n)).to.deep.equal(expected);
+      await Promise.all(messages.map((message) => message.ack()));
+    }
+  });
+
+  it('preserves a dead letter with its reason and stack trace', async () => {
+    const dead = await released.cluster.queue('broken').dead();
+    expect(dead.map(({ reason }) => reason)).to.deep.equal(['no paper']);
+    expect(dead[0]?.stack).to.match(/\bat /);
+  });
+
+  it('preserves the permits of a semaphore', async () => {
+    expect((await released.cluster.read('sem.find', ['pool'])).value).to.deep.equal([3, 3, [], 0]);
+  });
+
+  it('preserves all keys', async () => {
+    const cache = released.cluster.cache();
+    expect(await cache.get('city')).to.equal('Tromsø');
+    const keys: string[] = [];
+    for await (const key of cache.keys('k{t}:')) keys.push(key);
+    expect(keys).to.deep.equal(Array.from({ length: 5999 }, (_, i) => `k{t}:${i + 1}`).sort());
+    for (const n of [1, 3000, 5999]) expect(await cache.get(`k{t}:${n}`)).to.equal(n);
+  });
+
+  it('preserves a file with its content type and metadata', async () => {
+    const { files } = released.cluster;
+    const stat = await files.stat('img/a.png');
+    expect(stat).to.deep.include({ size: 70_000, contentType: 'image/png', metadata: { owner: 'ada' } });
+    const bytes = await buffer(files.get('img/a.png'));
+    expect(createHash('sha256').update(bytes).digest('hex')).to.equal(stat?.sha256);
+  });
+
+  it('preserves a file that was built by appends', async () => {
+    const lines = (await text(released.cluster.files.get('logs/all.log'))).trimEnd().split('\n');
+    expect(lines).to.have.lengthOf(21);
+    expect(lines.at(-1)).to.equal('last');
+  });
+}
+
+function fixture(name: string): string {
+  return join(projectRoot(), 'test/released', name);
+}
+
 /** The cluster that stored the archive of that release, opened before the tests around this call; two of its nodes. */
 function opened(release: string): { readonly cluster: Cluster } {
+  return clusterFixture(MEMBERS, STARTED, async (folder) => {
+    execFileSync('tar', [
+      'xzf',
+      fixture(`${release}-data.tar.gz`),
+      '-C',
+      folder,
+      ...STARTED.map((id) => `local/${id}`),
+    ]);
+  });
+}
+
+/** A one-node cluster, restored from the backup of that release before the tests around this call. */
+function restored(release: string): { readonly cluster: Cluster } {
+  const [id, address] = ['n1', '127.0.0.1:7101'];
+  return clusterFixture(new Map([[id, address]]), [id], async (folder, world) => {
+    const data = join(folder, 'local', id);
+    mkdirSync(data, { recursive: true });
+    await restoreBackup(world, { id, cluster: 'local', address, data, from: fixture(`${release}.backup`) });
+  });
+}
+
+/** Runs the `started` members on free ports. `fill` creates their data directories as `<folder>/local/<id>`. */
+function clusterFixture(
+  members: ReadonlyMap<string, string>,
+  started: readonly string[],
+  fill: (folder: string, world: World) => Promise<void>,
+): { readonly cluster: Cluster } {
   let folder: string;
-  let nodes: Restarts[];
+  let nodes: Restarts[] = [];
   let cluster: Cluster;
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'concord-released-'));
-    const archive = join(projectRoot(), `test/released/${release}-data.tar.gz`);
-    execFileSync('tar', ['xzf', archive, '-C', folder, ...STARTED.map((id) => `local/${id}`)]);
-    const free = await freeAddresses(MEMBERS.size);
-    const addresses = new Map([...MEMBERS.values()].map((address, i) => [address, free[i] ?? '']));
+    const free = await freeAddresses(members.size);
+    const addresses = new Map([...members.values()].map((address, i) => [address, free[i] ?? '']));
     const outside = realWorld();
     const env = { ...outside, network: elsewhere(outside.network, addresses) };
-    nodes = STARTED.map((id) => nodeOf(env, id, join(folder, 'local', id)));
+    await fill(folder, env);
+    nodes = started.map((id) => nodeOf(env, members, id, join(folder, 'local', id)));
     for (const node of nodes) node.start();
-    cluster = await connect({ nodes: [...MEMBERS.values()], env, timeout_ms: 20_000 });
+    cluster = await connect({ nodes: [...members.values()], env, timeout_ms: 20_000 });
   });
 
   after(async () => {
@@ -133,16 +254,16 @@ function opened(release: string): { readonly cluster: Cluster } {
 }
 
 /** A node over its folder, as `concord-node` would run it. */
-function nodeOf(world: World, id: string, data: string): Restarts {
+function nodeOf(world: World, members: ReadonlyMap<string, string>, id: string, data: string): Restarts {
   const fatal = (error: Error) => {
     throw error;
   };
   const options: BootOptions = {
     id,
     cluster: 'local',
-    listen: MEMBERS.get(id) ?? '',
+    listen: members.get(id) ?? '',
     data,
-    members: MEMBERS,
+    members,
     shards: 32,
     copies: 3,
     replace_ms: 300_000,
