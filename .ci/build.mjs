@@ -7,6 +7,8 @@ import { join } from 'node:path';
 const ROOMS = ['node', 'protocol', 'test', 'tui'];
 const COMPILER_RUN = 'dist/.tsbuildinfo';
 const BUILT = 'dist/.built';
+/** The Node.js that ran the last build. The V8 code cache is valid only for that one (node/compiled.ts). */
+const BUILT_WITH = 'dist/.built-with';
 const COMPILED = /\.(js|js\.map|d\.ts)$/;
 const SOURCE = /\.tsx?$/;
 
@@ -41,7 +43,9 @@ const sources = [
   'package-lock.json',
   'tsconfig.json',
 ];
-if (!isPruned && sources.every((path) => changedAt(path) < since)) process.exit();
+const runtime = `${process.version} ${process.platform} ${process.arch} ${statSync(process.execPath).size}`;
+const isSameRuntime = existsSync(BUILT_WITH) && readFileSync(BUILT_WITH, 'utf8') === runtime;
+if (!isPruned && isSameRuntime && sources.every((path) => changedAt(path) < since)) process.exit();
 
 rmSync(BUILT, { force: true });
 // What was bundled may be the compiler's again.
@@ -57,4 +61,5 @@ writeFileSync('dist/protocol/client/session/deputy/text.js', `export const PROGR
 const { written } = await import('./bundle.mjs');
 for (const path of bundled) if (!written.includes(path)) rmSync(path, { force: true });
 for (const program of ['tui', 'node']) chmodSync(`dist/${program}/main.js`, 0o755);
+writeFileSync(BUILT_WITH, runtime);
 writeFileSync(BUILT, JSON.stringify(written));

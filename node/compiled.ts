@@ -1,5 +1,5 @@
 /** A program in one file, with what V8 made of it when it was built: compiling would be the longest part of a node's start. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
@@ -25,17 +25,18 @@ export interface Compiled {
 /** What a bundle evaluates to (.ci/bundle.mjs). `here` is what `import.meta` is to a module. */
 type Program = (require: NodeJS.Require, here: Pick<ImportMeta, 'url' | 'resolve'>) => void;
 
-/** What was kept begins with the checksum of its program: V8 itself compares no more of the two than their lengths. */
-const SUM_BYTES = 4;
+const CHECKSUM_BYTES = 4;
 
-/** Another V8, or one with other options, does not take what was kept, and compiles anew. */
+/**
+ * Loads a bundle, with its V8 code cache if that is valid for this process. The cache file holds the cache key, the
+ * CRC-32 of the code, and the code. Without a valid cache, the bundle is compiled from source.
+ */
 export function compile(path: string): Compiled {
-  const kept = `${path}.compiled`;
+  const cachePath = `${path}.compiled`;
   const program = readFileSync(path);
-  const sum = Buffer.alloc(SUM_BYTES);
-  sum.writeUInt32LE(crc32(program));
+  const key = cacheKey(program);
   // A bundle is ASCII, which is read fastest so.
-  const script = new Script(program.toString('latin1'), { filename: path, cachedData: readOf(sum, kept) });
+  const script = new Script(program.toString('latin1'), { filename: path, cachedData: readCache(cachePath, key) });
   const require = createRequire(path);
   const here = { url: pathToFileURL(path).href, resolve: (name: string) => pathToFileURL(require.resolve(name)).href };
   return {
@@ -45,17 +46,40 @@ export function compile(path: string): Compiled {
       // The program may have said otherwise by now, and the next start begins with these options.
       keepHeapTight();
       optimizeNothing();
-      writeFileSync(kept, Buffer.concat([sum, script.createCachedData()]));
+      const code = script.createCachedData();
+      writeFileSync(cachePath, Buffer.concat([key, checksumOf(code), code]));
     },
   };
 }
 
-/** What was kept of the program with this checksum; undefined when there is nothing. */
-function readOf(sum: Buffer, path: string): Buffer | undefined {
+/**
+ * V8 checks only its own upstream version, its flags and the length of the source. It accepts a cache from another
+ * Node.js release or build with the same V8 version, and the process then dies of SIGSEGV. The size of the executable
+ * distinguishes builds of one release, such as the official one and that of a Linux distribution.
+ */
+function cacheKey(program: Buffer): Buffer {
+  const { version, versions, platform, arch, execPath } = process;
+  const executableBytes = statSync(execPath, { throwIfNoEntry: false })?.size;
+  return Buffer.from(`${[version, versions.v8, platform, arch, executableBytes, crc32(program)].join(' ')}\n`);
+}
+
+/** Returns the cached code, or undefined if the file is missing, has another key or is corrupt. */
+function readCache(path: string, key: Buffer): Buffer | undefined {
+  let file: Buffer;
   try {
-    const kept = readFileSync(path);
-    return kept.subarray(0, SUM_BYTES).equals(sum) ? kept.subarray(SUM_BYTES) : undefined;
+    file = readFileSync(path);
   } catch {
     return undefined;
   }
+  if (!file.subarray(0, key.length).equals(key)) return undefined;
+  const checksum = file.subarray(key.length, key.length + CHECKSUM_BYTES);
+  const code = file.subarray(key.length + CHECKSUM_BYTES);
+  // Release builds of V8 do not verify their own checksum, and would run corrupt bytecode.
+  return checksum.equals(checksumOf(code)) ? code : undefined;
+}
+
+function checksumOf(code: Buffer): Buffer {
+  const checksum = Buffer.alloc(CHECKSUM_BYTES);
+  checksum.writeUInt32LE(crc32(code));
+  return checksum;
 }

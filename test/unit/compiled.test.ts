@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { compile } from '../../node/compiled.js';
 import { heapFlags } from '../../tui/cluster/runtime.js';
@@ -48,6 +48,46 @@ describe('a program that is compiled already', () => {
     expect(changed.taken).to.equal(false);
     changed.run();
     expect(global.told).to.equal(2);
+  });
+
+  const OTHER_RUNTIMES: readonly (readonly [what: string, owner: object, property: string, value: string])[] = [
+    ['Node.js version', process, 'version', 'v20.0.0'],
+    ['V8 version', process.versions, 'v8', '11.3.244.8-node.1'],
+    ['platform', process, 'platform', 'sunos'],
+    ['architecture', process, 'arch', 's390x'],
+    ['build of Node.js', process, 'execPath', fileURLToPath(import.meta.url)],
+  ];
+  for (const [what, owner, property, value] of OTHER_RUNTIMES)
+    it(`ignores a code cache that was written by another ${what}`, () => {
+      const path = bundle(`${property}.js`, '(function () {})');
+      const original = Object.getOwnPropertyDescriptor(owner, property) ?? {};
+      Object.defineProperty(owner, property, { ...original, value });
+      try {
+        compile(path).keep();
+      } finally {
+        Object.defineProperty(owner, property, original);
+      }
+      expect(compile(path).taken).to.equal(false);
+    });
+
+  it('ignores a code cache that is truncated or has a flipped bit', () => {
+    const path = bundle('corrupt.js', '(function () {})');
+    compile(path).keep();
+    const intact = readFileSync(`${path}.compiled`);
+    for (let at = 0; at < intact.length; at += 7) {
+      const flipped = Buffer.from(intact);
+      flipped.writeUInt8(intact.readUInt8(at) ^ 1, at);
+      for (const corrupt of [flipped, intact.subarray(0, at)]) {
+        writeFileSync(`${path}.compiled`, corrupt);
+        expect(compile(path).taken, `byte ${at}`).to.equal(false);
+      }
+    }
+  });
+
+  it('ignores a code cache that was written with other V8 flags', () => {
+    const script = `import { compile } from './dist/node/compiled.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
+    const args = [...heapFlags(null), '--no-lazy-feedback-allocation', '--input-type=module', '-e', script];
+    expect(execFileSync(process.execPath, args, { cwd: projectRoot(), encoding: 'utf8' })).to.equal('false\n');
   });
 
   it('is what a node is, with the options that it gets by hand and from a keeper', () => {
