@@ -3,6 +3,7 @@
 import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import {
   dateEntry,
+  digestEntry,
   expireEntry,
   fencesEntry,
   foundEntry,
@@ -34,6 +35,7 @@ export class Housekeeper {
   /** The type makes the compiler demand a generator for each new kind of entry. */
   readonly entries: Readonly<Record<Housekeeping['kind'], () => Buffer>> = {
     tick: () => tickEntry(),
+    digest: digestEntry,
     sweep: () => sweepEntry(this.#clients.horizon, this.#someSessions()),
     expire: () => expireEntry(this.#someSessions()),
     fences: () => fencesEntry(this.#dice.below(this.#pair.index + 1)),
