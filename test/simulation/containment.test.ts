@@ -86,7 +86,7 @@ describe('an exception during apply', () => {
       expect((await failure(faults.cluster, faults.skip('s0', 'n1', true))).message).to.contain('a majority');
     });
 
-    it('is skipped by a member that joins later and replays the log without the bug', async () => {
+    it('is recorded as skipped by a member that joins later', async () => {
       await faults.skip('s0', 'n1');
       faults.fixBug();
       faults.cluster.join('n4');
@@ -152,6 +152,34 @@ describe('repeated exceptions on one node under load', () => {
     expect(await faults.compare(group)).to.deep.include({ nodes: [], compared: ALL });
     expect(load.failures).to.deep.equal([]);
     expect(await drained(cluster, client.queue())).to.have.members(load.acknowledged);
+  });
+});
+
+describe('an exception while a checkpoint is encoded', () => {
+  it('stops only that replica, which is then rebuilt', async () => {
+    const faults = await SoftwareFaults.start();
+    const { cluster, client } = faults;
+    const queue = client.queue(faults.queueIn('s0'));
+    await cluster.result(queue.enqueue('kept'));
+    // A row that the codec rejects.
+    cluster
+      .replica('n3', 's0')
+      ?.machine.rules.advance({ index: 1, term: 1, time: 0, version: { valueOf: () => 5 } as never });
+    await faults.compare('s0');
+    await cluster.until(() => cluster.node('n3').metrics.rows('replica_rebuilds_total')[0]?.[2] === 1, SOON_MS);
+    expect(await agreed(cluster)).to.equal(true);
+    expect(await drained(cluster, queue)).to.deep.equal(['kept']);
+  });
+});
+
+describe('an exception in status', () => {
+  it('fails only that request, with INTERNAL', async () => {
+    const { cluster, client } = await SoftwareFaults.start();
+    cluster.node('n1').groups.files.recent = () => {
+      throw new Error('a bug');
+    };
+    expect((await failure(cluster, client.admin('status', {}, { node: 'n1' }))).code).to.equal('INTERNAL');
+    await cluster.result(client.queue().enqueue(1));
   });
 });
 

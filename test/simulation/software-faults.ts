@@ -1,6 +1,7 @@
 /** A simulated cluster into which tests inject software faults: operations that throw, and rows that are wrong. */
 import type { Replica } from '../../node/replicas/replica.js';
 import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import type { ComparisonResult, GroupState } from '../../protocol/node-state.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { alterRow } from '../stored-rows.js';
@@ -59,7 +60,14 @@ export class SoftwareFaults {
 
   async compare(group: string): Promise<ComparisonResult> {
     const node = await led(this.cluster, group);
-    return (await this.cluster.result(this.client.admin('compare', { group }, { node }))).value as ComparisonResult;
+    const receipt = await this.cluster.result(
+      this.client.admin('compare', { group }, { node }).catch((error: ConcordError) => error),
+    );
+    if (!(receipt instanceof ConcordError)) return receipt.value as ComparisonResult;
+    // The cluster balances its leaders by itself.
+    if (receipt.code !== 'NOT_LEADER' && receipt.code !== 'NO_LEADER') throw receipt;
+    await this.cluster.pass(100);
+    return this.compare(group);
   }
 
   /** Skips the entry at which the replica on `node` is stopped, once it has polled the other replicas. */

@@ -1,4 +1,5 @@
 /** State as pushed: everything first, then what changed, never because of a clock, never faster than asked, never work for nothing. */
+import assert from 'node:assert';
 import { expect } from 'chai';
 import { PUSH_MS_MIN, StatusFeed, type Watcher } from '../../node/observe/status.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
@@ -176,6 +177,26 @@ describe('the status feed', () => {
     feed.turn(now);
     expect(screen.last).to.deep.include({ sequence: 1, whole: true });
     expect(screen.last?.state).to.have.all.keys(Object.keys(FIRST));
+  });
+
+  it('reports an exception, and sends the missed changes with the next push', () => {
+    const failures: unknown[] = [];
+    const bug = new Error('a bug');
+    let isBroken = false;
+    const watcher = { send: (message: Message) => (isBroken ? assert.fail(bug) : screen.send(message)) };
+    feed = new StatusFeed(
+      () => state,
+      (error) => failures.push(error),
+    );
+    feed.subscribe(watcher, PUSH_MS_MIN);
+    feed.turn(now);
+    isBroken = true;
+    change({ sessions: 9 });
+    isBroken = false;
+    change({});
+    expect(failures).to.deep.equal([bug]);
+    expect(screen.last).to.include({ sequence: 2 });
+    expect(screen.last?.state).to.include({ sessions: 9 });
   });
 
   it('ends with an interval of 0, and with its connection', () => {

@@ -16,13 +16,13 @@ const BEGIN_MS = 5000;
 const START_MS_MAX = 3000;
 const LOOK_MS = 100;
 /** A refusal is an answer too: whoever gives one is there. */
-export const SPOKEN: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND']);
+export const SPOKEN: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND', 'INTERNAL']);
 
 /** One member as the survey found it. */
 export interface Surveyed {
   readonly id: string;
   readonly address: string;
-  /** `up`, `down`, or why it is silent as far as its keeper knows: `paused`, `starting`. */
+  /** `up`, `down`, or why it is silent as far as its keeper knows: `paused`, `starting`. `unknown`: its status request has thrown. */
   readonly condition: string;
   /** Why its process ended, where its keeper knows; else ''. */
   readonly reason: string;
@@ -66,6 +66,8 @@ async function surveyNow(call: Call): Promise<Survey> {
   ]);
   const members = asked.map(({ id, address, local, answer }) => {
     const state = answer instanceof ConcordError ? null : (answer as NodeState);
+    if (answer instanceof ConcordError && answer.code === 'INTERNAL')
+      return { id, address, condition: 'unknown', reason: answer.message, state };
     return { id, address, condition: conditionOf(state, local), reason: local?.reason ?? '', state };
   });
   const name = members.find(({ state }) => state !== null)?.state?.cluster ?? keeper?.cluster ?? '';

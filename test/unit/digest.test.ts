@@ -1,0 +1,90 @@
+/** The digest of a state depends on its logical rows, and not on how they are stored or how errors are worded. */
+import { expect } from 'chai';
+import type { TableHashes } from '../../node/services/digest.js';
+import { StateDigest } from '../../node/services/digest.js';
+import { numberKey } from '../../node/services/keys.js';
+import { Lanes } from '../../node/services/lanes.js';
+import { refusal } from '../../node/services/machine.js';
+import { shardMachine } from '../../node/services/machines.js';
+import { Tables } from '../../node/services/tables.js';
+import { eachPackedRow } from '../../node/world/packed-rows.js';
+import { encode } from '../../protocol/codec.js';
+import type { ErrorCode } from '../../protocol/errors.js';
+import { Replica, valueBytes } from './replica.js';
+
+/** The rows that a state store would have after each cut. */
+class Store {
+  readonly tables = new Tables();
+  readonly rows = new Map<string, Buffer>();
+
+  checkpoint(): void {
+    const cut = this.tables.cut();
+    for (let packed = cut.next(1 << 20); packed !== null; packed = cut.next(1 << 20))
+      eachPackedRow(packed, (key, value) => {
+        if (value === null) this.rows.delete(key.toString('hex'));
+        else this.rows.set(key.toString('hex'), Buffer.from(value));
+      });
+    cut.flushed();
+  }
+
+  digest(): TableHashes {
+    this.checkpoint();
+    const digest = new StateDigest(this.tables);
+    for (const key of [...this.rows.keys()].sort()) digest.add(Buffer.from(key, 'hex'), this.rows.get(key) as Buffer);
+    return digest.finish();
+  }
+}
+
+describe('the digest of a state', () => {
+  /** Enqueues the values and takes the first two. */
+  function storeOf(values: readonly number[], { checkpoints = false, visibility_ms = 1000 } = {}): Store {
+    const store = new Store();
+    const shard = new Replica(shardMachine('s0', store.tables));
+    for (const [i, value] of values.entries()) {
+      shard.run(1, i + 1, 'queue.enqueue', [valueBytes(value)]);
+      if (checkpoints) store.checkpoint();
+    }
+    shard.run(1, values.length + 1, 'queue.dequeue', [0]);
+    shard.run(1, values.length + 2, 'queue.consume', [1, 0, visibility_ms, false]);
+    return store;
+  }
+  const messagesIn = (store: Store) => new Map(store.digest()).get('messages');
+
+  it('is the same although checkpoints at other times have stored other rows', () => {
+    const [once, often] = [storeOf([1, 2, 3, 4]), storeOf([1, 2, 3, 4], { checkpoints: true })];
+    expect(often.digest()).to.deep.equal(once.digest());
+    expect(often.rows).not.to.deep.equal(once.rows);
+  });
+
+  it('differs if a message has another body or another deadline', () => {
+    const others = [storeOf([1, 2, 3, 5]), storeOf([1, 2, 3, 4], { visibility_ms: 2000 })];
+    for (const other of others) expect(messagesIn(other)).not.to.equal(messagesIn(storeOf([1, 2, 3, 4])));
+  });
+
+  it('depends on the code of a cached error, but not on its message', () => {
+    const digestWith = (code: ErrorCode, message: string) => {
+      const store = new Store();
+      const lanes = new Lanes(store.tables);
+      const lane = lanes.start(1);
+      lanes.record(lane, refusal(code, message));
+      lanes.record(lane, { form: 'pending' });
+      lanes.settle(1, 2, refusal(code, message));
+      return store.digest();
+    };
+    expect(digestWith('INVALID', 'in other words')).to.deep.equal(digestWith('INVALID', 'wrong'));
+    expect(digestWith('NOT_FOUND', 'wrong')).not.to.deep.equal(digestWith('INVALID', 'wrong'));
+  });
+
+  it('is the same for a row in an older format, and differs for a row that does not decode', () => {
+    const digestOf = (stored: unknown) => {
+      const tables = new Tables();
+      const unpack = (packed: unknown) => (typeof packed === 'number' ? [packed] : [...(packed as number[])]);
+      tables.open('table', numberKey, { pack: (value) => value, unpack });
+      const digest = new StateDigest(tables);
+      digest.add(Buffer.concat([Buffer.from('table\0'), numberKey.encode(1)]), encode(stored));
+      return digest.finish();
+    };
+    expect(digestOf(5)).to.deep.equal(digestOf([5]));
+    expect(digestOf(null)).not.to.deep.equal(digestOf([5]));
+  });
+});

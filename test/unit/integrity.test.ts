@@ -1,0 +1,111 @@
+/** The decisions behind replica comparison and skipped entries, and how `health` describes them. */
+import { expect } from 'chai';
+import { SkippedEntries } from '../../node/integrity/skipped-entries.js';
+import { compareDigests, differenceAfter, replicaToRebuild } from '../../node/integrity/verdict.js';
+import { InvariantError } from '../../node/raft/types.js';
+import { isContainable } from '../../node/replicas/stop.js';
+import { BadRow } from '../../node/services/tables.js';
+import { StorageError } from '../../node/storage/errors.js';
+import type { SkippedEntry } from '../../node/storage/identity.js';
+import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
+import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
+import { integrityProblems } from '../../tui/session/integrity.js';
+
+describe('the verdict of a comparison', () => {
+  /** One character for each of n1, n2, ...: the hash of its only table, or `-` if it is absent. */
+  function compare(hashes: string, learners: readonly string[] = []) {
+    const ids = [...hashes].map((_, i) => `n${i + 1}`);
+    const digests = ids.flatMap((id, i) => (hashes[i] === '-' ? [] : [[id, [['table', hashes.charAt(i)]]] as const]));
+    return compareDigests(7, new Map(digests), {
+      voters: ids.filter((id) => !learners.includes(id)),
+      outgoing: [],
+      learners,
+    });
+  }
+
+  it('names the replicas outside of the majority, and the tables', () => {
+    expect(compare('aab')).to.deep.include({ nodes: ['n3'], majority: ['n1', 'n2'], tables: ['table'] });
+  });
+
+  it('finds no majority among two replicas that differ, nor with the help of learners', () => {
+    expect(compare('ab-')).to.deep.include({ nodes: ['n1', 'n2'], majority: [], absent: ['n3'] });
+    expect(compare('abcaa', ['n4', 'n5']).majority).to.deep.equal([]);
+  });
+
+  it('keeps a replica under suspicion until it has been compared with another', () => {
+    const known = differenceAfter(undefined, compare('aab'));
+    expect(differenceAfter(known, compare('aa-'))?.nodes).to.deep.equal(['n3']);
+    expect(differenceAfter(known, compare('--b'))?.nodes).to.deep.equal(['n3']);
+    expect(differenceAfter(known, compare('-aa'))).to.equal(undefined);
+  });
+
+  it('forgets a replica that has left the group', () => {
+    expect(differenceAfter(compare('aab'), compare('aa'))).to.equal(undefined);
+  });
+
+  it('allows a rebuild only if the same replica differs twice from a majority with the leader', () => {
+    expect(replicaToRebuild('n1', compare('aab'), compare('aab'))).to.equal('n3');
+    for (const [leader, first, second] of [
+      ['n3', 'aab', 'aab'],
+      ['n1', 'aaa', 'aab'],
+      ['n1', 'aba', 'aab'],
+      ['n1', 'aab', 'a-b'],
+    ] as const)
+      expect(replicaToRebuild(leader, compare(first), compare(second)), `${first} ${second}`).to.equal(undefined);
+  });
+});
+
+describe('skipped entries', () => {
+  it('take effect immediately, and count as durable once they are saved', () => {
+    const saves: (() => void)[] = [];
+    const skipped = new SkippedEntries([], (_, done) => saves.push(done));
+    skipped.add([['s0', 5, 2]], () => {});
+    expect([skipped.has('s0', 5, 2), skipped.has('s0', 5, 3), skipped.isDurable(['s0', 5, 2])]).to.eql([
+      true,
+      false,
+      false,
+    ]);
+    saves[0]?.();
+    expect(skipped.isDurable(['s0', 5, 2])).to.equal(true);
+  });
+
+  it('lose the oldest entry of the largest group at the limit, and do not learn it again from a peer', () => {
+    const many = Array.from({ length: SKIPPED_ENTRIES_MAX }, (_, i): SkippedEntry => ['s0', i + 1, 1]);
+    const skipped = new SkippedEntries(many, (_, done) => done());
+    expect(skipped.add([['s1', 1, 1]], () => {})).to.have.length(1);
+    expect(skipped.add(many, () => {})).to.deep.equal([]);
+    expect([skipped.has('s0', 1, 1), skipped.has('s0', 2, 1), skipped.has('s1', 1, 1)]).to.eql([false, true, true]);
+  });
+});
+
+describe('an exception', () => {
+  it('is contained unless it comes from the disk or from a Raft invariant', () => {
+    const ofDisk = Object.assign(new Error('read failed'), { code: 'EIO' });
+    const ofNode = Object.assign(new RangeError('offset'), { code: 'ERR_OUT_OF_RANGE' });
+    expect([new TypeError(), new BadRow('a row'), ofNode, undefined].every(isContainable)).to.equal(true);
+    expect([ofDisk, new StorageError('ROT', 'base', 0, 'bad'), new InvariantError()].some(isContainable)).to.equal(
+      false,
+    );
+  });
+});
+
+describe('health', () => {
+  const stopped: ReplicaStop = { cause: 'entry', index: 9, term: 1, operation: 'queue.ack', error: 'a bug' };
+  const problemsOf = (...states: readonly Partial<GroupState>[]) =>
+    integrityProblems(
+      's3',
+      states.map((state, i) => ({ id: `n${i + 1}`, state: state as GroupState })),
+    );
+
+  it('suggests `skip` only if every replica is stopped, and at an entry', () => {
+    expect(problemsOf({ stopped }, { stopped })[0]?.what).to.contain('`skip s3 9`');
+    expect(problemsOf({ stopped }, {})[0]?.what).to.equal('s3 is stopped on n1: entry 9 (queue.ack) threw "a bug"');
+    expect(problemsOf({ stopped: { ...stopped, cause: 'rows' } })[0]?.what).not.to.contain('skip');
+  });
+
+  it('suggests a transfer only if the leader differs', () => {
+    const differs = { index: 9, nodes: ['n1'], majority: ['n2', 'n3'], tables: ['messages'] };
+    expect(problemsOf({ role: 'leader' }, { differs })[0]?.what).to.contain('`transfer n2 --group s3`');
+    expect(problemsOf({}, { differs, role: 'leader' })[0]?.what).not.to.contain('transfer');
+  });
+});
