@@ -17,11 +17,15 @@ import { explainEntry } from '../services/explain.js';
 import type { SkippedEntry } from '../storage/identity.js';
 import { INVITED } from './needs.js';
 import { withLeader } from './redirects.js';
+import { WorkBudget } from './work-budget.js';
 
 /** Rows of one `log` answer. */
 const LOG_ROWS_MAX = 500;
 /** Longer than this no transfer is waited for, ms: the core has given it up by then, and one who asks again may succeed. */
 const TRANSFER_MS_MAX = 5000;
+
+/** Longest time for which admin requests are handled back to back, ms. */
+const BURST_MS = 250;
 
 /** Words that are answered by others, later. */
 const OTHERS: ReadonlySet<string> = new Set([INVITED, 'certificate', 'backup']);
@@ -101,6 +105,7 @@ const groupText = text(LIMITS.group_length_max);
 
 export class Admin {
   readonly #host: AdminHost;
+  readonly #budget = new WorkBudget(() => this.#host.now(), BURST_MS);
   #transfers: PendingTransfer[] = [];
 
   constructor(host: AdminHost) {
@@ -109,6 +114,17 @@ export class Admin {
 
   /** Answers, now or later, in every case. */
   ask(client: Client, message: MessageOf<'admin'>): void {
+    // Status and metrics take milliseconds each, and a client can pipeline thousands of requests.
+    if (this.#budget.isExhausted)
+      fail(
+        client,
+        message.correlation,
+        new ConcordError('OVERLOADED', 'too many admin requests at once: retry shortly'),
+      );
+    else this.#budget.spend(() => this.#dispatch(client, message));
+  }
+
+  #dispatch(client: Client, message: MessageOf<'admin'>): void {
     const { correlation } = message;
     try {
       const argument = asRecord(message.argument);

@@ -4,18 +4,22 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
-import { operationOf } from '../../protocol/operations.js';
+import { OPERATIONS, operationOf } from '../../protocol/operations.js';
 import { CACHE } from '../../protocol/services/cache.js';
 import { OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, fail } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
 import { withLeader } from './redirects.js';
+import { WorkBudget } from './work-budget.js';
 
 const WATCH = CACHE.operations['line.watch'].number;
 
 /** How long a keepalive may wait for its confirmation, ms. */
 const KEEPALIVE_MS_MAX = 5000;
+
+/** Longest time for which reads of one operation are answered back to back, ms. */
+const BURST_MS = 100;
 
 /** What reads need of their node. */
 export interface ReadHost {
@@ -32,10 +36,14 @@ export class Reads {
   misdirected = 0;
   readonly #groups: Groups;
   readonly #host: ReadHost;
+  /** One for each operation, so that a flood of expensive listings does not delay cheap reads. */
+  readonly #budgets: ReadonlyMap<number, WorkBudget>;
 
   constructor(groups: Groups, host: ReadHost) {
     this.#groups = groups;
     this.#host = host;
+    const now = () => host.now();
+    this.#budgets = new Map(Object.values(OPERATIONS).map(({ number }) => [number, new WorkBudget(now, BURST_MS)]));
   }
 
   /** A read from a client: it is answered, now or later, in every case. */
@@ -66,11 +74,14 @@ export class Reads {
     });
   }
 
-  /** Returns the error for the client if the read has thrown. */
+  /** Returns the error for the client if the read was not answered. */
   #answer(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
     const { operation } = message;
+    const budget = this.#budgets.get(operation);
+    if (budget?.isExhausted) return new ConcordError('OVERLOADED', 'too many expensive reads at once: retry shortly');
+    const answer = () => replica.answer(client, message);
     try {
-      this.#groups.reads.count(operation, replica.answer(client, message) ? OUTCOMES.done : OUTCOMES.refused);
+      this.#groups.reads.count(operation, (budget?.spend(answer) ?? answer()) ? OUTCOMES.done : OUTCOMES.refused);
       return undefined;
     } catch (error) {
       const { code, message: text } = this.#host.failed(operationOf(operation)?.name ?? 'a read', error);

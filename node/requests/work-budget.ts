@@ -1,3 +1,6 @@
+/** A process that was suspended during a request must not reject requests for as long again afterwards; ms. */
+const DEBT_MS_MAX = 1000;
+
 /**
  * Limits the share of the event loop that one kind of expensive request takes. Each such request is bounded, but a
  * client can pipeline thousands, and a node handles all that arrive together in one turn.
@@ -25,7 +28,8 @@ export class WorkBudget {
     try {
       return work();
     } finally {
-      this.#busyUntil = Math.max(this.#busyUntil, start) + 2 * (this.#now() - start);
+      const end = this.#now();
+      this.#busyUntil = Math.min(Math.max(this.#busyUntil, start) + 2 * (end - start), end + DEBT_MS_MAX);
     }
   }
 }

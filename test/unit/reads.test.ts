@@ -1,5 +1,6 @@
 /** Reads of clients at a node: answered once they are confirmed, and told truly why when they are not. */
 import { expect } from 'chai';
+import { WorkBudget } from '../../node/requests/work-budget.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { GroupsWorld, Listener } from './groups-world.js';
@@ -38,6 +39,25 @@ describe('reads at a node', () => {
     const asked = ['n1', 'n2'].map((id) => ask(id));
     world.until(() => client.answers.length === 2);
     expect(asked.map((one) => client.said[one])).to.deep.equal([0, 0]);
+  });
+
+  it('are rejected with OVERLOADED while reads of the same operation have used up their share of time', () => {
+    const machine = world.node('n1').replica('s0')?.machine;
+    if (machine !== undefined) machine.afterOperation = () => (world.now += 60);
+    const asked = [ask(), ask(), ask(), ask('n1', { group: 'c' })];
+    world.until(() => client.answers.length === 4);
+    expect([client.said[asked[0] ?? 0], client.said[asked[1] ?? 0], client.said[asked[3] ?? 0]]).not.to.include(
+      'OVERLOADED',
+    );
+    expect(client.failure(asked[2] ?? 0)).to.include({ code: 'OVERLOADED', definite: true });
+  });
+
+  it('are answered again within a second after the process was suspended during a read', () => {
+    const budget = new WorkBudget(() => world.now, 100);
+    budget.spend(() => (world.now += 60_000));
+    expect(budget.isExhausted).to.equal(true);
+    world.now += 1000;
+    expect(budget.isExhausted).to.equal(false);
   });
 
   it('are refused where there is no such group', () => {
