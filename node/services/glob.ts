@@ -77,8 +77,8 @@ class BitSearch {
   readonly #last: number;
   /** The positions of `?`. */
   readonly #anyMask: Int32Array;
-  /** For each character of the text, the positions that it matches. */
-  readonly #masks = new Map<number, Int32Array>();
+  /** By character code, the positions that it matches. */
+  readonly #masks: (Int32Array | undefined)[] = [];
   readonly #state: Int32Array;
 
   constructor(text: string) {
@@ -89,21 +89,26 @@ class BitSearch {
     for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) === ANY) set(this.#anyMask, i);
     for (let i = 0; i < text.length; i++) {
       const unit = text.charCodeAt(i);
-      this.#masks.set(unit, set(this.#masks.get(unit) ?? this.#anyMask.slice(), i));
+      this.#masks[unit] = set(this.#masks[unit] ?? this.#anyMask.slice(), i);
     }
   }
 
   endOfNext(name: string, from: number): number {
+    const last = this.#last;
+    if (name.length - from <= last) return Number.POSITIVE_INFINITY;
     const state = this.#state.fill(0);
     for (let at = from; at < name.length; at++) {
-      const mask = this.#masks.get(name.charCodeAt(at)) ?? this.#anyMask;
+      const mask = this.#masks[name.charCodeAt(at)] ?? this.#anyMask;
+      // Lower bits cannot reach the end of the text before the name ends, and higher bits cannot be set yet.
+      const lowest = Math.max(0, last - (name.length - at)) >> 5;
+      const highest = Math.min(last, at - from) >> 5;
       let carry = 1;
-      for (let word = 0; word < state.length; word++) {
+      for (let word = lowest; word <= highest; word++) {
         const before = state[word] as number;
         state[word] = ((before << 1) | carry) & (mask[word] as number);
         carry = before >>> 31;
       }
-      if ((state[this.#last >> 5] as number) & (1 << this.#last)) return at + 1;
+      if ((state[last >> 5] as number) & (1 << last)) return at + 1;
     }
     return Number.POSITIVE_INFINITY;
   }
