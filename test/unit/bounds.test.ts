@@ -1,7 +1,11 @@
 /** The bounds that operations declare, and the validator that enforces them before proposal. */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { prefixOf } from '../../node/services/cut.js';
+import { stringKey } from '../../node/services/keys.js';
+import { coordinationMachine } from '../../node/services/machines.js';
 import { FAILURES_MAX } from '../../node/services/messages/states.js';
+import { Users } from '../../node/services/users/users.js';
 import { compileAccepts } from '../../protocol/accepts.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { type Field, list, orNull, tuple, u32 } from '../../protocol/fields.js';
@@ -9,6 +13,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { QUEUES } from '../../protocol/services/queues.js';
 import { findViolation, whyInvalid } from '../../protocol/validate.js';
+import { Replica } from './replica.js';
 
 const BODY = Buffer.from([1]);
 const HASH = Buffer.alloc(32);
@@ -124,6 +129,22 @@ describe('declared bounds', () => {
     expect(verdict('line.give', [[key, U53_MAX, 2, U53_MAX, record]])).to.equal(undefined);
     expect(verdict('line.save', [1, [[key, record]]])).to.equal(undefined);
     expect(verdict('line.recover', [1, true, [[key, record]]])).to.equal(undefined);
+  });
+});
+
+describe('a committed user.set with a TTL beyond its bound', () => {
+  it('writes a row that can be read back, and the row that release 0.2.0 wrote reads back equal', () => {
+    const replica = new Replica(coordinationMachine().machine);
+    replica.time = 1000;
+    const session = replica.ask(0, 0, 'session.open', ['test', 10_000]) as number;
+    replica.ask(session, 1, 'user.set', ['ann', [], 0, null, U53_MAX]);
+    const restored = coordinationMachine();
+    restored.machine.feed(
+      Buffer.concat([prefixOf('users'), stringKey.encode('ann')]),
+      encode([[], [], U53_MAX + 1000]),
+    );
+    expect(restored.users.find('ann')?.ends).to.equal(U53_MAX);
+    expect(replica.machine.service(Users)?.find('ann')).to.deep.equal(restored.users.find('ann'));
   });
 });
 
