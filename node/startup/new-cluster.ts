@@ -4,13 +4,14 @@
  */
 import { decode, encode } from '../../protocol/codec.js';
 import { COORDINATION } from '../../protocol/groups.js';
-import { ENTRY_ROW } from '../services/cache/rows.js';
+import { ENTRY_ROW, VERSION_ROW } from '../services/cache/rows.js';
 import { FACTS_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';
 import { PLACEMENT_ROW } from '../services/cluster/placements.js';
 import { prefixOf } from '../services/cut.js';
 import { FILE_ROW } from '../services/files/rows.js';
 import { type KeyForm, numberKey, stringKey } from '../services/keys.js';
+import { LOCK_ROW } from '../services/locks/tables.js';
 import { ROWS_VERSION } from '../services/part.js';
 import { SESSION_ROW } from '../services/sessions.js';
 import { numberRow, type RowForm } from '../services/stored-table.js';
@@ -26,6 +27,8 @@ export interface NewCluster {
   readonly node: string;
   readonly address: string;
   readonly incarnation: string;
+  /** The index of the new head of `c`. Tokens are indexes of `c`, so every token of the old cluster is below it. */
+  readonly lowestToken: number;
 }
 
 type Row = readonly [key: Buffer, value: Buffer];
@@ -45,7 +48,10 @@ export function newHead(head: CheckpointHead, { node }: NewCluster, space: numbe
 }
 
 /** Rows that the group has before those of the backup, which may replace them. */
-export function* firstRows(group: string, { node, address, incarnation }: NewCluster): IterableIterator<Row> {
+export function* firstRows(
+  group: string,
+  { node, address, incarnation, lowestToken }: NewCluster,
+): IterableIterator<Row> {
   if (group === COORDINATION) {
     const member = { id: node, address, incarnation, state: 'member', since: LEAP } as const;
     yield rowOf('cluster.members', stringKey.encode(node), encode(MEMBER_ROW.pack(member)));
@@ -53,11 +59,12 @@ export function* firstRows(group: string, { node, address, incarnation }: NewClu
     return;
   }
   yield rowOf('floor', stringKey.encode('floor'), encode(LEAP));
+  yield rowOf('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
 /** Returns what becomes of each row of a group; null: it is dropped. `index`: that of the new head. */
 export function changesFor(cluster: NewCluster, index: number): (key: Buffer, value: Buffer) => Row | null {
-  const { node } = cluster;
+  const { node, lowestToken } = cluster;
   const leap = changed(stringKey, numberRow, (number) => number + LEAP);
   const leapBy = changed(numberKey, numberRow, (number) => number + LEAP);
   const changes: Readonly<Record<string, Change>> = {
@@ -73,6 +80,10 @@ export function changesFor(cluster: NewCluster, index: number): (key: Buffer, va
     }),
     // The leader ends them at once, with all that they hold.
     sessions: changed(numberKey, SESSION_ROW, (session) => ({ ...session, ttl_ms: 0 })),
+    // `c` derives its fence floor from the held locks, and a client that joins a shared lock gets the present token.
+    // Neither may depend on how soon the old sessions end.
+    locks: changed(stringKey, LOCK_ROW, (lock) => ({ ...lock, token: lowestToken })),
+    'fences.numbers': changed(stringKey, numberRow, () => lowestToken),
     files: changed(stringKey, FILE_ROW, ({ versions, removed, removedAt }) => ({
       versions: versions.map((version) => ({ ...version, number: version.number + LEAP, nodes: node })),
       removed: removed === 0 ? 0 : removed + LEAP,
@@ -83,7 +94,7 @@ export function changesFor(cluster: NewCluster, index: number): (key: Buffer, va
     'files.holders': () => null,
     floor: leap,
     'queues.ids': leapBy,
-    'cache.versions': leapBy,
+    'cache.versions': changed(numberKey, VERSION_ROW, (version) => version + LEAP),
     'cache.keys': changed(stringKey, ENTRY_ROW, (entry) => ({ ...entry, version: entry.version + LEAP })),
   };
   return (key, value) => {

@@ -24,7 +24,7 @@ import { eachPackedRow, RowPacker } from '../world/packed-rows.js';
 import type { StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
 import { called } from './join.js';
-import { changesFor, firstRows, type NewCluster, newHead } from './new-cluster.js';
+import { changesFor, firstRows, LEAP, type NewCluster, newHead } from './new-cluster.js';
 import { drawIncarnation, startError } from './own-identity.js';
 
 /** Bytes of rows in one transaction. */
@@ -70,11 +70,16 @@ export async function restoreBackup(world: World, options: RestoreOptions): Prom
   for (const part of ['base', 'log', 'files'])
     if ((await called<string[]>((done) => world.files.list(`${data}/${part}`, done)).catch(() => [])).length > 0)
       throw startError(`${data} is neither empty nor a node's: empty it, and the backup can be restored there`);
-  const shards = await check(from);
+  const { shards, lowestToken } = await check(from);
   const identity = identityOf(world, options, shards);
   const { cluster, node, incarnation } = identity;
   const users: string[] = [];
-  const heads = await fill(world, options, { cluster, node, incarnation, address: options.address }, users);
+  const heads = await fill(
+    world,
+    options,
+    { cluster, node, incarnation, address: options.address, lowestToken },
+    users,
+  );
   await beginLog(world, data, heads);
   await called<void>((done) => writeIdentity(world.files, data, identity, done));
   return { users };
@@ -90,18 +95,22 @@ async function* recordsIn(path: string): AsyncGenerator<BackupRecord, void, unde
   }
 }
 
-/** Reads all of it before anything is written. Returns the number of shards. @throws ConcordError LOCAL_FILE */
-async function check(path: string): Promise<number> {
+/** Reads all of it before anything is written. @throws ConcordError LOCAL_FILE */
+async function check(path: string): Promise<{ readonly shards: number; readonly lowestToken: number }> {
   let shards: number | undefined;
+  let lowestToken = 0;
   const groups: string[] = [];
   for await (const record of recordsIn(path)) {
     shards ??= clusterIn(record).shards;
-    if (record.kind === KIND.group) groups.push(groupIn(record).group);
+    if (record.kind !== KIND.group) continue;
+    const { group, head } = groupIn(record);
+    groups.push(group);
+    if (group === COORDINATION) lowestToken = head.index + LEAP;
   }
   const wanted = groupsOf(shards ?? 0);
   if (groups.at(-1) !== COORDINATION || groups.length !== wanted.length || !wanted.every((one) => groups.includes(one)))
     throw new ConcordError('LOCAL_FILE', `${path}: the backup lacks a part of its cluster`);
-  return shards ?? 0;
+  return { shards: shards ?? 0, lowestToken };
 }
 
 /** The identity of a node that has just begun a cluster by itself. */

@@ -105,8 +105,8 @@ export class ReplicaPair {
   /** Replaces both replicas with those of a new cluster that is restored from a backup of the current state. */
   restoreBackup(): void {
     this.#note(() => 'backup restored');
-    const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a' };
     this.index += LEAP;
+    const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a', lowestToken: this.index };
     const change = changesFor(cluster, this.index);
     const rows: Row[] = [...firstRows(this.group, cluster)];
     for (const [key, value] of this.#replayed.rows()) {

@@ -1,9 +1,9 @@
 /** A backup of a cluster that works on, and the new cluster that begins with it. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { connect } from '../../protocol/client/index.js';
+import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import { freeAddresses } from '../../tui/cluster/ports.js';
 import { useClusters } from './cluster.js';
 import { Program } from './program.js';
@@ -11,6 +11,21 @@ import { RealNode } from './real-node.js';
 import { until } from './until.js';
 
 const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+
+/** Expects a shard and `c` to reject commands and reads that carry these fences. */
+async function expectFenced(client: Cluster, ...fences: readonly string[]): Promise<void> {
+  const calls = fences.flatMap((fence) => [
+    client.queue('jobs').enqueue('stale', { fence }),
+    client.queue('jobs').size({ fence }),
+    client.cache().set('key', 'stale', { fence }),
+    client.files.remove('docs/empty.txt', { fence }),
+    client.files.stat('docs/empty.txt', { fence }),
+  ]);
+  const codes = await Promise.all(
+    calls.map((call) => call.then(() => 'accepted').catch(({ code }: ConcordError) => code)),
+  );
+  expect(codes).to.deep.equal(calls.map(() => 'FENCED'));
+}
 
 describe('a backup', function () {
   this.timeout(120_000);
@@ -45,6 +60,8 @@ describe('a backup', function () {
     await writing;
     expect(code, backup.complaints).to.equal(0);
 
+    const later = await before.lock('later').acquire();
+
     const [listen = ''] = await freeAddresses(1);
     const { plan } = cluster.node('n1');
     const identityOf = (id: string) =>
@@ -63,6 +80,7 @@ describe('a backup', function () {
         .to.match(/^test#/)
         .and.not.equal(identityOf('n1').cluster);
       await using after = await connect({ nodes: [listen], timeout_ms: 30_000 });
+      await expectFenced(after, held.fence, later.fence);
       expect((await after.queue('jobs').dequeue())?.body).to.equal('the first');
       const entry = await after.cache<string>().entry('key');
       expect(entry?.value).to.equal('value');
@@ -74,6 +92,7 @@ describe('a backup', function () {
       // A session that held it is over, and its token is lower than any new one.
       const lock = await after.lock('leader').acquire();
       expect(lock.token).to.be.greaterThan(held.token + 2 ** 39);
+      await after.queue('jobs').enqueue('fenced', { fence: lock.fence });
       const found: number[] = [];
       for (let next = await after.queue<number>('busy').dequeue(); next !== undefined; ) {
         found.push(next.body);
@@ -86,6 +105,16 @@ describe('a backup', function () {
       await restored.stop();
       await restored.start({ flags: [...plan.flags, '--from', file] });
       expect(await after.cache<string>().get('key')).to.equal('value');
+
+      // A backup of the restored cluster has tokens above the first leap.
+      const second = join(cluster.folder, 'second.backup');
+      expect(await new Program(TERMINAL, '--connect', listen, 'backup', second).ended).to.equal(0);
+      await after.close();
+      await restored.stop();
+      rmSync(join(cluster.folder, 'm1'), { recursive: true });
+      await restored.start({ flags: [...plan.flags, '--from', second] });
+      await using third = await connect({ nodes: [listen], timeout_ms: 30_000 });
+      await expectFenced(third, held.fence, lock.fence);
     } finally {
       await restored.kill();
     }

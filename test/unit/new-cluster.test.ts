@@ -1,17 +1,28 @@
 /** What becomes of the rows of a backup when a new cluster begins with them. */
 import { expect } from 'chai';
 import { Entries, Values } from '../../node/services/cache/entries.js';
+import { Fences } from '../../node/services/fences.js';
 import { coordinationMachine } from '../../node/services/machines.js';
 import { MessageIds } from '../../node/services/message-ids.js';
 import { Tables } from '../../node/services/tables.js';
 import { changesFor, firstRows, LEAP, type NewCluster, newHead } from '../../node/startup/new-cluster.js';
 import { encode } from '../../protocol/codec.js';
+import { answer, Replica } from './replica.js';
 
-const CLUSTER: NewCluster = { cluster: 'shop#2', node: 'm1', address: '127.0.0.1:7101', incarnation: 'abc' };
 const INDEX = LEAP + 9;
+const CLUSTER: NewCluster = {
+  cluster: 'shop#2',
+  node: 'm1',
+  address: '127.0.0.1:7101',
+  incarnation: 'abc',
+  lowestToken: INDEX,
+};
 
 /** Rows as a new cluster has them, from the rows of `from`. */
 function begun(group: string, from: Tables, into: Tables): void {
+  // The tables of the first rows must be open.
+  new Fences(into);
+  new MessageIds(into);
   const change = changesFor(CLUSTER, INDEX);
   const rows = new Map<string, readonly [Buffer, Buffer]>();
   for (const row of firstRows(group, CLUSTER)) rows.set(row[0].toString('latin1'), row);
@@ -66,6 +77,38 @@ describe('a new cluster from a backup', () => {
     begun('s0', before, after);
     expect(['known', 'gone', 'new'].map((key) => next.versionOf(key))).to.deep.equal([LEAP + 5, LEAP + 7, LEAP]);
     expect(next.valueOf('known')).to.deep.equal(encode(1));
+  });
+
+  for (const floor of [0, 5])
+    it(`rejects all tokens of the old cluster in a shard whose floor was ${floor}`, () => {
+      const before = new Tables();
+      const old = new Fences(before);
+      old.raise(floor);
+      old.see({ lock: 'seen', token: 7 }, 0);
+      const after = new Tables();
+      const fences = new Fences(after);
+      begun('s0', before, after);
+      fences.restored();
+      const accepts = (lock: string, token: number) => fences.see({ lock, token }, 0) === undefined;
+      expect([accepts('seen', 7), accepts('unseen', INDEX - 1), accepts('seen', INDEX)]).to.deep.equal([
+        false,
+        false,
+        true,
+      ]);
+    });
+
+  it('rejects the token of a lock that was held in the backup, even before its session has ended', () => {
+    const before = new Tables();
+    const old = new Replica(coordinationMachine(before).machine);
+    const session = answer(old.run(0, 0, 'session.open', ['worker', 10_000]).outcome) as number;
+    const granted = old.run(session, 1, 'lock.acquire', [1, [['held', 1]], 0, 0, 0, 0, '']);
+    const [[, , token]] = answer(granted.outcome) as [[string, number, number]];
+    const after = new Tables();
+    const { machine } = coordinationMachine(after);
+    begun('c', before, after);
+    machine.restored(0);
+    expect(machine.fences.see({ lock: 'held', token }, INDEX + 1)).to.include({ code: 'FENCED' });
+    expect(new Replica(machine).look('lock.fence', ['held', token])).to.deep.equal([false, INDEX]);
   });
 
   it('leaves alone what is not about the cluster, sessions or numbers', () => {

@@ -41,7 +41,7 @@ const HOLD = tuple(u32, u32, u53, u53, flag, u32, NOTE);
 const ITEM = tuple(NAME, u32, u53, flag);
 const REQUEST = tuple(u53, u53, u53, u53, flag, list(ITEM, LOCKS.limits.locks_per_request_max.value), u32, u32, NOTE);
 
-const LOCK_ROW: RowForm<string, Lock> = {
+export const LOCK_ROW: RowForm<string, Lock> = {
   pack: ({ token, delayUntil }) => [token, delayUntil],
   unpack(packed, name) {
     const [token, delayUntil] = LOCK.check(packed);
