@@ -4,6 +4,7 @@ import type { Listener, Socket, SocketHandlers } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
+import { OPERATIONS } from '../../protocol/operations.js';
 import type { World } from '../world/world.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
@@ -21,6 +22,8 @@ const SILENT_SHARE = 1 / 4;
 const FILES_MAX = 128;
 /** A feature for clients: this node knows the messages for appending to files. */
 const APPENDS = 'appends:1';
+/** A feature for clients: every member supports `queue.batch`. */
+const BATCHES = 'batches:1';
 /** Least number of connections, however few descriptors there are: enough for all members and for some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 
@@ -252,10 +255,15 @@ export class Network {
       incarnation,
       bootstrapped,
       address: this.address,
-      features: [this.#life, ...(hello.role === 'peer' ? this.members.features(hello.id) : [APPENDS])],
+      features: [this.#life, ...(hello.role === 'peer' ? this.members.features(hello.id) : this.#clientFeatures())],
       frame_bytes_max: LIMITS.frame_bytes_max,
       recorded: hello.role === 'peer' ? (members[hello.id] ?? '') : '',
     };
+  }
+
+  #clientFeatures(): string[] {
+    const outdated = this.members.outdated(OPERATIONS['queue.batch'].since, () => true);
+    return outdated === '' ? [APPENDS, BATCHES] : [APPENDS];
   }
 
   #lead(hello: MessageOf<'hello'>, connection: Connection): ConcordError | null {

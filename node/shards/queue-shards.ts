@@ -9,6 +9,7 @@ import { producesMore, QUEUES } from '../../protocol/services/queues.js';
 const FILLS: ReadonlySet<number> = new Set([
   QUEUES.operations['queue.enqueue'].number,
   QUEUES.operations['queue.produce'].number,
+  QUEUES.operations['queue.batch'].number,
 ]);
 /** `queue.list` is about all queues of a shard. */
 const LIST = QUEUES.operations['queue.list'].number;

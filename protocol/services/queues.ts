@@ -489,6 +489,17 @@ export const QUEUES = {
         '`[group, [[body, 0, priority, dedup id, expire_ms]...]]` -> as `queue.produce`, of messages that belong together: of a group one is given out at a time, and the next one once that is done or dead, in the order in which they came. Until then they are delayed.',
       text: ([group, messages], queue) => `${of(queue)}produce ${messages.length} --group ${group}`,
     }),
+    'queue.batch': command(109, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_WRITE,
+      grows: true,
+      argument: tuple(list(body, many.value)),
+      result: list(u53, many.value),
+      meaning:
+        '`[[body...]]` -> `[id or 0...]`: runs `queue.enqueue` for each body in turn. 0: the queue had no room for that message. If no message is accepted, the command fails with the error of the first.',
+      text: ([bodies], queue) => `${of(queue)}enqueue ${bodies.length} messages`,
+    }),
     'queue.recall': read(103, {
       since: 3,
       about: QUEUE,

@@ -63,6 +63,14 @@ describe('client: enqueues in one step', () => {
     }
   });
 
+  it('are not retried behind a later command to the queue if older nodes reject the whole batch', async () => {
+    fake.groups.s0.work.refusal = 'QUEUE_FULL';
+    const batch = ['a', 'b'].map((value) => world.failure<ConcordError>(enqueue(value)));
+    await world.result(cluster.queue().enqueue('c', {}));
+    expect((await Promise.all(batch)).map(({ code }) => code)).to.deep.equal(['QUEUE_FULL', 'QUEUE_FULL']);
+    expect(fake.groups.s0.enqueued).to.deep.equal(['c']);
+  });
+
   it('fail each with an error of its own, which tells whether it may have happened', async () => {
     await world.result(enqueue('first'));
     fake.stuck = true;

@@ -13,7 +13,7 @@ import { loadOf, Producing } from './producing.js';
 import { full, NO_LOAD, type Room, sum } from './room.js';
 import { BAD_VISIBILITY } from './settings.js';
 import { type Judged, SHOWN, type Stock, shownState } from './stock.js';
-import { writeAcked } from './wire.js';
+import { writeAcked, writeIds } from './wire.js';
 
 /** An order, and when it is carried out. */
 export interface Order {
@@ -41,6 +41,28 @@ export class Orders {
     const outcome = this.producing.run(queue, argument, at);
     serve(queue);
     return outcome;
+  }
+
+  /** Enqueues each message that fits, so that a client never has to retry part of a batch behind its later commands. */
+  batch([bodies]: ArgumentOf<'queue.batch'>, { queue, at, serve }: Order): Outcome {
+    for (const body of bodies) {
+      const tooBig = this.room.whyTooBig(body);
+      if (tooBig !== undefined) return tooBig;
+    }
+    const ids: number[] = [];
+    let accepted = 0;
+    let first: Outcome | undefined;
+    for (const body of bodies) {
+      const refused = this.room.whyNot(queue, loadOf(body), at);
+      // The queue cannot be created. That holds for every message, and is expensive to find out.
+      if (refused?.form === 'refusal' && refused.code !== 'QUEUE_FULL') return refused;
+      first ??= refused;
+      if (refused === undefined) accepted++;
+      ids.push(refused === undefined ? this.stock.add(queue, body) : 0);
+    }
+    if (accepted === 0 && first !== undefined) return first;
+    serve(queue);
+    return result(writeIds(ids));
   }
 
   /** Produces messages that come one after the other. */

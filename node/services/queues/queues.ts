@@ -57,7 +57,7 @@ import { Room } from './room.js';
 import { Schedules } from './schedules.js';
 import { BAD_VISIBILITY } from './settings.js';
 import { Stock } from './stock.js';
-import { readAck, readConsume, readProduce } from './wire.js';
+import { readAck, readBatch, readConsume, readProduce } from './wire.js';
 
 const { limits: declared } = QUEUES;
 const SINGLE: Record<'dequeue' | 'take', Request> = {
@@ -110,6 +110,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.dequeue': readInteger,
     'queue.consume': readConsume,
     'queue.produce': readProduce,
+    'queue.batch': readBatch,
     'queue.ack': readAck,
   };
   readonly handlers: Handlers<typeof QUEUES> = {
@@ -136,6 +137,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     }),
     'queue.recall': about(([id], queue, { date }) => this.stock.events.find(queue, id, date)),
     'queue.keep': this.on((argument, order) => this.orders.keep(argument, order)),
+    'queue.batch': this.on((argument, order) => this.orders.batch(argument, order)),
     'queue.line': this.on((argument, order) => this.orders.line(argument, order)),
     'queue.rate': this.on((argument, order) => this.orders.rate(argument, order)),
     'queue.finish': this.on((argument, order) => this.orders.finish(argument, order)),

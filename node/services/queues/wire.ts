@@ -31,6 +31,15 @@ export function readProduce(body: Buffer): ArgumentOf<'queue.produce'> | undefin
   ]);
 }
 
+/** The argument of `queue.batch`, or undefined if the body holds anything else. The messages share its memory. */
+export function readBatch(body: Buffer): ArgumentOf<'queue.batch'> | undefined {
+  return reader.whole(body, 1, () => {
+    const bodies: Buffer[] = [];
+    for (let left = reader.list(many); left > 0; left--) bodies.push(reader.view(body_bytes_max));
+    return [bodies];
+  });
+}
+
 /** The argument of `queue.consume`, or undefined when the body holds anything else. */
 export function readConsume(body: Buffer): ArgumentOf<'queue.consume'> | undefined {
   return reader.whole(body, 4, () => [reader.u32(), reader.u32(), reader.u32(), reader.flag()]);
@@ -49,6 +58,13 @@ export function writeProduced(list: readonly (readonly [id: number, duplicate: b
   let at = putCount(scratch, 0, list.length);
   for (const [id, duplicate] of list)
     at = putFlag(scratch, putInteger(scratch, putCount(scratch, at, 2), id), duplicate);
+  return copyOf(scratch, 0, at);
+}
+
+/** The MessagePack of a list of ids. */
+export function writeIds(ids: readonly number[]): Buffer {
+  let at = putCount(scratch, 0, ids.length);
+  for (const id of ids) at = putInteger(scratch, at, id);
   return copyOf(scratch, 0, at);
 }
 

@@ -220,10 +220,15 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return false;
   }
 
+  /** True if the node named that feature in its last welcome. */
+  hasFeature(name: 'life' | 'appends' | 'batches'): boolean {
+    return this.#features.some((feature) => feature.startsWith(`${name}:`));
+  }
+
   /** Sends a message with the next flush. Does nothing when the link is not up. */
   send(message: Message): void {
     const needed = LATER_QUESTIONS[message.kind];
-    const isKnown = needed === undefined || this.#features.some((feature) => feature.startsWith(`${needed}:`));
+    const isKnown = needed === undefined || this.hasFeature(needed);
     if ('correlation' in message && !isKnown) this.#decline(message);
     else this.#connection?.send(message);
   }

@@ -27,8 +27,15 @@ export class Acks {
   #waiting: Waiting[] = [];
   /** Commands without an answer. */
   #underWay = 0;
+  readonly #isOrdered: boolean;
+  #cancelReservation: (() => void) | undefined;
 
-  constructor(inHand: InHand, place: Destination, options?: CallOptions) {
+  /**
+   * `isOrdered`: later commands to the queue must not overtake an acknowledgement. That applies to those that the program
+   * calls, but not to those of a worker, which would lose its batching to its own requests for messages.
+   */
+  constructor(inHand: InHand, place: Destination, isOrdered: boolean, options?: CallOptions) {
+    this.#isOrdered = isOrdered;
     this.#inHand = inHand;
     this.#place = place;
     this.#options = options;
@@ -39,6 +46,10 @@ export class Acks {
     this.#waiting.push({ key, resolve, reject });
     if (this.#waiting.length > 1) return;
     this.#inHand.unsaid.add(this);
+    if (this.#isOrdered) {
+      const { group, name } = this.#place;
+      this.#cancelReservation = this.#inHand.connection.lane(group).beforeNext(name, () => this.flush());
+    }
     // In a microtask, so that all that are acknowledged in the same step go together.
     if (this.#underWay === 0) void Promise.resolve().then(() => this.flush());
   }
@@ -46,6 +57,8 @@ export class Acks {
   /** Sends the acknowledgements that wait: later commands come after them. */
   flush(): void {
     this.#inHand.unsaid.delete(this);
+    this.#cancelReservation?.();
+    this.#cancelReservation = undefined;
     while (this.#waiting.length > 0) void this.#send(this.#waiting.splice(0, ACKS_MAX));
   }
 

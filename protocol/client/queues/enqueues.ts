@@ -59,7 +59,7 @@ export class Enqueues {
     const known = this.#batches.get(place.name);
     if (known !== undefined && known.waiting.length < MESSAGES_MAX && known.bytes + bytes <= BYTES_MAX) return known;
     const batch: Batch = { place, waiting: [], bytes: 0 };
-    this.#connection.lane(place.group).gather(() => this.#send(batch));
+    this.#connection.lane(place.group).gather(place.name, () => this.#send(batch));
     this.#batches.set(place.name, batch);
     return batch;
   }
@@ -73,26 +73,71 @@ export class Enqueues {
       return;
     }
     const began_ms = this.#connection.alarms.now();
-    const products = waiting.map(({ body }) => [body, 0, PRIORITY.normal, '', 0] as const);
-    this.#connection.runAt(place, 'queue.produce', [products, 0], undefined, valueIn<ResultOf<'queue.produce'>>).then(
-      (produced) => {
-        for (const [i, { resolve }] of waiting.entries()) resolve(produced[i]?.[0] as number);
+    if (this.#connection.links.all.some((link) => link.up && link.hasFeature('batches')))
+      this.#sendEach(batch, began_ms);
+    else this.#sendAllOrNone(batch, began_ms);
+  }
+
+  /** The shard accepts or rejects each message separately, so nothing has to be retried. */
+  #sendEach(batch: Batch, began_ms: number): void {
+    const { place, waiting } = batch;
+    const bodies = waiting.map(({ body }) => body);
+    this.#connection.runAt(place, 'queue.batch', [bodies], undefined, valueIn<ResultOf<'queue.batch'>>).then(
+      (ids) => {
+        for (const [i, { resolve }] of waiting.entries()) {
+          const id = ids[i] as number;
+          if (id > 0) resolve(id);
+          else rejecter(resolve)(queueFull(place.name));
+        }
       },
-      (error) => this.#refused(batch, error, began_ms),
+      (error) => this.#refused(batch, error, began_ms, false),
     );
   }
 
-  /** The cluster takes all or none. Where some of them may have a place in the queue, each is tried by itself. */
-  #refused({ place, waiting }: Batch, error: ConcordError, began_ms: number): void {
+  /**
+   * For clusters with nodes of release 0.2.0 or earlier. If the whole batch does not fit, its messages are retried one by
+   * one, unless a later command to the queue has been issued: the retries would then run out of order.
+   */
+  #sendAllOrNone(batch: Batch, began_ms: number): void {
+    const { place, waiting } = batch;
+    const products = waiting.map(({ body }) => [body, 0, PRIORITY.normal, '', 0] as const);
+    const sent = this.#connection.runAt(
+      place,
+      'queue.produce',
+      [products, 0],
+      undefined,
+      valueIn<ResultOf<'queue.produce'>>,
+    );
+    let isLast = true;
+    const cancel = this.#connection.lane(place.group).beforeNext(place.name, () => {
+      isLast = false;
+    });
+    sent.then(
+      (produced) => {
+        cancel();
+        for (const [i, { resolve }] of waiting.entries()) resolve(produced[i]?.[0] as number);
+      },
+      (error: ConcordError) => {
+        cancel();
+        this.#refused(batch, error, began_ms, isLast && error.code === 'QUEUE_FULL');
+      },
+    );
+  }
+
+  #refused({ place, waiting }: Batch, error: ConcordError, began_ms: number, retriesEach: boolean): void {
     const { alarms, settings } = this.#connection;
     if (isUnknownCommand(error)) this.#gathersFrom_ms = alarms.now() + GATHER_AGAIN_MS;
     const timeout_ms = Math.max(1, settings.timeout_ms - (alarms.now() - began_ms));
     for (const { body, resolve } of waiting) {
       const reject = rejecter(resolve);
-      if (isUnknownCommand(error) || error.code === 'QUEUE_FULL')
-        this.#alone(place, body, { timeout_ms }).then(resolve, reject);
+      if (retriesEach || isUnknownCommand(error)) this.#alone(place, body, { timeout_ms }).then(resolve, reject);
       // An error of its own for each: it shows who called.
       else reject(new ConcordError(error.code, error.message, error));
     }
   }
+}
+
+function queueFull(queue: string): ConcordError {
+  const message = `queue ${queue} or its shard is at its limit of messages or bytes; retry once messages are consumed`;
+  return new ConcordError('QUEUE_FULL', message, { details: { queue } });
 }

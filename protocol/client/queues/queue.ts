@@ -209,7 +209,7 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
     const place = this.#place();
     const { inHand } = this.#queues;
     const connection = this.#connection;
-    const acks = new Acks(inHand, place);
+    const acks = new Acks(inHand, place, true);
     this.#known = { connection, inHand, place, acks, keeping: new Keeping(connection, place) };
     return this.#known;
   }
@@ -218,8 +218,6 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   #waiting(given: (CallOptions & { readonly wait_ms?: number }) | undefined): [CallOptions, number] {
     const options = optionsOf(given);
     const wait_ms = waitOf(options.wait_ms, 0);
-    // A queue can limit how many messages clients have at once. Acknowledgements may make room for the one that is asked for.
-    this.#known?.acks.flush();
     return [
       { ...options, timeout_ms: timeWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms) },
       wait_ms,

@@ -72,7 +72,7 @@ export class Worker<Job> {
     this.#limit_ms = spanOf('limit_ms', options.limit_ms, QUEUES.limits.visibility_ms_max.value);
     if (this.#limit_ms > 0 && this.#limit_ms < LIMIT_MS_MIN)
       invalid(`limit_ms is at least ${LIMIT_MS_MIN}, not ${shown(options.limit_ms)}`);
-    this.#acks = new Acks(source.inHand, source.place, { timeout_ms: PATIENCE_MS });
+    this.#acks = new Acks(source.inHand, source.place, false, { timeout_ms: PATIENCE_MS });
     this.#drain_ms = spanOf('drain_ms', options.drain_ms ?? DRAIN_MS);
     if (typeof (options.signals ?? true) !== 'boolean')
       invalid(`signals is true or false, not ${shown(options.signals)}`);

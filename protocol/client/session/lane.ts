@@ -6,6 +6,7 @@ import type { Alarms } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { COORDINATION } from '../../groups.js';
 import type { MessageOf } from '../../messages.js';
+import { hashedPart } from '../../shards.js';
 import type { Answer, Link } from '../links/link.js';
 import type { Links } from '../links/links.js';
 import type { Terms } from './arguments.js';
@@ -34,6 +35,10 @@ export class Lane implements Keeper {
   #told = 0;
   /** Submits what gathers for one command. */
   #gathered: (() => void) | undefined;
+  /** The queue that `#gathered` is for. */
+  #gatheredFor = '';
+  /** The listeners of `beforeNext`, by the hashed part of their queue's name. */
+  readonly #beforeNext = new Map<string, Set<() => void>>();
   /** Calls that were lent a message while nobody could be sure of the session: somebody else may have the message by now. */
   readonly #unsure = new Map<Call, () => void>();
 
@@ -60,6 +65,7 @@ export class Lane implements Keeper {
    */
   submit(task: Task, { timeout_ms, signal, node }: Terms): Promise<unknown> {
     this.#submitGathered();
+    this.#announce(task.name);
     const mayRefuse = task.steadfast !== true;
     if (mayRefuse && signal?.aborted === true)
       return Promise.reject(new ConcordError('CANCELLED', 'given up before it was sent', { definite: true }));
@@ -72,10 +78,37 @@ export class Lane implements Keeper {
   }
 
   /** Several calls of a program are to be one command. `submit` is called once the program waits for something, or before the next command of this lane. */
-  gather(submit: () => void): void {
+  gather(queue: string, submit: () => void): void {
     this.#submitGathered();
+    this.#announce(queue);
     this.#gathered = submit;
+    this.#gatheredFor = queue;
     queueMicrotask(() => this.#submitGathered());
+  }
+
+  /**
+   * Reserves the present position in the order of a queue's commands: calls `listener` once, before the next command to
+   * that queue or to one with the same part in braces. Returns a function that cancels the reservation.
+   */
+  beforeNext(queue: string, listener: () => void): () => void {
+    const part = hashedPart(queue);
+    if (this.#gathered !== undefined && hashedPart(this.#gatheredFor) === part) this.#submitGathered();
+    const listeners = this.#beforeNext.get(part) ?? new Set();
+    this.#beforeNext.set(part, listeners.add(listener));
+    return () => {
+      if (listeners.delete(listener) && listeners.size === 0) this.#beforeNext.delete(part);
+    };
+  }
+
+  #announce(queue: string): void {
+    if (this.#beforeNext.size === 0) return;
+    const part = hashedPart(queue);
+    const listeners = this.#beforeNext.get(part);
+    if (listeners === undefined) return;
+    this.#beforeNext.delete(part);
+    const due = [...listeners];
+    listeners.clear();
+    for (const listener of due) listener();
   }
 
   #submitGathered(): void {
