@@ -1,6 +1,8 @@
 /** Parses and checks the value of a setting. */
+
 import { isAddress } from '../protocol/address.js';
 import { LIMITS } from '../protocol/limits.js';
+import { ownValue } from '../protocol/records.js';
 import { NODE_ID, NODE_ID_RULE } from '../protocol/services/cluster.js';
 import { SETTINGS, type Setting } from '../protocol/settings.js';
 
@@ -27,7 +29,7 @@ export function settingOf(setting: Setting, word: string | undefined, source: st
     case 'number':
       return /^\d+$/.test(text) ? Number(text) : wrong('write a whole number');
     case 'yes':
-      return YES[text] ?? wrong('write true or false');
+      return ownValue(YES, text) ?? wrong('write true or false');
     case 'addresses':
       return text === '' ? [] : text.split(',').map((address) => address.trim());
     case 'peers': {

@@ -1,10 +1,12 @@
 /** The port of a node: accepts clients and members. */
+
 import { accept, type Connection } from '../../protocol/connection.js';
 import type { Listener, Socket, SocketHandlers } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
+import { ownValue } from '../../protocol/records.js';
 import type { World } from '../world/world.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
@@ -257,7 +259,7 @@ export class Network {
       address: this.address,
       features: [this.#life, ...(hello.role === 'peer' ? this.members.features(hello.id) : this.#clientFeatures())],
       frame_bytes_max: LIMITS.frame_bytes_max,
-      recorded: hello.role === 'peer' ? (members[hello.id] ?? '') : '',
+      recorded: hello.role === 'peer' ? (ownValue(members, hello.id) ?? '') : '',
     };
   }
 

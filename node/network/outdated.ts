@@ -2,6 +2,7 @@
  * Finds members that cannot follow new kinds of entries. While a cluster is updated node by node, nodes of the older release refuse entries (raft/run.ts) that
  * they do not know: their replicas stop at the first one, and with a majority of them the group stops.
  */
+import { ownValue } from '../../protocol/records.js';
 import { versionOfStart } from '../storage/starts.js';
 
 /** What is known about the other members. */
@@ -16,7 +17,8 @@ export interface Known {
 
 /** The newest version of entries that a member understands; undefined when it is not known. */
 export function versionOf(id: string, { said, met, heard }: Known): number | undefined {
-  return said.get(id) ?? (met[id] === undefined ? heard.get(id) : versionOfStart(met[id]));
+  const start = ownValue(met, id);
+  return said.get(id) ?? (start === undefined ? heard.get(id) : versionOfStart(start));
 }
 
 /**

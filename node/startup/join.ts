@@ -3,10 +3,12 @@
  * itself: the cluster connects to the node, sends it the log, and moves shards to it. If the node is killed at any moment, its next start goes on from there,
  * because its identity is saved before others learn of it.
  */
+
 import { connect } from '../../protocol/client/index.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { FieldError } from '../../protocol/fields.js';
 import { OPERATIONS } from '../../protocol/operations.js';
+import { ownValue } from '../../protocol/records.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import type { World } from '../world/world.js';
@@ -41,7 +43,7 @@ export async function join(world: World, options: JoinOptions): Promise<void> {
   const found = own.stored ?? own.identity;
   if (own.stored === null) await called<Identity | null>((done) => keepIdentity(world.files, options.data, own, done));
   const isAlone = Object.keys(found.members).length === 0;
-  if (isComplete(found) && (isAlone || found.addresses[found.node] === addressOf(options))) return;
+  if (isComplete(found) && (isAlone || ownValue(found.addresses, found.node) === addressOf(options))) return;
   try {
     await askToJoin(world, options, found);
   } catch (error) {

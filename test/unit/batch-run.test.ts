@@ -71,6 +71,18 @@ describe('the steps of a batch', () => {
     expect(cluster.asked.filter(({ name }) => name === 'queue.enqueue').map(bodyOf)).to.deep.equal([null]);
   });
 
+  for (const name of ['__proto__', 'constructor', 'toString'])
+    it(`can set and capture a variable named ${name}`, async () => {
+      const [given, captured] = [queueCluster(), queueCluster()];
+      await play(`${steps(`- enqueue(\${${name}})`)}vars: {${name}: 7}\n`, { cluster: given });
+      const capture = `- {run: enqueue(5), capture: {${name}: result.id}}`;
+      await play(steps(capture, `- enqueue(\${${name}})`), { cluster: captured });
+      const bodies = [given, captured].map(({ asked }) =>
+        asked.filter((one) => one.name === 'queue.enqueue').map(bodyOf),
+      );
+      expect(bodies).to.deep.equal([[7], [5, 1]]);
+    });
+
   it('find fields by variables', async () => {
     const played = await play(
       steps(

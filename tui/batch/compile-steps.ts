@@ -95,7 +95,7 @@ class Compiler {
       place: source.of(path),
       command: this.#command(raw.run, at, repeated, expect),
       expect,
-      capture: Object.entries(raw.capture ?? {}),
+      capture: [...(raw.capture ?? [])],
       within_ms: raw.within === undefined ? null : reader.duration(raw.within, [...path, 'within']),
       as: this.#client(raw.as, [...path, 'as']) ?? position.as,
       repeat,

@@ -55,7 +55,7 @@ function drillTermsOf({ drill }: RawBatch, reader: Quantities): DrillTerms {
 
 function variablesOf(raw: RawBatch, { file, source, set, mistakes }: Origin): ReadonlyMap<string, unknown> {
   // Not a name that is taken: batches may have one of their own.
-  const variables = new Map<string, unknown>([['folder', dirname(resolve(file))], ...Object.entries(raw.vars ?? {})]);
+  const variables = new Map<string, unknown>([['folder', dirname(resolve(file))], ...(raw.vars ?? [])]);
   for (const name of variables.keys())
     if (GIVEN_NAMES.includes(name))
       mistakes.add(source.ofKey(['vars', name]), `${name} is given by Concord: use another name`);

@@ -48,8 +48,8 @@ function withHex(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(withHex);
   const entries = Object.entries(value);
   const [first] = entries;
-  if (entries.length === 1 && first?.[0] === '$bytes')
-    return `hex:${Buffer.from(String(first[1]), 'base64').toString('hex')}`;
+  if (entries.length === 1 && first?.[0] === '$bytes' && typeof first[1] === 'string')
+    return `hex:${Buffer.from(first[1], 'base64').toString('hex')}`;
   return Object.fromEntries(entries.map(([key, inside]) => [key, withHex(inside)]));
 }
 

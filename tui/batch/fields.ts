@@ -33,11 +33,16 @@ function plain({ parsed: _, ...told }: Reply): unknown {
   return toJson(told);
 }
 
+/** An object never matches: it has no text, and converting one with the key `toString` would throw. */
+function isNamed(cell: unknown, name: string): boolean {
+  return !(cell instanceof Object) && String(cell) === name;
+}
+
 function inside(value: unknown, step: string): unknown {
   if (Array.isArray(value)) {
     if (step === 'length') return value.length;
     if (/^\d+$/.test(step)) return value[Number(step)];
-    return value.find((row) => row instanceof Object && String(Object.values(row)[0]) === step);
+    return value.find((row) => row instanceof Object && isNamed(Object.values(row)[0], step));
   }
   return value instanceof Object && Object.hasOwn(value, step) ? (value as Record<string, unknown>)[step] : undefined;
 }

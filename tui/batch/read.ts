@@ -136,8 +136,8 @@ function addIssue(issue: z.core.$ZodIssue, source: Source, mistakes: Mistakes): 
     return;
   }
   const name = issue.path.findLast((step) => typeof step === 'string');
-  if (issue.code === 'invalid_key') {
-    mistakes.add(source.ofKey(issue.path), issue.issues[0]?.message ?? issue.message);
+  if (issue.code === 'custom' && issue.params?.['isKey'] === true) {
+    mistakes.add(source.ofKey(issue.path), issue.message);
   } else if (issue.path.length === 0) {
     mistakes.add(source.at(0), 'expected a batch: version: 1, and steps or clients');
   } else if (issue.code === 'invalid_value' && issue.path.length === 1 && name === 'version') {

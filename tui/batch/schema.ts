@@ -90,14 +90,20 @@ const expected = z.unknown().transform((given, context) => {
 
 const repeat = { repeat: count.optional(), pace: duration.optional() };
 
+/** Values by variable name. The result is a Map, because `z.record` silently drops the name `__proto__`. */
+function variables<T extends z.ZodType>(value: T, error: string) {
+  const toMap = (given: unknown) =>
+    given instanceof Object && Object.getPrototypeOf(given) === Object.prototype
+      ? new Map(Object.entries(given))
+      : given;
+  const name = z.string().refine((given) => NAME.test(given), { error: NAME_RULE, params: { isKey: true } });
+  return z.preprocess(toMap, z.map(name, value, { error }));
+}
+
 const runStep = z.strictObject({
   run: text('expected a command as it is typed at the prompt, in quotes where YAML needs them'),
   expect: expected.optional(),
-  capture: z
-    .record(z.string().regex(NAME, { error: NAME_RULE }), field, {
-      error: 'expected name: field, such as id: result.id',
-    })
-    .optional(),
+  capture: variables(field, 'expected name: field, such as id: result.id').optional(),
   within: duration.optional(),
   as: text('expected the name of a client').optional(),
   ...repeat,
@@ -181,9 +187,7 @@ export const batchSchema = z.strictObject({
       { error: DRILL_RULE },
     )
     .optional(),
-  vars: z
-    .record(z.string().regex(NAME, { error: NAME_RULE }), z.unknown(), { error: 'expected name: value' })
-    .optional(),
+  vars: variables(z.unknown(), 'expected name: value').optional(),
   clients: z
     .array(client, { error: 'expected a list of clients' })
     .min(1, { error: 'there are no clients' })

@@ -1,4 +1,5 @@
 /** What a bench found as tables for people, in 80 columns. */
+import { ownValue } from '../../protocol/records.js';
 import { size } from '../spelling.js';
 import { type TableRow, table } from '../words/table.js';
 import { BUDGET_US } from './budget.js';
@@ -78,7 +79,7 @@ function speedRow(figures: LoadFigures): TableRow {
     'p99 ms': short(figures.p99_ms),
     'p99.9 ms': short(figures.p999_ms),
     ...(hand_over_p50_ms === null ? {} : { 'handed over p50 ms': short(hand_over_p50_ms) }),
-    'syncs/s': figures.leader === null ? null : (figures.syncs_per_s[figures.leader] ?? null),
+    'syncs/s': figures.leader === null ? null : (ownValue(figures.syncs_per_s, figures.leader) ?? null),
     elections: figures.elections,
     errors: figures.errors,
   };
@@ -130,7 +131,7 @@ function profileRows({ in_flight, leader, cpu_us, cpu_user_us, cpu_system_us, bu
   return [
     row('client', ({ client }) => client, budget_us.client),
     row(`leader ${leader ?? ''}`.trim(), (cpu) => cpu.leader, budget_us.leader),
-    ...followers.map((id) => row(`follower ${id}`, (cpu) => cpu.followers[id] ?? null, budget_us.follower)),
+    ...followers.map((id) => row(`follower ${id}`, (cpu) => ownValue(cpu.followers, id) ?? null, budget_us.follower)),
     row('together', all, BUDGET_US.client + BUDGET_US.leader + followers.length * BUDGET_US.follower),
   ];
 }
@@ -189,12 +190,12 @@ function idleText(figures: IdleFigures): string {
   const { rest, seconds, cpu_percent, cpu_percent_of, rss_anon_bytes, syncs_per_s, other_cores, elections } = figures;
   const nodes = [...new Set([...Object.keys(cpu_percent_of), ...Object.keys(syncs_per_s)])].sort();
   const rows = nodes.map((node) => {
-    const bytes = rss_anon_bytes[node];
+    const bytes = ownValue(rss_anon_bytes, node);
     return {
       node,
-      'CPU % of a core': cpu_percent_of[node] ?? null,
+      'CPU % of a core': ownValue(cpu_percent_of, node) ?? null,
       'RssAnon MB': bytes === undefined ? null : short(bytes / MEGABYTE),
-      'syncs/s': syncs_per_s[node] ?? null,
+      'syncs/s': ownValue(syncs_per_s, node) ?? null,
     };
   });
   return [

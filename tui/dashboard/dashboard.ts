@@ -155,7 +155,8 @@ const NODE_COLUMNS = [
   ['', 30, 'left'],
 ] as const;
 
-function pictureOf(
+/** What the dashboard draws for a state. */
+export function pictureOf(
   state: ScreenState,
   look: ReturnType<typeof lookOf>,
   figures: Pick<Picture, 'commits' | 'latencies' | 'messages'> & { logs: LogView },

@@ -1,6 +1,8 @@
 /** How news change what is known of the nodes: pure steps from observations and from the keeper's list. */
+
 import type { Observation } from '../../protocol/client/types.js';
 import type { GroupState, NodeStateDelta } from '../../protocol/node-state.js';
+import { ownValue } from '../../protocol/records.js';
 import type { LocalNode } from '../cluster/types.js';
 import { type NodeView, type ReplicaView, SCREEN_LIMITS } from './state.js';
 
@@ -11,7 +13,7 @@ const BEGIN_MS = 1000;
 
 /** The nodes after news of one of them. */
 export function observed(nodes: Nodes, news: Observation, at: number): Nodes {
-  const node = nodes[news.node];
+  const node = ownValue(nodes, news.node);
   if (!node && Object.keys(nodes).length >= SCREEN_LIMITS.nodes_max) return nodes;
   const known = node ?? unknownNode(news.node, at);
   const next = { ...nodes, [news.node]: stepped(known, news, at) };
@@ -25,8 +27,8 @@ export function processesChanged(nodes: Nodes, list: readonly LocalNode[], at: n
   const next: Record<string, NodeView> = {};
   for (const [id, node] of Object.entries(nodes)) next[id] = { ...node, process: null };
   for (const local of list.slice(0, SCREEN_LIMITS.nodes_max)) {
-    const known = next[local.id] ?? unknownNode(local.id, at);
-    const before = nodes[local.id]?.process;
+    const known = ownValue(next, local.id) ?? unknownNode(local.id, at);
+    const before = ownValue(nodes, local.id)?.process;
     const since = before?.state === local.state && before.pid === local.pid ? before.since : at;
     const process = { state: local.state, pid: local.pid, reason: local.reason, since };
     // That the one before it could not be reached says nothing of a process that runs from now on.
@@ -111,13 +113,13 @@ function inView(nodes: Nodes, at: number): Nodes {
   );
   const next = Object.fromEntries(seen.map((node) => [node.id, node]));
   for (const [id, address] of [...named].slice(0, SCREEN_LIMITS.nodes_max))
-    next[id] ??= { ...unknownNode(id, at), address };
+    next[id] = ownValue(next, id) ?? { ...unknownNode(id, at), address };
   return next;
 }
 
 /** Notes which nodes others have gone past. Whoever spoke just now begins anew: what it says is what it has. */
 function overtaking(nodes: Nodes, speaker: string, at: number): Nodes {
-  const spoke = nodes[speaker];
+  const spoke = ownValue(nodes, speaker);
   if (spoke === undefined) return nodes;
   const next: Record<string, NodeView> = { ...nodes };
   let isBehind = false;

@@ -1,4 +1,5 @@
 /** The files that the leader of `c` tells of: those that were put last, and which nodes have them. Pure. */
+import { ownValue } from '../../protocol/records.js';
 import { inOrder } from '../names.js';
 import { tellerOf } from './locks.js';
 import { isLive } from './selectors.js';
@@ -18,7 +19,7 @@ export interface FileRow {
 /** Those that some node lacks first, then the newest. */
 export function filesOf(state: ScreenState): FileRow[] {
   const isThere = (id: string) => {
-    const node = state.nodes[id];
+    const node = ownValue(state.nodes, id);
     return node !== undefined && isLive(state, node);
   };
   return (tellerOf(state, 'files')?.told.files ?? [])

@@ -1,4 +1,5 @@
 /** What leaving does to others: the last terminal stops the local nodes, and programs may be connected to them. */
+import { ownValue } from '../../protocol/records.js';
 import { someOf } from '../names.js';
 import { some } from '../spelling.js';
 import { isLive } from './selectors.js';
@@ -14,7 +15,7 @@ export function leavingQuestion(state: ScreenState, stops: readonly string[]): s
 
 /** Programs besides this terminal, as far as the nodes have told: each is connected to one node at least, most to all. */
 function othersOn(state: ScreenState, ids: readonly string[]): number {
-  const nodes = ids.flatMap((id) => state.nodes[id] ?? []).filter((node) => isLive(state, node));
+  const nodes = ids.flatMap((id) => ownValue(state.nodes, id) ?? []).filter((node) => isLive(state, node));
   return Math.max(0, ...nodes.map(({ told }) => (told.clients ?? 0) - 1));
 }
 

@@ -1,4 +1,5 @@
 /** What is told of a node that went away, and of one that came back: a sentence that grows with what follows. Pure. */
+import { ownValue } from '../../protocol/records.js';
 import { listOf } from '../names.js';
 import { some, spell } from '../spelling.js';
 import { groupsOf } from './groups.js';
@@ -10,7 +11,7 @@ import { event, type NewEvent, type NodeView, type ScreenState } from './state.j
 /** What became of outages between two states, if there is anything to tell. */
 export function outageEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return Object.entries(after.outages).flatMap(([id, outage]) => {
-    const [old, node] = [before.outages[id], after.nodes[id]];
+    const [old, node] = [ownValue(before.outages, id), ownValue(after.nodes, id)];
     if (old === outage || node === undefined) return [];
     const { at, why, taken, back } = outage;
     const away = old?.taken === taken && old.why === why ? '' : awayText(after, node, outage);

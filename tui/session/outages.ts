@@ -1,4 +1,5 @@
 /** Nodes that went away: what they led then, who took that over and how fast, and when they were whole again. Pure. */
+import { ownValue } from '../../protocol/records.js';
 import { inOrder } from '../names.js';
 import { groupOf, isCutOff } from './groups.js';
 import { behindBy } from './progress.js';
@@ -13,8 +14,8 @@ const SPREADING_MS = 10_000;
 export function outagesAfter(before: ScreenState, after: ScreenState): Outages {
   const next: Record<string, Outage> = {};
   for (const node of Object.values(after.nodes)) {
-    const old = before.nodes[node.id];
-    const last = before.outages[node.id];
+    const old = ownValue(before.nodes, node.id);
+    const last = ownValue(before.outages, node.id);
     // A node falls silent by time alone, which goes on between two looks: then it was away already just before.
     const isThere = last === undefined ? old?.heard != null : old !== undefined && awayOf(before, old) === null;
     const known = old !== undefined && isThere && awayOf(after, node) !== null ? outageOf(after, old) : last;

@@ -1,6 +1,8 @@
 /** The queues that the nodes tell of, and how fast they fill and empty. Pure. */
+
 import { placeOfQueue } from '../../protocol/groups.js';
 import type { QueueState } from '../../protocol/node-state.js';
+import { ownValue } from '../../protocol/records.js';
 import { groupOf } from './groups.js';
 import { isLive, nodesInOrder, shardsOf } from './selectors.js';
 import { event, type NewEvent, type QueueSample, type ScreenState } from './state.js';
@@ -21,7 +23,7 @@ export interface QueueRow extends QueueState {
 export function queuesOf(state: ScreenState): QueueRow[] {
   return told(state)
     .map((queue) => {
-      const { in: came = 0, out = 0 } = state.queues[queue.name] ?? {};
+      const { in: came = 0, out = 0 } = ownValue(state.queues, queue.name) ?? {};
       return { ...queue, in: came, out };
     })
     .sort((a, b) => b.in + b.out - a.in - a.out || heldBy(b) - heldBy(a) || (a.name < b.name ? -1 : 1));
@@ -57,17 +59,17 @@ function heldBy({ ready, delayed, taken, dead }: QueueState): number {
 export function sampled(state: ScreenState, at: number): Readonly<Record<string, QueueSample>> {
   const queues = told(state);
   if (queues.length === 0 && Object.keys(state.queues).length === 0) return state.queues;
-  const next = Object.fromEntries(Object.entries(state.queues).filter(([, sample]) => at - sample.at < KEPT_MS));
+  const next = new Map(Object.entries(state.queues).filter(([, sample]) => at - sample.at < KEPT_MS));
   for (const queue of queues) {
     const { name, came, left } = queue;
-    const before = state.queues[name];
+    const before = ownValue(state.queues, name);
     const seconds = before === undefined ? 0 : (at - before.at) / 1000;
     if (before !== undefined && seconds * 1000 < SAMPLE_MS) continue;
     const rate = (now: number, then: number | undefined) =>
       then === undefined ? 0 : Math.max(0, (now - then) / seconds);
-    next[name] = { at, last: queue, in: rate(came, before?.last.came), out: rate(left, before?.last.left) };
+    next.set(name, { at, last: queue, in: rate(came, before?.last.came), out: rate(left, before?.last.left) });
   }
-  return next;
+  return Object.fromEntries(next);
 }
 
 /** Names that can be typed as they are. */
@@ -77,7 +79,7 @@ const PLAIN = /^[\w:][\w:.{}-]*$/;
 export function deaths(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.queues === after.queues) return [];
   return Object.entries(after.queues).flatMap(([name, { last }]) => {
-    const more = last.dead - (before.queues[name]?.last.dead ?? 0);
+    const more = last.dead - (ownValue(before.queues, name)?.last.dead ?? 0);
     if (more <= 0) return [];
     const what =
       more === 1 ? 'a message failed too often or was rejected' : `${more} messages failed too often or were rejected`;

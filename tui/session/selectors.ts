@@ -1,6 +1,8 @@
 /** What the state means for each node: is it there, and in which state. Pure functions of the state of the screen. */
+
 import { placeOfQueue } from '../../protocol/groups.js';
 import type { Fault, GroupState } from '../../protocol/node-state.js';
+import { ownValue } from '../../protocol/records.js';
 import { inOrder } from '../names.js';
 import type { Absence } from './samples.js';
 import type { NodeView, ScreenState } from './state.js';
@@ -114,7 +116,7 @@ export function highestCommit(state: ScreenState, group: string): number {
 
 /** A voter counts when this terminal hears it, or when a node that it hears has a connection to it. */
 export function counts(state: ScreenState, id: string): boolean {
-  const node = state.nodes[id];
+  const node = ownValue(state.nodes, id);
   if (!node) return false;
   const absence = absenceOf(state, node);
   if (absence === null) return !isPartitioned(state, node);

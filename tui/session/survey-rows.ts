@@ -1,5 +1,7 @@
 /** What a survey found, as rows: `nodes`, `groups`, and the numbers of `status`. */
+
 import type { GroupState } from '../../protocol/node-state.js';
+import { ownValue } from '../../protocol/records.js';
 import { underWay } from './moves.js';
 import { absentFor, leaderIn, replicasIn, type Survey } from './survey.js';
 
@@ -52,7 +54,7 @@ function roleOf({ repairing, installing, role }: GroupState): string {
 /** Committed entries that the leader has not seen on `id`: known of nodes that are down, too. */
 function lagOf(id: string, leader: { id: string; state: GroupState }, own: GroupState | undefined): number | null {
   if (id === leader.id) return 0;
-  const match = leader.state.match[id];
+  const match = ownValue(leader.state.match, id);
   if (match === undefined) return null;
   // What one under repair acknowledged before may be lost, and the leader may not know yet.
   return Math.max(0, leader.state.commit - (own?.repairing ? Math.min(match, own.last) : match));

@@ -53,6 +53,7 @@ function fromJson(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(fromJson);
   const entries = Object.entries(value);
   const [first] = entries;
-  if (entries.length === 1 && first?.[0] === '$bytes') return Buffer.from(String(first[1]), 'base64');
+  if (entries.length === 1 && first?.[0] === '$bytes' && typeof first[1] === 'string')
+    return Buffer.from(first[1], 'base64');
   return Object.fromEntries(entries.map(([key, inside]) => [key, fromJson(inside)]));
 }

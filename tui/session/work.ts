@@ -1,4 +1,5 @@
 /** How much each node does: commands and reads answered a second, whatever group they were for. Pure. */
+import { ownValue } from '../../protocol/records.js';
 import type { WorkSample } from './samples.js';
 import { isLive, nodesInOrder } from './selectors.js';
 import type { ScreenState } from './state.js';
@@ -14,7 +15,7 @@ export function worked(state: ScreenState, at: number): Readonly<Record<string, 
   if (last !== undefined && at - last.at < SAMPLE_MS) return state.work;
   return Object.fromEntries(
     nodesInOrder(state).map((node) => {
-      const before = state.work[node.id];
+      const before = ownValue(state.work, node.id);
       const served = isLive(state, node) ? (node.told.served ?? null) : null;
       // A count that went back is that of another process.
       const more = served === null || before?.served == null ? 0 : Math.max(0, served - before.served);

@@ -1,6 +1,8 @@
 /** Nodes in words: the mark, the name of their state, and one line about it. Every state has a word besides its colour. */
+
 import { COORDINATION } from '../../protocol/groups.js';
 import type { CacheState } from '../../protocol/node-state.js';
+import { ownValue } from '../../protocol/records.js';
 import { listOf } from '../names.js';
 import { faultWords } from '../session/faults.js';
 import { groupOf, isCutOff } from '../session/groups.js';
@@ -123,7 +125,7 @@ export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeW
     leads: live(node.told.leads),
     holds: node.heard === null ? null : Object.keys(node.groups).length,
     missing: behindBy(state, node),
-    rates: state.work[node.id]?.rates ?? [],
+    rates: ownValue(state.work, node.id)?.rates ?? [],
     cache: stale === null ? cacheWords(node.told.cache) : null,
     log_bytes: node.told.bytes?.log ?? null,
     faults: faultWords(faultsOf(state, node)).join(', '),
@@ -157,7 +159,7 @@ function noteOf(state: ScreenState, node: NodeView, condition: NodeWords['condit
 
 /** What became of the work of a node that is away. */
 function takenOf(state: ScreenState, { id }: NodeView): string[] {
-  const outage = state.outages[id];
+  const outage = ownValue(state.outages, id);
   if (outage === undefined || !Object.values(state.nodes).some((node) => isLive(state, node))) return [];
   if (safetyOf(state).level === 'lost') return ['too few nodes are left to go on'];
   const { taken } = outage;
@@ -218,7 +220,7 @@ function followed(state: ScreenState, leader: string): string {
   const { leader: present, since = null } = groupOf(state, focusGroup(state)) ?? {};
   if (present === leader && since !== null) return `follows ${leader} for ${spellSlow(state.now - since)}`;
   // One that is there has just won or lost, and may not have said so itself yet.
-  const node = state.nodes[leader];
+  const node = ownValue(state.nodes, leader);
   return node === undefined || isLive(state, node) ? `follows ${leader}` : `followed ${leader}, which is gone`;
 }
 

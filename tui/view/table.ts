@@ -1,5 +1,6 @@
 /** Tables: arrays of objects with a column for each key, fitted to a width. */
 
+import { ownValue } from '../../protocol/records.js';
 import { isVoid, spell } from '../spelling.js';
 import { cutTo, fitTo, widthOf } from '../terminal/cells.js';
 import type { Look } from './look.js';
@@ -65,7 +66,7 @@ function layoutOf(list: readonly Readonly<Record<string, unknown>>[], width: num
 }
 
 function column(key: string, list: readonly Readonly<Record<string, unknown>>[]): Column {
-  const values = list.map((each) => each[key]);
+  const values = list.map((each) => ownValue(each, key));
   const cells = values.map((value) => span(cellText(key, value)).text);
   const filled = values.filter((value) => !isVoid(value));
   const empty = filled.length === 0;

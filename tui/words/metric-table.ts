@@ -25,14 +25,23 @@ export function metricTable(values: readonly MetricOfNode[]): Row[] {
     const title = titleOf(isLimit ? metric : `${metric}${ending}`, labels);
     const rows = rowsByMetric.get(metric) ?? new Map<string, Row>();
     const row = rows.get(title) ?? emptyRow(title, nodes, hasLimits);
-    row[isLimit ? 'limit' : node] = text;
+    row[isLimit ? 'limit' : columnOf(node)] = text;
     rowsByMetric.set(metric, rows.set(title, row));
   }
   return [...rowsByMetric.values()].flatMap((rows) => [...rows.values()]);
 }
 
+/** A node can have the name of one of the other columns. */
+function columnOf(node: string): string {
+  return node === 'metric' || node === 'limit' ? `node ${node}` : node;
+}
+
 function emptyRow(metric: string, nodes: readonly string[], hasLimits: boolean): Row {
-  return { metric, ...Object.fromEntries(nodes.map((id) => [id, null])), ...(hasLimits ? { limit: null } : {}) };
+  return {
+    metric,
+    ...Object.fromEntries(nodes.map((id) => [columnOf(id), null])),
+    ...(hasLimits ? { limit: null } : {}),
+  };
 }
 
 /** Takes a name apart: `concord_disk_sync_seconds_count` is the `_count` of `disk_sync_seconds`. */

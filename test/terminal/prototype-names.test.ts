@@ -1,0 +1,101 @@
+/** Names such as `constructor` and `__proto__` work like any other, from a node's status to the screen and recordings. */
+import { expect } from 'chai';
+import { fieldOf } from '../../tui/batch/fields.js';
+import { pictureOf } from '../../tui/dashboard/dashboard.js';
+import { LogView } from '../../tui/dashboard/log-view.js';
+import { queuesOf } from '../../tui/session/queues.js';
+import type { Recording } from '../../tui/session/recording.js';
+import { fileOf, recordingIn } from '../../tui/session/recording-file.js';
+import { lookOf } from '../../tui/view/look.js';
+import { tableRows } from '../../tui/view/table.js';
+import { metricTable } from '../../tui/words/metric-table.js';
+import { SimulatedCluster } from '../simulation/cluster.js';
+import { Onlooker } from '../simulation/onlooker.js';
+import { led } from '../simulation/words.js';
+import { Picture } from './picture.js';
+import { reply } from './screen-world.js';
+
+const NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueOf'];
+const NODES = ['n1', 'n2', 'n3'];
+const LOOK = lookOf({ ascii: false, colour: false });
+
+/** Records a cluster with a client, a queue and a lock of each name, in which one node fails and returns. */
+async function record(): Promise<Recording> {
+  const cluster = new SimulatedCluster(1, { ids: NODES });
+  const onlooker = new Onlooker(cluster);
+  cluster.start(...NODES);
+  const leader = await led(cluster);
+  cluster.kill(leader);
+  await led(cluster, 's0', leader);
+  cluster.start(leader);
+  for (const name of NAMES) {
+    const client = await cluster.result(cluster.client(name));
+    await cluster.result(client.lock(name).acquire());
+    await cluster.result(client.queue(name).produceMany([1, 2]));
+  }
+  await cluster.pass(1500);
+  const client = await cluster.result(cluster.client('worker'));
+  for (const name of NAMES) {
+    const [message] = await cluster.result(client.queue(name).consume());
+    await cluster.result(Promise.resolve(message?.reject()));
+  }
+  await cluster.pass(1500);
+  return recordingIn(fileOf(onlooker.recording('names')), 'names.recording');
+}
+
+describe('names of members of Object.prototype', () => {
+  let recording: Recording;
+
+  before(async () => {
+    recording = await record();
+  });
+
+  it('have queue samples and events in a recording that was read back', () => {
+    const state = recording.stateAt(recording.to);
+    expect(Object.keys(state.queues)).to.have.members(NAMES);
+    expect(queuesOf(state).map(({ name, ready, dead }) => [name, ready, dead])).to.have.deep.members(
+      NAMES.map((name) => [name, 1, 1]),
+    );
+    const feed = state.feed.map(({ text }) => text).join('\n');
+    for (const name of NAMES) expect(feed).to.include(`dead ${name}`);
+  });
+
+  it('are shown on the screen', async () => {
+    const screen = new Picture({ columns: 200, rows: 60 });
+    try {
+      for (const { told } of recording.told()) if (told.kind !== 'message') screen.store.dispatch(told);
+      const text = await screen.text();
+      for (const name of NAMES) {
+        expect(text, 'queue').to.match(new RegExp(`${name} +1 `));
+        expect(text, 'lock and holder').to.match(new RegExp(`${name} +${name}`));
+      }
+      expect(text).not.to.match(/undefined|NaN|native code/);
+    } finally {
+      screen.close();
+    }
+  });
+
+  it('leave the dashboard with a healthy row for each node', () => {
+    const figures = { commits: new Map(), latencies: new Map(), messages: [], logs: new LogView() };
+    const { title, nodes } = pictureOf(recording.stateAt(recording.to), LOOK, figures);
+    expect(title).to.include('WORKS');
+    expect(nodes.rows.map(([id]) => id)).to.deep.equal(NODES);
+  });
+
+  it('leave a cell empty if only another row of the table has that key', () => {
+    const rows = tableRows([{ id: 1, constructor: 'x' }, { id: 2 }], 80, LOOK);
+    expect(rows[2]?.map(({ text }) => text.trim())).to.deep.equal(['2', '-']);
+  });
+
+  it('do not break the search for a row in a batch field', () => {
+    const result = [{ body: { toString: 1 } }, { body: 'b', id: 2 }];
+    expect(fieldOf(reply('peek', result), 'result.b.id')).to.equal(2);
+  });
+});
+
+describe('the table of metrics', () => {
+  it('keeps the title of a row if a node is named metric', () => {
+    const rows = metricTable([{ node: 'metric', name: 'other', labels: {}, value: 1 }]);
+    expect(rows).to.deep.equal([{ metric: 'other', 'node metric': '1' }]);
+  });
+});
