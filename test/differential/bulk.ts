@@ -12,8 +12,8 @@ import type { ReplicaPair } from './pair.js';
 import { shapeOf } from './values.js';
 import type { Workload } from './workload.js';
 
-/** `items`: many small items, to exceed the codec's item limit. `bytes`: large items, to exceed a frame. */
-export type Excess = 'items' | 'bytes';
+/** The limit that the state is to exceed: the rows of a response, the bytes of a frame, or the items of the codec. */
+export type Excess = 'rows' | 'bytes' | 'items';
 
 /** How a part of the argument is changed. A text is made unique and padded with `filler`; a list or body is filled. */
 interface Variation {
@@ -22,18 +22,15 @@ interface Variation {
 /** Variations by the path of the part. All items of a list have the same path. */
 type Plan = ReadonlyMap<string, Variation>;
 
-/** Enough repetitions to exceed the item limit with rows of four values. */
-const ITEM_REPEATS = Math.ceil(LIMITS.items_max / 5) + 100;
+/** Most responses have at most 1,000 rows. The item limit is exceeded by rows of four values. */
+const REPEATS: Readonly<Record<Excess, number>> = { rows: 1100, bytes: 1100, items: LIMITS.items_max / 5 + 100 };
 const BYTES_MAX = 1.5 * LIMITS.frame_bytes_max;
-/** More than the 1,000 rows that most responses are limited to. */
-const LARGE_REPEATS_MAX = 1100;
 const BODY_BYTES = 3000;
 const LIST_ITEMS = 64;
-const SEARCH_ROUNDS = 60;
+/** Attempts to find a request that grows the state: for a command that is declared to take space, and for others. */
+const ROUNDS = { grows: 150, other: 6 };
 const TRIAL_REPEATS = 8;
-/** The number of different plans that are tried before the command counts as one that does not grow the state. */
-const TRIALS_MAX = 10;
-const PROBES = 16;
+const PROBES = 24;
 
 export class Bulk {
   readonly #dice: Dice;
@@ -51,17 +48,17 @@ export class Bulk {
 
   /** Grows the state by repeating a command. Returns the repeated request, or undefined if none grew the state. */
   fill(declared: Declared): Request | undefined {
-    for (let round = 0, trials = 0; round < SEARCH_ROUNDS && trials < TRIALS_MAX; round++) {
-      for (let i = 0; i < 10; i++) this.#workload.step();
+    const rounds = canGrow(declared) ? ROUNDS.grows : ROUNDS.other;
+    for (let round = 0; round < rounds; round++) {
+      for (let i = 0; i < 8; i++) this.#workload.step();
       const request = this.#workload.search(declared);
       if (request === undefined) continue;
-      trials++;
       const plan = this.#plan(request);
       const before = this.#pair.bytes;
       if (this.#repeat(request, plan, TRIAL_REPEATS) < TRIAL_REPEATS) continue;
       const growth = (this.#pair.bytes - before) / TRIAL_REPEATS;
       if (growth < 8) continue;
-      const repeats = this.#excess === 'items' ? ITEM_REPEATS / longestList(request.argument) : LARGE_REPEATS_MAX;
+      const repeats = REPEATS[this.#excess] / longestList(request.argument);
       this.#repeat(request, plan, Math.min(repeats, BYTES_MAX / growth));
       return request;
     }
@@ -71,16 +68,14 @@ export class Bulk {
   /** Sends extreme requests to all operations that return lists. Reads come first, since commands shrink the state. */
   probe(operations: readonly Declared[], filled: Request): void {
     const { clients, values } = this.#workload;
+    const recipe = this.#workload.recipe({ ...filled, result: null });
     const listing = operations.filter(({ operation }) => hasList(operation.result));
     for (const form of ['read', 'command'])
-      for (const declared of listing.filter(({ operation }) => operation.form === form))
-        for (let i = 0; i < PROBES; i++) {
-          const argument = values.extreme(
-            declared.operation.argument,
-            this.#workload.recipe({ ...filled, result: null }),
-          );
+      for (const declared of listing.filter(({ operation }) => operation.form === form)) {
+        const extremes = Array.from({ length: PROBES }, () => values.extreme(declared.operation.argument, recipe));
+        for (const argument of new Map(extremes.map((one) => [JSON.stringify(one), one])).values())
           clients.send({ declared, session: this.#workload.anySession(), name: filled.name, argument });
-        }
+      }
   }
 
   /** Adds one variation after the other, and keeps those with which the command is still accepted. */
@@ -126,6 +121,11 @@ export class Bulk {
     if (shape.kind === 'text') return `u${this.#serial++}`.padEnd(shape.max, variation.filler);
     return shape.kind === 'bytes' ? Buffer.alloc(Math.min(shape.max, BODY_BYTES), 1) : value;
   }
+}
+
+/** True if the command is declared to take space, at least with some arguments. */
+export function canGrow({ operation }: Declared): boolean {
+  return operation.grows(Buffer.alloc(0));
 }
 
 /** The name and the argument of a request as one field. */

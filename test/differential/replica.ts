@@ -39,6 +39,7 @@ export class Replica {
   /** The entries after the last committed checkpoint. */
   #log: Logged[] = [];
   #writing: Checkpoint | undefined;
+  #wasRestarted = false;
 
   /** Starts from `rows`, a checkpoint as of the cluster time `time`. */
   constructor(group: string, limits: MachineLimits, rows: Iterable<Row> = [], time = 0) {
@@ -96,14 +97,16 @@ export class Replica {
   /** Loses everything in memory, loads the last committed checkpoint and replays the entries after it. */
   restart(): void {
     this.#writing = undefined;
+    this.#wasRestarted = true;
     this.#state = this.#load();
     for (const [entry, position] of this.#log) this.#apply(entry, position);
   }
 
   #apply(entry: Buffer, position: LogPosition): Applied {
-    // Before the switch the rate limiter keeps the clock of 0.2.0, which is in no row. That difference is known and
-    // cannot be removed without changing the meaning of old logs, so the test sets this clock on both replicas.
+    // The clock of the message store is in no row. Before the switch the rate limiter reads it, as in 0.2.0, so the test
+    // sets it alike on all replicas. After the switch nothing may depend on it, so restarted replicas get a wrong one.
     if ((position.version ?? 0) <= RULES_V3) this.#state.messages.pass(position.time);
+    else if (this.#wasRestarted) this.#state.messages.pass(0);
     return this.machine.applyEntry(entry, position);
   }
 

@@ -3,7 +3,7 @@ import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import { type Declared, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { Bulk, type Excess } from './bulk.js';
+import { Bulk, canGrow, type Excess } from './bulk.js';
 import { declaredAs } from './clients.js';
 import { Dice } from './dice.js';
 import { lowLimits } from './limits.js';
@@ -17,12 +17,7 @@ export const COMMANDS = DECLARED.filter(
   ({ operation, service }) => operation.form === 'command' && service.home !== 'any',
 );
 
-/** The cases of bulk mode. Seed n runs case n modulo their number. */
-export const BULK_CASES = COMMANDS.flatMap((declared): [Declared, Excess][] => [
-  [declared, 'items'],
-  [declared, 'bytes'],
-]);
-
+const EXCESSES: readonly Excess[] = ['rows', 'bytes', 'items'];
 const SHARD = 's0';
 const NAMES = ['a', 'b', 'n2', 'default'];
 const STEPS = 300;
@@ -56,6 +51,8 @@ export function runSequence(seed: number): Iterable<string> {
     pair.version = switchAt === 0 ? ENTRIES_VERSION : RULES_V3;
     if (dice.chance(0.9)) workload.housekeep('found');
     if (dice.chance(0.8)) workload.housekeep('date');
+    // Commands that change settings matter only if they come early.
+    for (const declared of dice.subset(commandsOf(focus), 0.5)) workload.search(declared, 3);
     for (let step = 0; step < STEPS; step++) {
       if (step === switchAt) pair.version = ENTRIES_VERSION;
       if (step === restoreAt) pair.restoreBackup();
@@ -66,14 +63,18 @@ export function runSequence(seed: number): Iterable<string> {
   return workload.succeeded;
 }
 
-/** Runs one case of bulk mode. Returns true if the case's command grew the state. @throws Finding */
+/**
+ * Runs bulk mode. Consecutive seeds repeat each command in turn: first beyond the row limit, then beyond the byte limit,
+ * then beyond the item limit. Returns true if the command grew the state. @throws Finding
+ */
 export function runBulk(seed: number): boolean {
   const dice = new Dice(seed);
-  const [declared, excess] = BULK_CASES[seed % BULK_CASES.length] as (typeof BULK_CASES)[number];
+  const declared = COMMANDS[seed % COMMANDS.length] as Declared;
+  const excess = EXCESSES[Math.floor(seed / COMMANDS.length) % EXCESSES.length] as Excess;
   const pair = new ReplicaPair(groupOf(declared), {});
   const operations = DECLARED.filter(({ service }) => service === declared.service);
   const workload = new Workload(dice, pair, {
-    operations: operations.filter(({ operation }) => operation.form === 'command'),
+    operations: [...commandsOf(declared), ...operations.filter(canGrow)],
     names: ['a'],
     sessions: 2,
     boundary: 0,
@@ -86,7 +87,8 @@ export function runBulk(seed: number): boolean {
   });
   const bulk = new Bulk(dice, pair, workload, excess);
   return reporting(`--seed ${seed} --bulk`, pair, () => {
-    pair.version = dice.pick([RULES_V3, ENTRIES_VERSION]);
+    // Results before the switch may have more rows than declared.
+    pair.version = excess === 'rows' ? ENTRIES_VERSION : dice.pick([RULES_V3, ENTRIES_VERSION]);
     workload.housekeep('found');
     workload.housekeep('date');
     const filled = pair.withoutComparing(() => bulk.fill(declared));
@@ -98,6 +100,10 @@ export function runBulk(seed: number): boolean {
   });
 }
 
+function commandsOf({ service }: Declared): Declared[] {
+  return COMMANDS.filter((command) => command.service === service);
+}
+
 function groupOf({ service }: Declared): string {
   return service.home === 'c' ? COORDINATION : SHARD;
 }
@@ -106,14 +112,14 @@ function groupOf({ service }: Declared): string {
 function drawMix(dice: Dice, focus: Declared): Mix {
   const ofGroup = DECLARED.filter(({ service }) => service.home === focus.service.home);
   const ofService = ofGroup.filter(({ service }) => service === focus.service);
-  const commands = ofService.filter(({ operation }) => operation.form === 'command');
+  const commands = commandsOf(focus);
   const favorites = [focus, ...dice.subset(commands, 0.3)];
   return {
     operations: [
       ...dice.subset(ofGroup, dice.pick([0, 0.1, 0.5])),
       ...dice.subset(ofService, dice.pick([0.5, 1])),
       // Little else can succeed without the commands that create something.
-      ...commands.filter(({ operation }) => operation.grows(Buffer.alloc(0))),
+      ...commands.filter(canGrow),
       ...favorites.flatMap((favorite) => new Array<Declared>(dice.pick([2, 4, 8])).fill(favorite)),
     ],
     names: NAMES.slice(0, dice.pick([1, 1, 2, 4])),
