@@ -14,7 +14,9 @@
  * A node that joins later is complete when the cluster has told it the members (join.ts), and bootstrapped when it meets one of them. Bootstrapped nodes learn
  * their fellow members, with incarnations, from the cluster's own map (`learn`).
  */
+
 import { ConcordError } from '../../protocol/errors.js';
+import { ownValue } from '../../protocol/records.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
 
 /** What a peer tells about itself in its hello, welcome or introduction. */
@@ -95,8 +97,8 @@ export class Bootstrap {
   /** Notes the present start of a member. False when it is known already, or will be saved with the next step. */
   metStart(id: string, start: string): boolean {
     const { members, met } = this.#identity;
-    if (start === '' || met[id] === start) return false;
-    const others = Object.entries(met).filter(([other]) => members[other] !== undefined);
+    if (start === '' || ownValue(met, id) === start) return false;
+    const others = Object.entries(met).filter(([other]) => ownValue(members, other) !== undefined);
     this.#identity = { ...this.#identity, met: { ...Object.fromEntries(others), [id]: start } };
     return this.#identity.bootstrapped;
   }
@@ -142,7 +144,7 @@ export class Bootstrap {
         `${peer.id} is not another one of the members ${[...expected, own.node].sort().join(', ')}`,
       );
     if (clusterName(own.cluster) !== clusterName(peer.cluster)) return otherCluster(own, peer);
-    const known = own.members[peer.id] ?? '';
+    const known = ownValue(own.members, peer.id) ?? '';
     if (isComplete(own) && known !== peer.incarnation)
       return refuse('UNKNOWN_MEMBER', lostData(peer.id, known, peer.incarnation));
     if (!isComplete(peer)) return this.#change(acquainted(own, peer));
@@ -162,7 +164,7 @@ export class Bootstrap {
 
   #change(next: Identity): Meeting {
     let identity = next;
-    if (!isComplete(identity) && this.#expected.every((id) => identity.members[id] !== undefined))
+    if (!isComplete(identity) && this.#expected.every((id) => ownValue(identity.members, id) !== undefined))
       identity = this.#complete(identity);
     if (isComplete(identity) && !identity.bootstrapped && this.#agreed(identity.cluster))
       identity = { ...identity, bootstrapped: true };
@@ -173,7 +175,7 @@ export class Bootstrap {
   }
 
   #complete(identity: Identity): Identity {
-    const members = Object.fromEntries(this.#expected.map((id) => [id, identity.members[id] ?? '']));
+    const members = Object.fromEntries(this.#expected.map((id) => [id, ownValue(identity.members, id) ?? '']));
     const cluster = `${identity.cluster}#${this.#digest(identity)}`;
     return { ...identity, cluster, firstMembers: this.#firstMembers, shards: this.#shards, members };
   }
@@ -189,7 +191,7 @@ export class Bootstrap {
 
   // FNV-1a over all incarnations in order of node ids, and over the number of shards: the same on every member.
   #digest({ node, incarnation, members }: Identity): string {
-    const parts = this.#firstMembers.map((id) => `${id}=${id === node ? incarnation : members[id]};`);
+    const parts = this.#firstMembers.map((id) => `${id}=${id === node ? incarnation : ownValue(members, id)};`);
     let hash = 0x811c9dc5;
     for (const char of [...parts, this.#shards].join('')) hash = Math.imul(hash ^ char.charCodeAt(0), 0x01000193);
     return (hash >>> 0).toString(16).padStart(8, '0');
@@ -208,11 +210,11 @@ export function isComplete({ cluster }: { readonly cluster: string }): boolean {
 
 function isSame(one: Readonly<Record<string, string>>, other: Readonly<Record<string, string>>): boolean {
   const keys = Object.keys(one);
-  return keys.length === Object.keys(other).length && keys.every((key) => one[key] === other[key]);
+  return keys.length === Object.keys(other).length && keys.every((key) => one[key] === ownValue(other, key));
 }
 
 function acquainted(own: Identity, peer: Introduction): Identity {
-  if (own.members[peer.id] === peer.incarnation) return own;
+  if (ownValue(own.members, peer.id) === peer.incarnation) return own;
   return { ...own, members: { ...own.members, [peer.id]: peer.incarnation } };
 }
 

@@ -1,9 +1,11 @@
 /** The other members: which nodes they are, whether a node that connects is one of them, and the links to them. */
+
 import type { CloseReason, Connection } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { groupsOf } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
+import { ownValue } from '../../protocol/records.js';
 import { ENTRIES_VERSION } from '../raft/run.js';
 import type { Newcomer } from '../services/entry.js';
 import { OlderCopyError } from '../storage/errors.js';
@@ -146,7 +148,11 @@ export class Members {
   /** The first members as they were when the cluster was founded. Only for a node that was one of them. */
   firstMembers(): Newcomer[] {
     const { node, incarnation, firstMembers, members } = this.identity;
-    return firstMembers.map((id) => [id, this.addressOf(id), id === node ? incarnation : (members[id] ?? '')]);
+    return firstMembers.map((id) => [
+      id,
+      this.addressOf(id),
+      id === node ? incarnation : (ownValue(members, id) ?? ''),
+    ]);
   }
 
   /** The address of a member; '' for a node that is none. */
@@ -182,7 +188,7 @@ export class Members {
     });
     return featuresOf({
       start: starts.at(-1) ?? '',
-      met: met[peer] ?? '',
+      met: ownValue(met, peer) ?? '',
       election_ms: String(this.#options.raft.election_ms),
       entries: String(ENTRIES_VERSION),
       ...Object.fromEntries(known.slice(0, TOLD_OF_MAX)),
@@ -345,7 +351,7 @@ export class Members {
     const { members, addresses } = this.identity;
     const configured = this.#options.members;
     if (!isComplete(this.identity)) return new Map(configured);
-    return new Map(Object.keys(members).map((id) => [id, configured.get(id) ?? addresses[id] ?? '']));
+    return new Map(Object.keys(members).map((id) => [id, configured.get(id) ?? ownValue(addresses, id) ?? '']));
   }
 
   /** Keeps links to the known members, and to no other nodes. */
@@ -367,7 +373,7 @@ export class Members {
       address: this.#address(),
       features: this.features(peer),
       auth: Buffer.alloc(0),
-      recorded: this.identity.members[peer] ?? '',
+      recorded: ownValue(this.identity.members, peer) ?? '',
       as_of: this.identity.asOf,
       to: peer,
     };
@@ -393,7 +399,7 @@ export class Members {
     if (fault !== null) return fault;
     const { members, asOf } = this.#bootstrap.identity;
     const details = { as_of: asOf };
-    if (members[id] === undefined && this.#handlers.wasRemoved(id))
+    if (ownValue(members, id) === undefined && this.#handlers.wasRemoved(id))
       return new ConcordError('REMOVED', `${id} was removed from the cluster`, { details });
     const meeting = this.#bootstrap.meet(introduction);
     switch (meeting.verdict) {
@@ -456,7 +462,7 @@ export class Members {
         cluster,
         incarnation,
         bootstrapped,
-        recorded: members[peer] ?? '',
+        recorded: ownValue(members, peer) ?? '',
       });
   }
 

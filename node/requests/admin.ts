@@ -1,10 +1,12 @@
 /** Questions to and orders for one node: `status`, `log`, `transfer`, `trace`, `sessions`, `metrics`, `ring`, `cache`, `lines`, `evict`, `verify`, `repair`, `scrub`, `backup`, `invited`, `certificate`, `compare`, `skip`. Not part of any replicated state. */
+
 import { ConcordError } from '../../protocol/errors.js';
 import { FieldError, flag, orNull, text, u53 } from '../../protocol/fields.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import type { ComparisonResult } from '../../protocol/node-state.js';
+import { ownValue } from '../../protocol/records.js';
 import type { Told } from '../../protocol/told.js';
 import { isCacheWord } from '../cache/orders.js';
 import { type FaultInjection, type FaultWord, isFaultWord } from '../faults/injection.js';
@@ -277,7 +279,7 @@ export class Admin {
     const matches = replica.raft.leads ? replica.raft.matches() : { [this.#host.self]: log.durable };
     const holders = (index: number) =>
       Object.keys(matches)
-        .filter((id) => (matches[id] ?? 0) >= index)
+        .filter((id) => (ownValue(matches, id) ?? 0) >= index)
         .sort();
     const rows: LogRow[] = [];
     const end = () => {

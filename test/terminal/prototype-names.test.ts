@@ -16,7 +16,7 @@ import { Picture } from './picture.js';
 import { reply } from './screen-world.js';
 
 const NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueOf'];
-const NODES = ['n1', 'n2', 'n3'];
+const NODES = ['constructor', 'toString', 'valueOf'];
 const LOOK = lookOf({ ascii: false, colour: false });
 
 /** Records a cluster with a client, a queue and a lock of each name, in which one node fails and returns. */

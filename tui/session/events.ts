@@ -1,4 +1,5 @@
 /** What happened, in sentences: the lines of the feed, derived from two states of the screen that follow each other. */
+import { ownValue } from '../../protocol/records.js';
 import { listOf } from '../names.js';
 import { size, some, spell } from '../spelling.js';
 import { faultWords } from './faults.js';
@@ -15,7 +16,7 @@ import { event, type NewEvent, type NodeView, type ScreenState } from './state.j
 /** All that changed between two states. */
 export function eventsBetween(before: ScreenState, after: ScreenState): NewEvent[] {
   return [
-    ...nodesInOrder(after).flatMap((node) => nodeEvents(before.nodes[node.id], node)),
+    ...nodesInOrder(after).flatMap((node) => nodeEvents(ownValue(before.nodes, node.id), node)),
     ...partings(before, after),
     ...faultEvents(before, after),
     ...outageEvents(before, after),
@@ -45,7 +46,7 @@ function failures(old: NodeView | undefined, { id, heard, process }: NodeView): 
 /** Who was told to leave, who has left, and who has come. */
 function partings(before: ScreenState, after: ScreenState): NewEvent[] {
   const leaving = nodesInOrder(after).filter(({ id }) => isLeaving(after, id) && !isLeaving(before, id));
-  const left = nodesInOrder(before).filter(({ id }) => after.nodes[id] === undefined);
+  const left = nodesInOrder(before).filter(({ id }) => ownValue(after.nodes, id) === undefined);
   return [
     ...leaving.map(({ id }) => event('process', `${id} leaves the cluster: what it has moves to others`)),
     ...left.map(({ id }) => event('process', `${id} has left the cluster`)),
@@ -63,7 +64,8 @@ function leaderships(before: ScreenState, after: ScreenState): NewEvent[] {
   // At the start leaders are spread over the nodes.
   if (after.now - after.began < SPREADING_MS) return [];
   // What a node led that went, and what one leads that came back, is told with that.
-  const isTold = (id: string) => before.outages[id] !== undefined || after.outages[id] !== undefined;
+  const isTold = (id: string) =>
+    ownValue(before.outages, id) !== undefined || ownValue(after.outages, id) !== undefined;
   const moved = groups.filter(({ id, leader }) => {
     const last = before.leaders[id] ?? '';
     return after.leaders[id] !== last && !isTold(last) && !isTold(leader);

@@ -1,5 +1,7 @@
 /** What is under way in a group, in words: members that come and go, and replicas that are being filled. */
+
 import type { GroupState } from '../../protocol/node-state.js';
+import { ownValue } from '../../protocol/records.js';
 
 /** `n4 catches up (83%), n2 goes`, `n3 refills`; '' for nothing. `leader`: as its leader tells, if there is one. */
 export function underWay(
@@ -19,6 +21,7 @@ function changes({ aim, voters, match, commit }: GroupState): string[] {
   // The step between both sets, or one that concerns learners only.
   if (coming.length + going.length === 0) return ['members change'];
   // It may have entries already that are not committed yet.
-  const caughtUp = (id: string) => (commit === 0 ? 100 : Math.floor((100 * Math.min(match[id] ?? 0, commit)) / commit));
+  const caughtUp = (id: string) =>
+    commit === 0 ? 100 : Math.floor((100 * Math.min(ownValue(match, id) ?? 0, commit)) / commit);
   return [...coming.map((id) => `${id} catches up (${caughtUp(id)}%)`), ...going.map((id) => `${id} goes`)];
 }

@@ -1,5 +1,7 @@
 /** How the state of the screen changes: one pure function over all that can happen. */
+
 import type { Observation, SessionInfo } from '../../protocol/client/types.js';
+import { ownValue } from '../../protocol/records.js';
 import type { LocalNode } from '../cluster/types.js';
 import { type EditorCommand, reduceEditor } from '../editor/editor.js';
 import { observed, processesChanged } from './cluster.js';
@@ -100,7 +102,7 @@ const ROLE = ['role', 'term', 'leader', 'repairing', 'installing', 'installed', 
 
 /** True for news of a busy cluster in which nothing happens: entries are committed, messages come and go. */
 function isRoutine({ nodes, outages }: ScreenState, news: Observation): boolean {
-  const known = nodes[news.node];
+  const known = ownValue(nodes, news.node);
   if (news.kind !== 'status' || news.whole || known?.link !== 'up' || Object.keys(outages).length > 0) return false;
   if (!Object.keys(news.state).every((key) => ROUTINE.has(key))) return false;
   return Object.entries(news.state.groups ?? {}).every(([id, group]) => {

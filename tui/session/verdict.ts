@@ -1,5 +1,7 @@
 /** The state of the whole cluster in one sentence, and what to type to mend it. Pure. */
+
 import type { GroupState } from '../../protocol/node-state.js';
+import { ownValue } from '../../protocol/records.js';
 import { listOf, someOf } from '../names.js';
 import { groupsOf, isCutOff } from './groups.js';
 import { isStopped } from './integrity.js';
@@ -86,7 +88,7 @@ const HANDOVER_MS = 1000;
 
 /** True while a group has no leader for a moment, though the last one is there. */
 function isHandedOver(state: ScreenState, group: string): boolean {
-  const last = state.nodes[state.leaders[group] ?? ''];
+  const last = ownValue(state.nodes, state.leaders[group] ?? '');
   if (last === undefined || !isThere(state, last)) return false;
   return Object.values(state.nodes).every(
     ({ groups }) => state.now - (groups[group]?.alone ?? state.now) < HANDOVER_MS,
