@@ -1,5 +1,6 @@
 /** Many locks, many waiters: what a command looks at does not grow with them. Steps are counted, not time. */
 import { expect } from 'chai';
+import { tickEntry } from '../../node/services/entry.js';
 import { LockGroup, type Party } from './lock-words.js';
 
 /** Sessions that share what one of them may not have pending alone. */
@@ -91,5 +92,19 @@ describe('many waiters on one lock', () => {
     const before = steps(group);
     expect(rich.acquire('small', { wait: 1000 }).now).to.equal('PENDING');
     expect(steps(group) - before).to.be.at.most(10);
+  });
+
+  it('fails a request that closes thousands of cycles, in place of one search for each', () => {
+    const group = new LockGroup();
+    group.c.machine.applyEntry(tickEntry(), { index: ++group.c.index, term: 1, time: group.c.time, version: 4 });
+    const party = crowd(group, 10);
+    const oldest = group.session();
+    oldest.acquire('first');
+    for (let i = 0; i < 2000; i++) party(i).acquire('second:s', { owner: 10 + i });
+    for (let i = 0; i < 2000; i++) party(i).acquire('first', { owner: 10 + i, wait: 100_000 });
+    const before = steps(group);
+    const { now } = oldest.acquire('second', { wait: 1000 });
+    expect(steps(group) - before).to.be.at.most(20 * 2000);
+    expect(now).to.equal('DEADLOCK');
   });
 });

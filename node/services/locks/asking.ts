@@ -1,8 +1,9 @@
 /** The commands that request locks: acquire and convert. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { type Command, type Outcome, refusal, result, TOO_MANY_PENDING } from '../machine.js';
+import { RULES_V4 } from '../rules.js';
 import type { AcquireResult, LockCounts } from './counts.js';
-import { findCycle } from './deadlock.js';
+import { type Cycle, findCycle } from './deadlock.js';
 import type { Granting, Moment } from './granting.js';
 import type { LockLimits } from './limits.js';
 import { EXCLUSIVE, isMode, type Mode, SHARED } from './modes.js';
@@ -11,6 +12,9 @@ import type { Refusals } from './refusals.js';
 import { holdOf, type Item, isConversion, type Lock, type Owner, orderOf, type Request } from './rows.js';
 import type { LockState } from './state.js';
 import { writeGrant } from './wire.js';
+
+/** Deadlocks that one command resolves by failing the youngest request. Each takes a search of the whole wait graph. */
+const VICTIMS_MAX = 16;
 
 export class Asking {
   private readonly state: LockState;
@@ -99,12 +103,21 @@ export class Asking {
 
   /** While the owner is part of a deadlock, fails the youngest request in it. */
   private breakCircles(owner: Owner, now: Moment): void {
-    while (owner.requests.length > 0) {
+    for (let broken = 0; owner.requests.length > 0; broken++) {
       const cycle = findCycle(owner, () => this.counts.searched++);
       if (cycle === undefined) return;
-      this.counts.deadlocks++;
-      this.counts.acquired(cycle.victim, 'deadlock');
-      this.granting.fail(cycle.victim, this.refusals.deadlock(cycle), now);
+      // All new cycles pass through the owner, so failing its requests ends them all without further searches.
+      const givesUp = broken === VICTIMS_MAX && now.at.rules >= RULES_V4;
+      const victims = givesUp ? [...owner.requests] : [cycle.victim];
+      const outcome = this.refusals.deadlock({
+        edges: cycle.edges,
+        victim: givesUp ? requestIn(cycle, owner) : cycle.victim,
+      });
+      for (const victim of victims) {
+        this.counts.deadlocks++;
+        this.counts.acquired(victim, 'deadlock');
+        this.granting.fail(victim, outcome, now);
+      }
       this.granting.serve(now);
     }
   }
@@ -139,6 +152,10 @@ export class Asking {
 }
 
 const MODE_RULE = 'a mode is 1 (s), 2 (u) or 3 (x)';
+
+function requestIn({ edges, victim }: Cycle, owner: Owner): Request {
+  return edges.find(({ item }) => item.request.owner === owner)?.item.request ?? victim;
+}
 
 function limit(why: string): Outcome {
   return refusal('LOCK_LIMIT', why);
