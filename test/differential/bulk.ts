@@ -28,7 +28,7 @@ const BYTES_MAX = 1.5 * LIMITS.frame_bytes_max;
 const BODY_BYTES = 3000;
 const LIST_ITEMS = 64;
 /** Attempts to find a request that grows the state: for a command that is declared to take space, and for others. */
-const ROUNDS = { grows: 150, other: 6 };
+const ROUNDS = { grows: 150, other: 5 };
 const TRIAL_REPEATS = 8;
 const PROBES = 24;
 

@@ -43,6 +43,8 @@ export function declaredAs(name: OperationName): Declared {
 export class Clients {
   /** The open sessions. */
   readonly sessions: Session[] = [];
+  /** The session that was last lent something. Its end is likely to affect other sessions. */
+  borrower = 0;
   readonly #pair: ReplicaPair;
   readonly #onSuccess: (exchange: Exchange) => void;
   /** In a shard: the index of `c`, from which sessions get their ids. */
@@ -151,6 +153,7 @@ export class Clients {
     const { declared } = request;
     const result = checkDeliverable(declared.name, outcome);
     if (result === undefined) return;
+    if (outcome.form === 'result' && outcome.lent) this.borrower = request.session;
     try {
       checkDeclaredResult(declared, result);
     } catch (error) {

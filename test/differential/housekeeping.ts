@@ -81,6 +81,8 @@ export class Housekeeper {
   /** Mostly one open session. Sometimes several, or ended ones that a service still waits for. */
   #someSessions(): number[] {
     const open = this.#clients.sessions.map(({ id }) => id);
+    const { borrower } = this.#clients;
+    if (open.includes(borrower) && this.#dice.chance(0.6)) return [borrower];
     if (open.length > 0 && this.#dice.chance(0.7)) return [this.#dice.pick(open)];
     return this.#dice.subset([...new Set([...open, ...this.#pair.machine.sessions()])].slice(0, 1000), 0.5);
   }

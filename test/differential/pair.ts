@@ -93,6 +93,11 @@ export class ReplicaPair {
       throw new Error(`rows of version ${machine.rowsVersion} were written before the switch`);
   }
 
+  /** The stores have different histories. A difference would make a cluster rebuild a healthy replica. */
+  compareDigests(): void {
+    checkEqual('digests', this.#replayed.digest(), this.#rebuilt?.digest());
+  }
+
   /** Runs `fill` on the first replica only, which is faster, and then builds the second from the resulting rows. */
   withoutComparing<T>(fill: () => T): T {
     this.#rebuilt = undefined;

@@ -2,6 +2,7 @@
 import { GroupRows } from '../../node/groups/group-rows.js';
 import { VALUES_TABLE, Values } from '../../node/services/cache/entries.js';
 import { type Cut, prefixOf } from '../../node/services/cut.js';
+import type { TableHashes } from '../../node/services/digest.js';
 import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
 import { coordinationMachine, type MachineLimits, ServiceCounts, shardMachine } from '../../node/services/machines.js';
@@ -86,6 +87,14 @@ export class Replica {
   /** Writes checkpoints until the store has the current state. */
   checkpoint(): void {
     while (this.#log.length > 0 || this.#writing !== undefined) this.writeSlice(4096);
+  }
+
+  /** The digest by which a cluster compares its replicas, computed from a new checkpoint. */
+  digest(): TableHashes {
+    this.checkpoint();
+    const digest = this.machine.newDigest();
+    for (const { key, value } of this.#store.rowsBehind(this.#group, Buffer.alloc(0))) digest.add(key, value);
+    return digest.finish();
   }
 
   /** Drops all message bodies and cache values from memory that the store has. */

@@ -45,7 +45,7 @@ export function runSequence(seed: number): Iterable<string> {
   const focus = COMMANDS[seed % COMMANDS.length] as Declared;
   const pair = new ReplicaPair(groupOf(focus), dice.chance(0.3) ? lowLimits(dice) : {});
   const workload = new Workload(dice, pair, drawMix(dice, focus));
-  const switchAt = dice.pick([0, 0, dice.below(STEPS), dice.below(STEPS), STEPS]);
+  const switchAt = dice.pick([0, 0, 0, dice.below(STEPS / 2), dice.below(STEPS), STEPS]);
   const restoreAt = dice.chance(0.1) ? dice.below(STEPS) : -1;
   reporting(`--seed ${seed}`, pair, () => {
     pair.version = switchAt === 0 ? ENTRIES_VERSION : RULES_V3;
@@ -53,6 +53,7 @@ export function runSequence(seed: number): Iterable<string> {
     if (dice.chance(0.8)) workload.housekeep('date');
     // Commands that change settings matter only if they come early.
     for (const declared of dice.subset(commandsOf(focus), 0.5)) workload.search(declared, 3);
+    pair.restart(true);
     for (let step = 0; step < STEPS; step++) {
       if (step === switchAt) pair.version = ENTRIES_VERSION;
       if (step === restoreAt) pair.restoreBackup();
@@ -80,6 +81,7 @@ export function runBulk(seed: number): boolean {
     boundary: 0,
     variety: 0.1,
     fence: 0,
+    contention: 0,
     sessionEnd: 0,
     clockStep: 0,
     restart: 0,
@@ -127,7 +129,8 @@ function drawMix(dice: Dice, focus: Declared): Mix {
     boundary: dice.pick([0, 0.01, 0.05, 0.2]),
     variety: dice.pick([0.05, 0.2, 0.5]),
     fence: dice.pick([0, 0, 0.02, 0.3]),
-    sessionEnd: dice.pick([0, 0.02, 0.08]),
+    contention: dice.pick([0.05, 0.25, 0.5]),
+    sessionEnd: dice.pick([0.005, 0.04, 0.12]),
     clockStep: dice.pick([0.05, 0.3, 0.8]),
     restart: dice.pick([0.01, 0.05, 0.2]),
     clockSteps_ms: dice.pick([
@@ -142,6 +145,7 @@ function drawMix(dice: Dice, focus: Declared): Mix {
 function finish(pair: ReplicaPair): void {
   pair.restart(true);
   pair.compare();
+  pair.compareDigests();
 }
 
 function reporting<T>(options: string, pair: ReplicaPair, run: () => T): T {

@@ -187,7 +187,11 @@ export class ValueGenerator {
   #integer(field: Field<unknown>, wire: Range, { variety }: Recipe): number {
     const dice = this.#dice;
     const isDuration = labelOf(field).endsWith('_ms');
-    const usual = isDuration ? [0, dice.pick(DURATIONS_MS)] : dice.chance(0.2 + variety) ? LARGER : SMALL;
+    const usual = isDuration
+      ? [0, dice.pick(DURATIONS_MS), dice.pick(DURATIONS_MS)]
+      : dice.chance(0.2 + variety)
+        ? LARGER
+        : SMALL;
     return clamp(dice.pick(usual), field.bound?.kind === 'range' ? field.bound : wire);
   }
 

@@ -20,6 +20,7 @@ export interface Mix {
   readonly boundary: number;
   readonly variety: number;
   readonly fence: number;
+  readonly contention: number;
   readonly sessionEnd: number;
   readonly clockStep: number;
   readonly restart: number;
@@ -44,6 +45,8 @@ export class Workload {
   readonly #latest = new Map<Declared, Exchange>();
   /** By operation: the operation that it last continued with success, as an acknowledgement continues a consume. */
   readonly #predecessors = new Map<Declared, Declared>();
+  /** Requests that had to wait or were lent something. Repeating them from other sessions makes sessions compete. */
+  readonly #contended: Request[] = [];
 
   constructor(dice: Dice, pair: ReplicaPair, mix: Mix) {
     this.#dice = dice;
@@ -65,6 +68,8 @@ export class Workload {
     if (dice.chance(mix.sessionEnd)) this.housekeep(this.#pair.group === COORDINATION ? 'expire' : 'sweep');
     else if (dice.chance(0.08)) this.housekeep(dice.pick(kinds));
     else if (dice.chance(0.12)) this.#exerciseLane(dice.pick(sessions));
+    else if (this.#contended.length > 0 && dice.chance(mix.contention))
+      this.clients.send({ ...dice.pick(this.#contended), session: this.anySession() }, dice.chance(0.7));
     else {
       const declared = dice.pick(mix.operations);
       const isSearch = declared.operation.form === 'command' && dice.chance(this.#latest.has(declared) ? 0.1 : 0.3);
@@ -86,6 +91,7 @@ export class Workload {
       const request = attempt === 0 ? best : { ...best, argument: variant() };
       const before = this.#latest.get(declared);
       const outcome = this.clients.send(request, this.#dice.chance(0.7));
+      if (outcome?.form === 'pending' || (outcome?.form === 'result' && outcome.lent)) this.#contended.push(request);
       if (outcome?.form === 'pending' || this.#latest.get(declared) !== before) {
         if (related !== undefined) this.#predecessors.set(declared, related.declared);
         return request;
