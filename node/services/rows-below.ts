@@ -5,7 +5,7 @@ import { type Index, makeIndex } from './table.js';
 /** The rows of one table as of its last flushed cut, as bytes. Reads are synchronous. */
 export interface RowsBelow {
   /** Shared by the read caches of all tables of a node. Default: the table has a small budget of its own. */
-  readonly budget?: ReadBudget;
+  readonly budget?: ReadBudget | undefined;
   get(key: Buffer): Buffer | undefined;
   /** The rows behind that key, ascending. */
   behind(after: Buffer): IterableIterator<readonly [key: Buffer, value: Buffer]>;
