@@ -5,6 +5,7 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import { LANES } from '../../protocol/services/lanes.js';
 import type { Cut } from './cut.js';
 import { Dates } from './dates.js';
+import { StateDigest } from './digest.js';
 import { decodeEntry, type Housekeeping } from './entry.js';
 import { FencedWaits } from './fenced-waits.js';
 import { Fences, fenced } from './fences.js';
@@ -64,12 +65,18 @@ const OPEN = OPERATIONS['session.open'].number;
 const CLOSE = OPERATIONS['session.close'].number;
 
 const EXPIRED = refusal('SESSION_EXPIRED');
+const SKIPPED = refusal(
+  'INTERNAL',
+  'the command hit a bug in Concord and an operator skipped it: it had no effect; do not send it again until the bug is fixed',
+);
 
 /** The state machine of one group. All its state is in tables. */
 export class GroupMachine {
   readonly group: string;
   /** Entries since this process began that had no effect, because their kind is unknown or their bytes are malformed. */
   ignored = 0;
+  /** Fault injection: called after the handler of each operation has run, and may throw. */
+  afterOperation: ((operation: number) => void) | undefined;
   /** The fencing tokens that this group has seen. */
   readonly fences: Fences;
   private readonly fencedWaits: FencedWaits;
@@ -154,7 +161,10 @@ export class GroupMachine {
     for (const service of this.services) service.restored?.(time);
   }
 
-  /** Applies one entry. Never throws: malformed entries have no effect. Indexes have to rise from call to call, and times must not fall. */
+  /**
+   * Applies one entry. Malformed entries have no effect. Indexes must rise from call to call, and times must not fall.
+   * An exception is a bug, and leaves the state unusable.
+   */
   applyEntry(bytes: Buffer, position: LogPosition): Applied {
     this.settled = [];
     this.ended = [];
@@ -163,7 +173,7 @@ export class GroupMachine {
     this.time = position.time;
     const entry = decodeEntry(bytes);
     // Things that are due at a new date happen in the entry that tells the date.
-    if (entry?.kind === 'date') this.dates.tell(entry.wall, entry.set, last, position);
+    if (entry?.kind === 'date') this.dates.tell(entry.wall, entry.set, last, position, entry.spread);
     // Field by field, because every command comes here: to spread two objects would take longer than all the rest.
     const { dates } = this;
     const { index, term, time, version = Number.POSITIVE_INFINITY } = position;
@@ -186,6 +196,29 @@ export class GroupMachine {
     return { session, lane, outcome, settled: this.settled, ended: this.ended, notices: this.notices };
   }
 
+  /**
+   * Applies an entry that an operator has skipped because it throws. No service runs. A command consumes its sequence
+   * number and gets INTERNAL as its cached response, so that the session's later commands can run.
+   */
+  skipEntry(bytes: Buffer, position: LogPosition): Applied {
+    this.time = position.time;
+    this.rules.advance(position);
+    const entry = decodeEntry(bytes);
+    const nothing = { session: 0, lane: 0, outcome: undefined, settled: [], ended: [], notices: [] };
+    if (entry === undefined || !('envelope' in entry)) return nothing;
+    const { session, lane: number, confirmed } = entry.envelope;
+    if (session === 0 || number === 0) return { ...nothing, outcome: SKIPPED };
+    const known = this.lanes.find(session);
+    const refused = known ? undefined : this.whyNoLane(session, entry.kind === 'command' ? undefined : entry.alive);
+    if (refused !== undefined) return { ...nothing, session, lane: number, outcome: refused };
+    const lane = known ?? this.lanes.start(session);
+    const recorded = this.lanes.admit(lane, number, confirmed, true);
+    if (recorded === undefined) this.lanes.record(lane, SKIPPED);
+    // The cached response of a retried delivery is not in the lane, so the client must retry once more to get it.
+    const outcome = recorded === undefined ? SKIPPED : refusal('RETRY', 'an operator skipped this attempt');
+    return { ...nothing, session, lane: number, outcome };
+  }
+
   /** What caches will be told because of a command that is not applied yet. */
   foresee(command: Coming): readonly Notice[] {
     for (const service of this.services) {
@@ -197,12 +230,14 @@ export class GroupMachine {
 
   /**
    * Answers a read from applied state. `time`: the present cluster time, ms, if it is known better than from the last entry. `wall`: the date by the clocks of
-   * a majority, or 0.
+   * a majority, or 0. `spread`: how much later than `wall` the true time can be, ms.
    */
-  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0): Outcome {
+  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
     const { dated } = this.dates;
-    const now = { time, date: this.dates.now(time, this.time, wall), dated, rules: this.rules.version };
-    return this.operations.run('read', { operation, body, name }, now, this.effects, true);
+    const now = { time, date: this.dates.now(time, this.time, wall, spread), dated, rules: this.rules.version };
+    const outcome = this.operations.read({ operation, body, name }, now, this.effects);
+    this.afterOperation?.(operation);
+    return outcome;
   }
 
   /** The outcome of a command that was applied, so that a repeat can be answered without a new entry; undefined when the command was not applied. */
@@ -254,7 +289,7 @@ export class GroupMachine {
    * The earliest cluster time, ms, at which an entry is wanted so that something due can happen, or Infinity. `time` and `wall`: as in `read`. What is due at a
    * date counts as due once the clocks say so, if the entry tells them.
    */
-  deadline(time = this.time, wall = 0): number {
+  deadline(time = this.time, wall = 0, spread = 0): number {
     let counted = Number.POSITIVE_INFINITY;
     let date = Number.POSITIVE_INFINITY;
     for (const service of this.services) {
@@ -262,7 +297,8 @@ export class GroupMachine {
       date = Math.min(date, dateDue(service));
     }
     if (date === Number.POSITIVE_INFINITY) return counted;
-    return Math.min(counted, wall === 0 ? this.dates.when(date) : time + date - this.dates.now(time, this.time, wall));
+    if (wall === 0) return Math.min(counted, this.dates.when(date));
+    return Math.min(counted, time + date - this.dates.now(time, this.time, wall, spread));
   }
 
   /** Schedules whose next time the leader has to compute. */
@@ -313,10 +349,16 @@ export class GroupMachine {
     return this.tables.fingerprint();
   }
 
+  /** An empty digest, to be fed with the stored rows of a checkpoint of this group. */
+  newDigest(): StateDigest {
+    return new StateDigest(this.tables);
+  }
+
   /** Applies an entry that no client has sent; false when the entry has no meaning here. */
   private housekeeping(entry: Housekeeping, at: Position): boolean {
     switch (entry.kind) {
       case 'tick':
+      case 'digest':
       case 'date':
         return true;
       case 'sweep':
@@ -382,7 +424,7 @@ export class GroupMachine {
       return refusal('INVALID', 'a command needs a session');
     }
     const fence = this.fenceOf(envelope, at);
-    return isOutcome(fence) ? fence : this.operations.run('command', envelope, at, this.effects, at.dated);
+    return isOutcome(fence) ? fence : this.execute(envelope, at, false);
   }
 
   private run(envelope: Envelope, at: Position): Outcome {
@@ -398,7 +440,9 @@ export class GroupMachine {
     const { since = 1, form = 'command' } = this.operations.find(envelope.operation) ?? {};
     if (at.version !== undefined && since > at.version) return refusal('UNKNOWN_COMMAND');
     // A value that is read before a token was seen could still change. So a fenced read takes its place in the log, like a write.
-    return this.operations.run(isFenced ? form : 'command', envelope, at, this.effects, at.dated);
+    const outcome = this.operations.run(isFenced ? form : 'command', envelope, at, this.effects, at.dated);
+    this.afterOperation?.(envelope.operation);
+    return outcome;
   }
 
   /** The session has received the outcomes of these commands. */

@@ -1,18 +1,20 @@
 /** Generates the entries that leaders propose by themselves. */
+
+import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import {
   dateEntry,
-  type Housekeeping,
+  digestEntry,
   expireEntry,
   fencesEntry,
   foundEntry,
   goneEntry,
+  type Housekeeping,
   placeEntry,
   planEntry,
   settledEntry,
   sweepEntry,
   tickEntry,
 } from '../../node/services/entry.js';
-import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import type { Clients } from './clients.js';
 import type { Dice } from './dice.js';
 import type { ReplicaPair } from './pair.js';
@@ -33,6 +35,7 @@ export class Housekeeper {
   /** The type makes the compiler demand a generator for each new kind of entry. */
   readonly entries: Readonly<Record<Housekeeping['kind'], () => Buffer>> = {
     tick: () => tickEntry(),
+    digest: digestEntry,
     sweep: () => sweepEntry(this.#clients.horizon, this.#someSessions()),
     expire: () => expireEntry(this.#someSessions()),
     fences: () => fencesEntry(this.#dice.below(this.#pair.index + 1)),

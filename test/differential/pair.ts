@@ -54,7 +54,8 @@ export class ReplicaPair {
       () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${showApplied(applied)}`,
     );
     applied = this.#replayed.apply(entry, position);
-    if (this.#rebuilt !== undefined) checkEqual('a response', applied, this.#rebuilt.apply(entry, position), showApplied);
+    if (this.#rebuilt !== undefined)
+      checkEqual('a response', applied, this.#rebuilt.apply(entry, position), showApplied);
     return applied;
   }
 
@@ -74,11 +75,6 @@ export class ReplicaPair {
   evict(): void {
     this.#note(() => 'bodies evicted');
     this.#rebuilt?.evict();
-  }
-
-  /** Lets paged tables store their row counts, as a node does once all members support that. */
-  countRows(): void {
-    this.#rebuilt?.machine.countRows();
   }
 
   /** Restarts the second replica. With `isCheckpointed` it has no entries to replay. */
