@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { GroupRows } from '../../node/groups/group-rows.js';
 import { prefixOf } from '../../node/services/cut.js';
-import { dateEntry, tickEntry } from '../../node/services/entry.js';
+import { dateEntry, planEntry, tickEntry } from '../../node/services/entry.js';
 import { shardMachine } from '../../node/services/machines.js';
 import { Groups } from '../../node/services/queues/groups.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
@@ -230,10 +230,18 @@ describe('queue data in the state store', () => {
     expect([sizeAfter(1000), sizeAfter(0)]).to.deep.equal([12, 14]);
   });
 
-  it('offers schedules for one plan only up to 16 MiB of bodies', () => {
-    const shard = new Shard();
+  it('plans schedules only up to 16 MiB of bodies in one entry after the switch', () => {
+    const shard = new Shard().switchRules();
     for (let i = 0; i < 18; i++) shard.schedule(`s${i}`, 999_000, '* * * * *');
-    expect([...shard.replica.machine.unplanned()]).to.have.length(17);
+    const unplanned = () => [...shard.replica.machine.unplanned()];
+    const plans = unplanned().map(({ queue, name, made }): [string, string, number, number] => [
+      queue,
+      name,
+      made,
+      60_000,
+    ]);
+    shard.replica.apply(planEntry(1, plans));
+    expect(unplanned()).to.have.length(1);
   });
 
   it('gives the turn to the lowest waiting id of a message group, across checkpoints, restarts and the switch', () => {

@@ -1,5 +1,5 @@
 /** Stores the job events of a shard's queues in paged tables, with the indexes that avoid reading them. */
-import { decode } from '../../../protocol/codec.js';
+import { plainBodyValue } from '../../../protocol/body-value.js';
 import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { JOB_EVENTS, QUEUES } from '../../../protocol/services/queues.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
@@ -165,10 +165,6 @@ export class EventLog {
 /** The percentage in a progress value, if it is one. Values are opaque bytes from clients, so they may not decode. */
 function percentOf(value: Buffer | null): number | undefined {
   if (value === null || value.length > NUMBER_BYTES) return undefined;
-  try {
-    const percent = decode(value);
-    return typeof percent === 'number' && percent >= 0 && percent <= 100 ? percent : undefined;
-  } catch {
-    return undefined;
-  }
+  const percent = plainBodyValue(value);
+  return typeof percent === 'number' && percent >= 0 && percent <= 100 ? percent : undefined;
 }

@@ -22,7 +22,7 @@ const UNPLANNED = 0;
 /** One entry takes at most this many due schedules, and stops at this many body bytes. The next entry continues. */
 const TAKEN_MAX = 1000;
 const TAKEN_BYTES_MAX = 4 << 20;
-/** Body bytes of the schedules that are offered for one plan. Planning a schedule reads and rewrites its body. */
+/** Planning a schedule rewrites its body, so one entry stops at this many body bytes. The leader plans the rest again. */
 const PLANNED_BYTES_MAX = 16 << 20;
 
 export interface Schedule {
@@ -78,22 +78,33 @@ type Names = KeyOf<readonly ['string', 'string']>;
 const TIMES = tupleKey('number', 'string', 'string');
 type Times = KeyOf<readonly ['number', 'string', 'string']>;
 const TIMES_ROW: PagedRow<Times, number> = { ...numberRow, bytesOf: ([, queue, name]) => queue.length + name.length };
+const PLAN = tuple(u53, text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53);
+/** What the leader needs to plan a schedule without reading its body. */
+const UNPLANNED_ROW: PagedRow<Names, Unplanned> = {
+  bytesOf: ([queue, name], { cron }) => 120 + queue.length + name.length + cron.length,
+  pack: ({ made, cron, timezone, last }) => [made, cron, timezone, last],
+  unpack(packed, [queue, name]) {
+    const [made, cron, timezone, last] = PLAN.check(packed);
+    return { queue, name, made, cron, timezone, last };
+  },
+};
 
 export class Schedules {
   /** By queue and name. */
   private readonly table: Index<Names, Schedule>;
-  /** Derived, with the keys (due, queue, name): schedules that have a next time, and those that need a plan. */
+  /** Derived: (due, queue, name) of the schedules that have a next time. */
   private readonly byDue: Index<Times, number>;
-  private readonly toPlan: Index<Times, number>;
+  /** Derived: the schedules that need a plan, by queue and name. */
+  private readonly toPlan: Index<Names, Unplanned>;
   private readonly schedules_max: number;
 
   constructor(tables: Tables, schedules_max: number) {
     this.table = openPagedV5(tables, 'queues.schedules', NAMES, {
       ...SCHEDULE_ROW,
-      index: ([queue, name], { due }) => this.indexOf(due).put([due, queue, name], 0),
+      index: ([queue, name], schedule) => this.index(queue, name, schedule),
     });
     this.byDue = openPagedV5(tables, 'queues.schedules.due', TIMES, TIMES_ROW, true);
-    this.toPlan = openPagedV5(tables, 'queues.schedules.unplanned', TIMES, TIMES_ROW, true);
+    this.toPlan = openPagedV5(tables, 'queues.schedules.unplanned', NAMES, UNPLANNED_ROW, true);
     this.schedules_max = schedules_max;
   }
 
@@ -115,7 +126,7 @@ export class Schedules {
   remove(queue: string, name: string): boolean {
     const before = this.table.get([queue, name]);
     if (before === undefined) return false;
-    this.indexOf(before.due).delete([before.due, queue, name]);
+    this.unindex(queue, name, before);
     return this.table.delete([queue, name]);
   }
 
@@ -133,24 +144,19 @@ export class Schedules {
     }
   }
 
-  /** The first schedules whose next time the leader has to compute. The iterator must not outlive the turn. */
+  /** The schedules whose next time the leader has to compute, by queue and name. The iterator must not outlive the turn. */
   *unplanned(): IterableIterator<Unplanned> {
     if (this.toPlan.first() === undefined) return;
-    let bytes = 0;
-    for (const [[, queue, name]] of this.toPlan.scan()) {
-      const schedule = this.table.get([queue, name]);
-      if (schedule === undefined) continue;
-      const { made, cron, timezone, wall } = schedule;
-      yield { queue, name, made, cron, timezone, last: wall };
-      bytes += schedule.body.length;
-      if (bytes >= PLANNED_BYTES_MAX) return;
-    }
+    for (const [, schedule] of this.toPlan.scan()) yield schedule;
   }
 
   /** Sets the next times that the leader has computed. `wall`: the leader's clock at that moment. */
-  plan(wall: number, plans: readonly (readonly [string, string, number, number])[], { date }: Instant): void {
+  plan(wall: number, plans: readonly (readonly [string, string, number, number])[], { date, rules }: Instant): void {
+    let bytes = 0;
     for (const [queue, name, made, next] of plans) {
+      if (bytes >= PLANNED_BYTES_MAX && rules >= RULES_V4) return;
       const schedule = this.table.get([queue, name]);
+      bytes += schedule?.body.length ?? 0;
       // The schedule was changed meanwhile, or this plan was proposed twice.
       if (schedule === undefined || schedule.made !== made || schedule.due !== UNPLANNED) continue;
       const due = next === 0 ? NEVER : later(date, Math.max(1, next - wall));
@@ -184,13 +190,19 @@ export class Schedules {
 
   private put(queue: string, name: string, schedule: Schedule): void {
     const before = this.table.get([queue, name]);
-    if (before !== undefined) this.indexOf(before.due).delete([before.due, queue, name]);
-    this.indexOf(schedule.due).put([schedule.due, queue, name], 0);
+    if (before !== undefined) this.unindex(queue, name, before);
+    this.index(queue, name, schedule);
     this.table.put([queue, name], schedule);
   }
 
-  private indexOf(due: number): Index<Times, number> {
-    return due === UNPLANNED ? this.toPlan : this.byDue;
+  private index(queue: string, name: string, { due, made, cron, timezone, wall }: Schedule): void {
+    if (due === UNPLANNED) this.toPlan.put([queue, name], { queue, name, made, cron, timezone, last: wall });
+    else this.byDue.put([due, queue, name], 0);
+  }
+
+  private unindex(queue: string, name: string, { due }: Schedule): void {
+    if (due === UNPLANNED) this.toPlan.delete([queue, name]);
+    else this.byDue.delete([due, queue, name]);
   }
 }
 
