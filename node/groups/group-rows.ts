@@ -1,5 +1,6 @@
 /** The rows of one table of a group in the state store, for a table that reads rows only when they are wanted. */
 import type { GroupId } from '../raft/types.js';
+import type { ReadBudget } from '../services/read-cache.js';
 import type { RowsBelow } from '../services/rows-below.js';
 import type { StoredRow } from '../world/state-store.js';
 
@@ -10,12 +11,14 @@ export interface RowReads {
 }
 
 export class GroupRows implements RowsBelow {
+  readonly budget: ReadBudget | undefined;
   readonly #reads: RowReads;
   readonly #group: GroupId;
   readonly #prefix: Buffer;
 
   /** `prefix`: the beginning of all keys of the table. */
-  constructor(reads: RowReads, group: GroupId, prefix: Buffer) {
+  constructor(reads: RowReads, group: GroupId, prefix: Buffer, budget?: ReadBudget) {
+    this.budget = budget;
     this.#reads = reads;
     this.#group = group;
     this.#prefix = prefix;

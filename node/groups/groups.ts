@@ -31,6 +31,7 @@ import {
   shardMachine,
 } from '../services/machines.js';
 import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
+import { ReadBudget } from '../services/read-cache.js';
 import type { Sessions } from '../services/sessions.js';
 import { Tables } from '../services/tables.js';
 import type { Users } from '../services/users/users.js';
@@ -48,10 +49,18 @@ const VALUES = prefixOf(VALUES_TABLE);
 const APPLY_MS = 10;
 /** Groups that have no more entries than this to apply come first. */
 const BRIEF_ENTRIES = 100;
-/** When changed rows of a group take more than this part of the memory budget, the group applies nothing until a checkpoint has written them. */
+/** If changed rows take more than this share of the memory budget, their groups wait for a checkpoint. */
 const UNWRITTEN_SHARE_MAX = 1 / 2;
-/** That is looked at again when a group has applied entries of this share of those bytes: a look asks all its tables, and takes longer than a small entry. */
+/** All groups together may always have this many bytes: each checkpoint writes one group, and small ones are slow. */
+const UNWRITTEN_TOTAL_MIN = 64 << 20;
+/** The share of the memory budget for rows that paged tables have read from the state store. */
+const READ_SHARE = 1 / 16;
+/**
+ * Changed rows are counted again once a group has applied entries of this share of their limit, or LOOK_ENTRIES
+ * entries, since a small entry can change many rows. Counting takes longer than a small entry.
+ */
 const LOOK_SHARE = 1 / 1024;
+const LOOK_ENTRIES = 16;
 
 /** Delay before the watchers of a group run again after one of them has thrown, ms. */
 const WATCHER_RETRY_MS = 1000;
@@ -105,6 +114,8 @@ interface Hosted {
   dueAt: number;
   /** Up to so many applied bytes, its changed rows are known not to take too much. */
   roomUntil: number;
+  /** The applied index at which its changed rows were last counted. */
+  countedAt: number;
   /** The watchers do not run before this monotonic time, ms. */
   watchFrom: number;
 }
@@ -133,6 +144,7 @@ export class Groups {
   /** For each shard, the messages of its queues and the values of its keys. */
   readonly #messages = new Map<GroupId, readonly Messages[]>();
   readonly #unwritten_max: number;
+  readonly #readBudget: ReadBudget;
   readonly #logCache: LogCache;
   readonly #limits: MachineLimits;
   #services: Coordination;
@@ -161,6 +173,7 @@ export class Groups {
     this.multi = new MultiRaft(options.self, options.settings);
     this.#logCache = new LogCache(options.settings.log_cache_bytes_max);
     this.#unwritten_max = options.memory_budget * UNWRITTEN_SHARE_MAX;
+    this.#readBudget = new ReadBudget(options.memory_budget * READ_SHARE);
     this.#limits = options.limits ?? {};
     this.#services = this.#coordinationMachine();
     this.#coordination = this.#add(COORDINATION, this.#services.machine, options, () => []);
@@ -347,9 +360,17 @@ export class Groups {
   }
 
   #hasTooMuch(one: Hosted): boolean {
-    const { appliedBytes, machine } = one.replica;
-    if (appliedBytes < one.roomUntil) return false;
-    if (machine.dirty > this.#unwritten_max) return true;
+    const { applied, appliedBytes, machine } = one.replica;
+    if (appliedBytes < one.roomUntil && applied < one.countedAt + LOOK_ENTRIES) return false;
+    const { dirty } = machine;
+    if (dirty > this.#unwritten_max) return true;
+    const total_max = Math.max(this.#unwritten_max, UNWRITTEN_TOTAL_MIN);
+    // A group within its equal share does not wait for the others, so busy shards cannot stop `c` or quiet shards.
+    if (dirty > total_max / this.#hosted.length) {
+      const total = this.#hosted.reduce((sum, { replica }) => sum + replica.machine.dirty, 0);
+      if (total > total_max) return true;
+    }
+    one.countedAt = applied;
     one.roomUntil = appliedBytes + this.#unwritten_max * LOOK_SHARE;
     return false;
   }
@@ -475,7 +496,14 @@ export class Groups {
       },
     });
     this.#replicas.set(id, replica);
-    const hosted: Hosted = { replica, watchers: watchersOf(replica), dueAt: 0, roomUntil: 0, watchFrom: 0 };
+    const hosted: Hosted = {
+      replica,
+      watchers: watchersOf(replica),
+      dueAt: 0,
+      roomUntil: 0,
+      countedAt: 0,
+      watchFrom: 0,
+    };
     this.#hosted.push(hosted);
     stir();
     return replica;
@@ -509,7 +537,7 @@ export class Groups {
     const messages = new Messages(rowsOf(MESSAGES));
     const values = new Values(rowsOf(VALUES));
     this.#messages.set(id, [messages, values]);
-    const tables = new Tables(undefined, (table) => new GroupRows(this.#host, id, prefixOf(table)));
+    const tables = new Tables(undefined, (table) => new GroupRows(this.#host, id, prefixOf(table), this.#readBudget));
     return shardMachine(id, tables, this.#limits, messages, values, this.counts);
   }
 
