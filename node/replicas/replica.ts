@@ -131,6 +131,7 @@ export class Replica {
   #machine: GroupMachine;
   readonly counts: ReplicaCounts;
   readonly #host: ReplicaHost;
+  #hasCaughtUp = false;
   #applied: number;
   /** Bytes of the runs that were applied since this node was started. */
   appliedBytes = 0;
@@ -227,6 +228,14 @@ export class Replica {
 
   get suspended(): boolean {
     return this.#suspended || this.#applied < this.#replayTo;
+  }
+
+  /** True once this replica has applied everything that was committed before its process started. */
+  get hasCaughtUp(): boolean {
+    const { leader, told, term, log } = this.raft;
+    // A new leader's commit index can be too low until an entry of its own term is committed.
+    this.#hasCaughtUp ||= leader !== '' && this.#applied >= told && log.termAt(this.#applied) === term;
+    return this.#hasCaughtUp;
   }
 
   /** The entry as of which the state may be read; 0 while it is being replaced. */

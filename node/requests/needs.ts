@@ -29,6 +29,11 @@ export function askedOf(message: Message): Asked {
   }
 }
 
+/** True for a request that only shows the state of nodes. */
+export function isMonitoring(message: Message): boolean {
+  return message.kind === 'subscribe' || (message.kind === 'admin' && LOOKING.has(message.word));
+}
+
 function asked(message: Message): Asked {
   const needs = (...some: readonly Need[]): Asked => ({ what: message.kind, needs: some, principal: null });
   switch (message.kind) {

@@ -11,6 +11,7 @@ import type { ClientConnection } from '../network/clients.js';
 import { whyNot } from './access.js';
 import type { Admin } from './admin.js';
 import type { Commands } from './commands.js';
+import { isMonitoring } from './needs.js';
 import type { Reads } from './reads.js';
 
 /** Those who answer. */
@@ -33,7 +34,11 @@ export interface Serving {
 
 /** Who has logged in may have what his rights allow: those that the cluster has given him, as soon as this node knows them. */
 function refusalOf(groups: Groups, login: Login, message: Message): ConcordError | null {
-  return groups.coordination.suspended
+  // A restarted node begins with the users of its checkpoint, who can have permissions that were revoked since. Only
+  // monitoring is allowed by those, because operators need it most while `c` has no leader. A stopped replica cannot
+  // catch up, and must accept `skip`.
+  const { suspended, hasCaughtUp, stopped } = groups.coordination;
+  return suspended || (!hasCaughtUp && stopped === null && !isMonitoring(message))
     ? new ConcordError('NO_LEADER', 'this node does not know yet who may do what')
     : whyNot({ known: groups.coordination.known, users: groups.users, sessions: groups.sessions }, login, message);
 }
