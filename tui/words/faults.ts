@@ -133,7 +133,7 @@ export const FAULT_WORDS = {
     effect: 'reads',
     returns: '{faults}',
     help: 'the faults that are in force',
-    text: 'A row for each: {node, fault, peer, way, ms, percent, operation}. A slow without a peer is the disk.',
+    text: 'A row for each: {node, fault, peer, way, ms, percent}, and operation if one is a throw. A slow without a peer is the disk.',
     examples: ['faults', 'faults n2'],
     shown: FAULTS,
     async run({ arguments: { node } }, call) {
@@ -151,7 +151,8 @@ export const FAULT_WORDS = {
 /** A row of `faults`. */
 interface FaultRow extends Omit<Fault, 'operation'> {
   readonly node: string;
-  readonly operation: string | null;
+  /** Present in all rows if one of the faults is a `throw`. */
+  readonly operation?: string | null;
 }
 
 /** An order to one node. */
@@ -228,7 +229,7 @@ async function carryOut(word: string, orders: readonly Order[], found: Survey, c
     now.set(node, (value as { readonly faults: readonly Fault[] }).faults);
   };
   await Promise.all(orders.map(order));
-  return { faults: found.members.flatMap((member) => rows(member.id, now.get(member.id) ?? inForce(member))) };
+  return { faults: rowsOf(found.members, (member) => now.get(member.id) ?? inForce(member)) };
 }
 
 /** The members that answered and take faults. @throws ConcordError FAULTS_OFF when no member takes any, or `node` answered and takes none */
@@ -250,22 +251,20 @@ function requireFaults(member: Surveyed | undefined): void {
     throw new ConcordError('FAULTS_OFF', `${id} was started without --faults`, { details });
 }
 
-function rowsOf(members: readonly Surveyed[]): FaultRow[] {
-  return members.flatMap((member) => rows(member.id, inForce(member)));
-}
-
-function inForce({ state }: Surveyed): readonly Fault[] {
-  return state?.faults ?? [];
-}
-
-function rows(node: string, faults: readonly Fault[]): FaultRow[] {
-  return faults.map(({ fault, peer, way, ms, percent, operation = null }) => ({
+function rowsOf(members: readonly Surveyed[], faultsOf = inForce): FaultRow[] {
+  const all = members.flatMap((member) => faultsOf(member).map((fault) => ({ node: member.id, ...fault })));
+  const hasThrow = all.some(({ operation }) => operation !== undefined);
+  return all.map(({ node, fault, peer, way, ms, percent, operation = null }) => ({
     node,
     fault,
     peer,
     way,
     ms,
     percent,
-    operation,
+    ...(hasThrow ? { operation } : {}),
   }));
+}
+
+function inForce({ state }: Surveyed): readonly Fault[] {
+  return state?.faults ?? [];
 }
