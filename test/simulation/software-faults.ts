@@ -15,7 +15,7 @@ export class SoftwareFaults {
   /** By node, the operation that throws there. */
   readonly #throwing = new Map<string, number>();
 
-  private constructor(cluster: SimulatedCluster, client: Cluster) {
+  constructor(cluster: SimulatedCluster, client: Cluster) {
     this.cluster = cluster;
     this.client = client;
     // A replica gets a new machine when it reloads its state, so the fault is installed again after every event.

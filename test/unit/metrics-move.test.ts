@@ -7,7 +7,9 @@ import { METRIC_PREFIX, METRICS, type MetricName } from '../../protocol/metrics.
 import { OPERATIONS } from '../../protocol/operations.js';
 import { FileClient, sha256 } from '../simulation/file-client.js';
 import type { SimulationOptions } from '../simulation/nodes.js';
-import { Load, lead, led, SOON_MS, Stranger } from '../simulation/words.js';
+import { SoftwareFaults } from '../simulation/software-faults.js';
+import { failure, Load, lead, led, SOON_MS, Stranger } from '../simulation/words.js';
+import { alterLastByte } from '../stored-rows.js';
 import { LOGIN_METRICS, PROCESS_METRICS } from './process-metrics.js';
 import { WatchedCluster } from './watched-cluster.js';
 
@@ -414,6 +416,35 @@ const DEEDS: Record<string, Deed> = {
       await cluster.until(() => cluster.isUp('n3') && cluster.replica('n3', 's0')?.raft.repairing === false, SOON_MS);
     },
     grows: ['repairing', 'damage_found_total'],
+  },
+  'an operation throws on one replica': {
+    happens: async (cluster) => {
+      const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
+      faults.throwIn('queue.produce', 'n3');
+      await cluster.result(faults.client.queue().produce('x'));
+      await faults.untilStopped('s0', 'n3');
+    },
+    grows: ['replica_stopped'],
+  },
+  'a read throws': {
+    happens: async (cluster) => {
+      const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
+      faults.throwIn('queue.size', ...cluster.ids);
+      await failure(cluster, faults.client.queue().size());
+    },
+    grows: ['internal_errors_total'],
+  },
+  'a row of one replica is altered': {
+    happens: async (cluster) => {
+      const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
+      await cluster.result(faults.client.queue().enqueue(20));
+      await faults.compare('s0');
+      await faults.restartAltered(['n3'], 's0', 'messages', alterLastByte);
+      await faults.compare('s0');
+      await faults.untilStopped('s0', 'n3');
+      await faults.untilStopped('s0');
+    },
+    grows: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
   },
   'somebody is let in': {
     happens: async (cluster) => {
