@@ -72,9 +72,12 @@ export class Disk {
     held();
   }
 
-  /** Calls `done` once no batch is being written. `pump` must not be called afterwards. */
+  /**
+   * Calls `done` once no batch is being written, or at once if the disk is full: the batch could wait for space
+   * forever. `pump` must not be called afterwards.
+   */
   drain(done: () => void): void {
-    if (this.#busy) this.#idle = done;
+    if (this.#busy && this.#log.space() !== 'full') this.#idle = done;
     else done();
   }
 }

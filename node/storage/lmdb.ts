@@ -26,6 +26,26 @@ export function viewOf(db: Lmdb): View {
   return db['useReadTransaction']();
 }
 
+const MDB_PANIC = -30795;
+
+/**
+ * True if a write of the root page has failed. LMDB then rejects all new transactions, even reads, until every handle
+ * of the process is closed. Plain reads and writes do not reveal that cause: they fail with EINVAL.
+ */
+export function hasPanicked(db: Lmdb): boolean {
+  try {
+    db.resetReadTxn();
+    viewOf(db).done();
+    return false;
+  } catch (error) {
+    return isPanic(error);
+  }
+}
+
+export function isPanic(error: unknown): boolean {
+  return Object(error).code === MDB_PANIC;
+}
+
 /** The file in a state store's folder that has the database. */
 export const DATA_FILE = 'data.mdb';
 
@@ -95,7 +115,7 @@ export interface Failure {
 const OF_LMDB: ReadonlyMap<number, string> = new Map([
   [-30797, 'ROT'], // a page is missing
   [-30796, 'ROT'], // a page is of the wrong kind
-  [-30795, 'EIO'], // an earlier write of the root failed
+  [MDB_PANIC, 'EIO'], // an earlier write of the root failed
   [-30794, 'FORMAT'],
   [-30793, 'ROT'], // no file of LMDB
   [-30787, 'ROT'], // a tree is deeper than can be
@@ -106,7 +126,13 @@ const OF_LMDB: ReadonlyMap<number, string> = new Map([
 
 /** What an error of lmdb means. */
 export function failureOf(error: unknown): Failure {
-  const { code, message } = Object(error) as { readonly code?: unknown; readonly message?: unknown };
+  const { code, errno, message } = Object(error) as {
+    readonly code?: unknown;
+    readonly errno?: unknown;
+    readonly message?: unknown;
+  };
+  // Node.js has no name for some error numbers, such as EDQUOT.
+  if (typeof errno === 'number') return { code: errnoName(-errno) ?? String(code), message: String(message) };
   const name = typeof code === 'number' ? (OF_LMDB.get(code) ?? errnoName(code)) : code;
   // To a message of the system, lmdb adds whatever it noticed last.
   const what = typeof code === 'number' ? String(message).replace(/:.*/s, '') : String(message ?? error);

@@ -6,13 +6,18 @@
  * never skipped) and a full disk (a segment takes its room before it is used). A failed sync ends the node, because the system may have dropped what it could
  * not write.
  *
+ * On a copy-on-write file system (btrfs, ZFS, APFS) an overwrite needs new blocks, so even a write into a preallocated
+ * segment can fail for lack of space. That write is repeated, with the same bytes at the same position, until it
+ * succeeds. Repeating only the sync would be wrong, because the kernel may have marked the failed pages clean. A power
+ * cut in between leaves some sectors of one batch, which recovery treats like any other torn write.
+ *
  * Once checkpoints replace its entries, the log is removed from the front, segment by segment. Nothing else in the removed segments is missed: each segment
  * starts with the newest hard state of every group, and with marks that tell where their logs ended. So the newest segment has all of them as soon as its first
  * batch is durable, and no older one is removed before that.
  */
-import type { Scheduler } from '../../protocol/env.js';
+import type { Scheduler, Timer } from '../../protocol/env.js';
 import { Durations } from '../counts/histogram.js';
-import type { Done, FileError, Files } from '../world/world.js';
+import { type Done, type FileError, type Files, isFull } from '../world/world.js';
 import { ReleasedError, StorageError } from './errors.js';
 import type { Inventory, Pin } from './inventory.js';
 import {
@@ -49,6 +54,10 @@ const RESERVE_BYTES = 256 << 10;
 const BATCH_BYTES_MAX = 1 << 30;
 /** The buffer for encoding batches is replaced when a batch made it larger than this. */
 const BUFFER_BYTES_KEPT = 4 << 20;
+/** Delay before a write that failed for lack of space is repeated. */
+const WRITE_RETRY_MS = 100;
+/** `space` returns 'full' after this many failures of one write. Until then, deleting the next segment may still help. */
+const WRITE_FAILURES_UNTIL_FULL = 4;
 
 export interface LogOptions<Head extends RunHead> {
   readonly files: Files;
@@ -61,11 +70,16 @@ export interface LogOptions<Head extends RunHead> {
   readonly checkpoints: ReadonlyMap<string, CheckpointEntry>;
   /** Reads the head of a run, and what else recovery should return of it. Must not keep the bytes. May throw. */
   readonly describe: (bytes: Buffer) => Head;
+  /** Called once if recovery has to wait for free space. */
+  readonly onWaitForSpace?: () => void;
   /** Called at most once, when the disk failed: nothing more becomes durable and the process has to end. */
   readonly fatal: (error: FileError) => void;
 }
 
-/** 'low': there is no room for a next segment. 'full': and not much in the current one. Both end by themselves when there is room again. */
+/**
+ * 'low': there is no space for the next segment. 'full': in addition, the current segment is nearly used up, or writes
+ * to it keep failing. Both states end by themselves when there is free space again.
+ */
 export type Space = 'ok' | 'low' | 'full';
 
 export interface Log {
@@ -75,7 +89,7 @@ export interface Log {
   readonly reads: number;
   /**
    * Makes a batch durable, then calls `done` with the places of its runs, in order. The next append may start inside `done`, not before. Runs must not change
-   * until then. When a next segment is needed and the disk is full, the append waits. After `fatal`, `done` is never called; after `close`, only for an append
+   * until then. If the disk has no space for the batch, the append waits. After `fatal`, `done` is never called; after `close`, only for an append
    * that was being written.
    */
   append(batch: Batch, done: (places: LogPlace[]) => void): void;
@@ -140,6 +154,9 @@ class SegmentedLog implements Log {
   private readonly removal: Removal;
   private buffer: Buffer = Buffer.alloc(0);
   private appending: 'no' | 'waiting' | 'writing' = 'no';
+  /** How often the current batch has failed for lack of space. */
+  #writeFailures = 0;
+  #writeRetry: Timer | null = null;
   private failed = false;
   private closed = false;
   private closing: (() => void) | null = null;
@@ -162,7 +179,7 @@ class SegmentedLog implements Log {
     const segment_bytes = options.segment_bytes ?? SEGMENT_BYTES;
     const fatal = (error: FileError) => this.fail(error);
     this.spare = new Spare({ files, scheduler, folder, segment_bytes, fatal }, current.id + 1, recovery.spare);
-    this.removal = new Removal({ files, folder, inventory: this.inventory, open: this.files });
+    this.removal = new Removal({ files, scheduler, folder, inventory: this.inventory, open: this.files });
     this.spare.prepare();
   }
 
@@ -195,6 +212,7 @@ class SegmentedLog implements Log {
   }
 
   space(): Space {
+    if (this.#writeFailures > 0) return this.#writeFailures < WRITE_FAILURES_UNTIL_FULL ? 'low' : 'full';
     if (!this.spare.low) return 'ok';
     const reserve = Math.min(RESERVE_BYTES, this.current.size / 4);
     return this.appending === 'waiting' || this.current.size - this.position < reserve ? 'full' : 'low';
@@ -215,6 +233,8 @@ class SegmentedLog implements Log {
 
   close(done: () => void): void {
     this.closing = done;
+    this.#writeRetry?.cancel();
+    this.removal.close();
     this.closeWhenQuiet();
   }
 
@@ -243,17 +263,36 @@ class SegmentedLog implements Log {
   }
 
   private write(batch: WrittenBatch, length: number, done: (places: LogPlace[]) => void): void {
-    this.appending = 'writing';
     const { current, position } = this;
     const bytes = this.room(length);
     const places = encodeBatch(bytes, batch, this.next, current.id, position);
     const started = this.scheduler.now();
-    current.file.write(position, bytes, (error) => {
+    this.#writeWithRetry(position, bytes, (error) => {
       this.appending = 'no';
       if (!error) this.syncs.recordMs(this.scheduler.now() - started);
       if (error) this.fail(error);
       else if (!this.failed) this.advance(batch, length, () => done(places));
       this.closeWhenQuiet();
+    });
+  }
+
+  /** If the log is closed or fails while the write waits for space, `done` is not called. */
+  #writeWithRetry(position: number, bytes: Buffer, done: Done): void {
+    this.appending = 'writing';
+    this.current.file.write(position, bytes, (error) => {
+      if (!isFull(error)) {
+        this.#writeFailures = 0;
+        done(error);
+        return;
+      }
+      this.#writeFailures++;
+      this.appending = 'waiting';
+      if (this.failed || this.closing !== null) {
+        this.closeWhenQuiet();
+        return;
+      }
+      this.spare.freeSpace();
+      this.#writeRetry = this.scheduler.after(WRITE_RETRY_MS, () => this.#writeWithRetry(position, bytes, done));
     });
   }
 

@@ -4,7 +4,7 @@
  * A process that finds the marks of two attempts has to find out first what ended them: kills and power cuts, which say nothing about the state store and may
  * meet all nodes alike, or the state store itself.
  */
-import type { Done, Files } from '../world/world.js';
+import { type Done, type Files, isFull } from '../world/world.js';
 import { makeDurableFolder } from './folder.js';
 import { DATA_FILE } from './lmdb.js';
 
@@ -31,11 +31,27 @@ export function guardOpening(files: Files, folder: string, done: Done<Opening | 
       // Without a database there is nothing that could have rotted.
       if (!names.includes(DATA_FILE)) return done(null, { suspect: false, ended: (over) => over(null) });
       const next = MARKS.find((mark) => !names.includes(mark));
-      const opening: Opening = { suspect: next === undefined, ended: (over) => unmark(files, folder, over) };
+      const opening: Opening = {
+        suspect: next === undefined,
+        ended: (over) => unmark(files, folder, ignoringFullDisk(over)),
+      };
       if (next === undefined) return done(null, opening);
-      mark(files, folder, next, (error) => done(error, error ? null : opening));
+      mark(
+        files,
+        folder,
+        next,
+        ignoringFullDisk((error) => done(error, error ? null : opening)),
+      );
     });
   });
+}
+
+/**
+ * A full disk must not stop a node. A missing mark only delays the detection of a corrupt state store, and a leftover
+ * mark only causes an inspection.
+ */
+function ignoringFullDisk(done: Done): Done {
+  return (error) => done(isFull(error) ? null : error);
 }
 
 function mark(files: Files, folder: string, name: string, done: Done): void {

@@ -1,6 +1,7 @@
 /** Reads the log when a node starts: all segments in order, checked to the last byte, and what they hold of each group. */
 import type { Scheduler } from '../../protocol/env.js';
-import type { Done, FileError, Files } from '../world/world.js';
+import type { Step } from '../world/done.js';
+import { type Done, type FileError, type Files, isFull } from '../world/world.js';
 import { StorageError } from './errors.js';
 import { makeDurableFolder } from './folder.js';
 import type { Inventory } from './inventory.js';
@@ -8,6 +9,9 @@ import type { LogRecord, RunHead, Start } from './record.js';
 import { type CheckpointEntry, type Recovered, Replay } from './replay.js';
 import { type Before, type Scan, scanSegment } from './scan.js';
 import { HEADER_BYTES, openSegment, parseSegmentName, type Segment, segmentPath, writeZeros } from './segment.js';
+
+/** Delay before a repair that failed for lack of space is repeated. */
+const RETRY_MS = 250;
 
 /** The log after recovery: complete, repaired where a batch was cut short, and durable. */
 export interface Recovery<Head extends RunHead> {
@@ -33,6 +37,8 @@ export interface RecoverOptions<Head extends RunHead> {
   readonly checkpoints: ReadonlyMap<string, CheckpointEntry>;
   /** Reads the head of a run. May throw: then the log is refused. */
   readonly describe: (bytes: Buffer) => Head;
+  /** Called once if recovery has to wait for free space. */
+  readonly onWaitForSpace?: () => void;
 }
 
 /** Reads the log in `folder`, which is made when it is missing. Fails with StorageError when the log is damaged or has an unknown format. */
@@ -56,6 +62,7 @@ class Reader<Head extends RunHead> {
   private empty: Found[] = [];
   /** Number of the next batch; null before the first batch of a log whose beginning was removed. */
   private next: number | null = 1;
+  #hasWaited = false;
 
   constructor(options: RecoverOptions<Head>, done: Done<Recovery<Head> | null>) {
     this.options = options;
@@ -180,7 +187,7 @@ class Reader<Head extends RunHead> {
    */
   private discard({ segment }: Found, done: () => void): void {
     this.empty = [];
-    segment.file.close(() => this.options.files.remove(segment.path, this.step(done)));
+    segment.file.close(() => this.#withRetry((next) => this.options.files.remove(segment.path, next), done));
   }
 
   /**
@@ -188,7 +195,7 @@ class Reader<Head extends RunHead> {
    * remains and its sync failed, the system shows zeros that it never writes, and the remains come back with the next power cut.
    */
   private clear({ segment, scan }: Found, done: () => void): void {
-    writeZeros(segment.file, scan.end, segment.size, this.options, this.step(done));
+    this.#withRetry((next) => writeZeros(segment.file, scan.end, segment.size, this.options, next), done);
   }
 
   /**
@@ -199,9 +206,28 @@ class Reader<Head extends RunHead> {
     const { segment, scan } = found;
     const { file } = segment;
     const { files, folder } = this.options;
-    const syncFolder = this.step(() => files.syncFolder(folder, this.step(done)));
-    const rewrite = this.step((bytes: Buffer) => file.write(scan.last, bytes, syncFolder));
+    const syncFolder = () => this.#withRetry((next) => files.syncFolder(folder, next), done);
+    const rewrite = this.step((bytes: Buffer) =>
+      this.#withRetry((next) => file.write(scan.last, bytes, next), syncFolder),
+    );
     this.clear(found, () => file.read(scan.last, scan.end - scan.last, rewrite));
+  }
+
+  /**
+   * Repeats a step until the disk has space for it: on a copy-on-write file system, overwriting needs new blocks. The
+   * node must not act on its log before the repair is durable, so it waits. The preallocated segment is deleted first.
+   */
+  #withRetry(step: Step, done: () => void): void {
+    const { files, scheduler, onWaitForSpace } = this.options;
+    const retry = () => void scheduler.after(RETRY_MS, () => this.#withRetry(step, done));
+    step((error) => {
+      if (!isFull(error)) return error ? this.fail(error) : done();
+      if (!this.#hasWaited) onWaitForSpace?.();
+      this.#hasWaited = true;
+      const spare = this.empty.pop()?.segment;
+      if (spare === undefined) retry();
+      else spare.file.close(() => files.remove(spare.path, retry));
+    });
   }
 
   /** All segments that are open. */

@@ -1,11 +1,16 @@
 /** Removes segments that nobody needs from the front of the log, one at a time. */
-import type { Done, Files } from '../world/world.js';
+import type { Scheduler, Timer } from '../../protocol/env.js';
+import { type Done, type Files, isFull } from '../world/world.js';
 import type { Inventory } from './inventory.js';
 import { removeSegment } from './segment.js';
 import type { SegmentFiles } from './segment-files.js';
 
+/** Delay before a removal that failed for lack of space is repeated. */
+const RETRY_MS = 1000;
+
 interface RemovalOptions {
   readonly files: Files;
+  readonly scheduler: Scheduler;
   readonly folder: string;
   readonly inventory: Inventory;
   /** Segments that are open for reading. */
@@ -18,6 +23,8 @@ export class Removal {
   private readonly options: RemovalOptions;
   /** The newest segment that was removed or is being removed. */
   private last = 0;
+  #retry: Timer | null = null;
+  #isClosed = false;
 
   constructor(options: RemovalOptions) {
     this.options = options;
@@ -28,19 +35,34 @@ export class Removal {
     return segment <= this.last;
   }
 
-  /** Removes the oldest segment if nobody needs it. Does nothing while another one is being removed. */
+  /**
+   * Removes the oldest segment if no group needs it. Does nothing while another removal is in progress. On a
+   * copy-on-write file system even a removal can fail for lack of space: it is then repeated, and `done` is called
+   * after each attempt, without an error.
+   */
   next(done: Done): void {
-    const { files, folder, inventory, open } = this.options;
-    if (this.busy || !inventory.spent) return;
+    const { files, scheduler, folder, inventory, open } = this.options;
+    if (this.busy || this.#retry !== null || !inventory.spent) return;
     const { oldest } = inventory;
     this.busy = true;
     this.last = oldest;
     const over: Done = (error) => {
       this.busy = false;
       if (!error) inventory.shift();
-      done(error);
+      if (isFull(error) && !this.#isClosed) this.#retry = scheduler.after(RETRY_MS, retry);
+      done(isFull(error) ? null : error);
+    };
+    const retry = () => {
+      this.#retry = null;
+      this.next(done);
     };
     // Running reads of the segment may finish.
     open.retire(oldest, () => removeSegment(files, folder, oldest, over));
+  }
+
+  /** Stops repeating a failed removal. */
+  close(): void {
+    this.#isClosed = true;
+    this.#retry?.cancel();
   }
 }

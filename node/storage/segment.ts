@@ -108,7 +108,11 @@ export function openSegment(files: Files, folder: string, id: number, done: Done
  * without the newer, which would look like damage.
  */
 export function removeSegment(files: Files, folder: string, id: number, done: Done): void {
-  files.remove(segmentPath(folder, id), (error) => (error ? done(error) : files.syncFolder(folder, done)));
+  files.remove(segmentPath(folder, id), (error) => {
+    // An earlier attempt may have removed the file, and failed to sync the folder.
+    if (error && error.code !== 'ENOENT') done(error);
+    else files.syncFolder(folder, done);
+  });
 }
 
 /** Writes zeros from `from` to `to` of a segment's file, slice by slice. */

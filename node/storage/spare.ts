@@ -6,6 +6,8 @@ import { createSegment, type Segment } from './segment.js';
 
 /** Delay before another attempt while the disk is full, ms. */
 const RETRY_MS = 1000;
+/** On a copy-on-write file system, a new segment must leave this much space for appends, or its own size if less. */
+const HEADROOM_BYTES = 4 << 20;
 
 interface SpareOptions {
   readonly files: Files;
@@ -33,6 +35,8 @@ export class Spare {
   private retry: { cancel(): void } | null = null;
   private full = false;
   private closing: (() => void) | null = null;
+  /** True once an overwrite has failed for lack of space: this segment then competes with appends for free space. */
+  #isCopyOnWrite = false;
 
   /** `ready`: the segment with the number `id` that recovery found, if any. */
   constructor(options: SpareOptions, id: number, ready: Segment | null) {
@@ -64,6 +68,21 @@ export class Spare {
     this.make();
   }
 
+  /**
+   * Deletes the preallocated segment, because an append has failed for lack of space. On a copy-on-write file system
+   * the segment reserves nothing for later writes, but its space lets the node run the commands that free more.
+   */
+  freeSpace(): void {
+    this.#isCopyOnWrite = true;
+    const { ready } = this;
+    if (ready === null || this.state !== 'idle') return;
+    this.full = true;
+    this.state = 'making';
+    // If the removal fails, the next attempt replaces the file. Recovery works with and without it.
+    const removed = () => (this.state === 'closed' ? this.closing?.() : this.wait());
+    this.drop(() => this.options.files.remove(ready.path, removed));
+  }
+
   /** Stops making a segment, and closes a finished one. An append that waits for a segment gets none. */
   close(done: () => void): void {
     const { state } = this;
@@ -88,8 +107,24 @@ export class Spare {
     }
   }
 
-  /** Makes the next segment, with room for the append that waits. */
   private make(): void {
+    if (!this.#isCopyOnWrite || this.taker !== null || this.state === 'closed') {
+      this.#create();
+      return;
+    }
+    // A futile attempt would fill the disk for a moment, and make appends fail.
+    this.state = 'making';
+    const { files, folder, segment_bytes } = this.options;
+    files.room(folder, (error, free_bytes) => {
+      const fits = error !== null || free_bytes >= segment_bytes + Math.min(segment_bytes, HEADROOM_BYTES);
+      if (fits || this.state === 'closed') return this.#create();
+      this.full = true;
+      this.wait();
+    });
+  }
+
+  /** Creates the next segment, large enough for the append that waits. */
+  #create(): void {
     if (this.state === 'closed') {
       this.closing?.();
       return;

@@ -1,4 +1,5 @@
 /** Callbacks for asynchronous calls of a node. It uses no promises, because nothing in a node may depend on when promises run. */
+import { constants } from 'node:os';
 
 /** Receives the result of an asynchronous call: an error, or null and the value. Called exactly once, and never within the call itself. */
 export type Done<T = void> = (error: FileError | null, value: T) => void;
@@ -6,14 +7,17 @@ export type Done<T = void> = (error: FileError | null, value: T) => void;
 /** An error of the operating system. `code` is its name: ENOENT, EEXIST, ENOSPC, EIO, ... */
 export interface FileError extends Error {
   readonly code?: string | undefined;
+  /** The negated error number, if the error comes from Node.js. */
+  readonly errno?: number | undefined;
 }
 
 /** Errors that pass: the disk or the user's quota is full, or the process or the machine has no descriptor left. */
 const FULL: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE']);
 
 /** True when the error says that there is no room for another file, or for more bytes in one: such an error passes, and nothing is lost by waiting. */
-export function isFull(error: Pick<FileError, 'code'> | null): boolean {
-  return FULL.has(error?.code);
+export function isFull(error: Pick<FileError, 'code' | 'errno'> | null): boolean {
+  // Node.js has no name for EDQUOT: its code is 'UNKNOWN' or 'Unknown system error -122'.
+  return error !== null && (FULL.has(error.code) || error.errno === -constants.errno.EDQUOT);
 }
 
 /** A step of asynchronous work. */

@@ -46,6 +46,14 @@ describe('the guard of an opening', () => {
 
   beforeEach(makeStore);
 
+  for (const operation of ['open', 'remove', 'syncFolder'] as const)
+    it(`does not fail if the disk has no space for ${operation}`, () => {
+      disk.faults.fail({ operation, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
+      const opening = start();
+      expect(opening.suspect).to.equal(false);
+      end(opening);
+    });
+
   it('has nothing to guard where there is no state store yet', () => {
     disk = new SimulatedDisk(time);
     attempts(() => disk.kill());

@@ -34,6 +34,23 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
     ],
   },
   {
+    name: 'only-sync-retried-on-full-disk',
+    mistake:
+      'After ENOSPC only the sync is repeated, not the write: the batch is acknowledged, but a power cut loses it.',
+    test: {
+      file: 'test/unit/log-copy-on-write.test.ts',
+      title: 'acknowledges an append only once it is durable',
+    },
+    source: 'PostgreSQL and its failed syncs, 2018',
+    edits: [
+      {
+        file: LOG,
+        before: 'this.current.file.write(position, bytes, (error) => {',
+        after: 'this.current.file.write(position, this.#writeFailures > 0 ? bytes.subarray(0, 0) : bytes, (error) => {',
+      },
+    ],
+  },
+  {
     name: 'torn-batch-left-behind',
     mistake:
       'What a torn batch has left is not cleared: it stands behind the next, shorter one and is taken for damage.',
