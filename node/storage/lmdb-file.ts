@@ -8,8 +8,8 @@ import { StorageError } from './errors.js';
 import { DATA_FILE } from './lmdb.js';
 
 /** The file that LMDB maps to coordinate readers and writers. If it had a hole and the disk were full, writing to it would end the process too. */
-const LOCK_FILE = 'lock.mdb';
-const LOCK_BYTES = 16 << 10;
+export const LOCK_FILE = 'lock.mdb';
+export const LOCK_BYTES = 16 << 10;
 
 /** A file of this size shows that there is room for what a new database writes at once, and a little more. */
 const ROOM_FILE = 'room.tmp';

@@ -2,12 +2,14 @@
 
 import type { Head, RowReader, StateStore, StateStores, StoredRow, StoreWrite } from '../world/state-store.js';
 import type { Done, FileError, Files } from '../world/world.js';
+import { isCopyOnWrite, withLockInMemory } from './copy-on-write.js';
 import { StorageError } from './errors.js';
 import { makeDurableFolder } from './folder.js';
 import { inspectStore } from './inspect-store.js';
-import { DATA_FILE, errorOf, failureOf, type Lmdb, openLmdb, type View, viewOf } from './lmdb.js';
+import { DATA_FILE, errorOf, failureOf, isPanic, type Lmdb, openLmdb } from './lmdb.js';
 import { prepareFiles } from './lmdb-file.js';
 import { setAside } from './set-aside.js';
+import { SharedView } from './shared-view.js';
 import type { SpaceRows } from './store-orders.js';
 import {
   FORMAT_KEY,
@@ -24,8 +26,11 @@ import {
 } from './store-rows.js';
 import { StoreWriter } from './store-writer.js';
 
-/** State stores on the disk of this machine. `files` makes their folders, and makes names durable. */
-export function lmdbStores(files: Files): StateStores {
+/**
+ * State stores on the disk of this machine. `files` makes their folders, and makes names durable. `detectCopyOnWrite`
+ * is for tests.
+ */
+export function lmdbStores(files: Files, detectCopyOnWrite = isCopyOnWrite): StateStores {
   return {
     inspect: inspectStore,
     setAside: (folder, done) => setAside(files, folder, done),
@@ -35,15 +40,16 @@ export function lmdbStores(files: Files): StateStores {
         if (folderError) return failed(folderError);
         prepareFiles(files, folder, (prepareError) => {
           if (prepareError) return failed(prepareError);
+          const copyOnWrite = detectCopyOnWrite(folder);
           let db: Lmdb;
           try {
-            db = openForWriting(folder);
+            db = copyOnWrite ? withLockInMemory(folder, openForWriting) : openForWriting(folder);
           } catch (error) {
             return failed(errorOf(failureOf(error), folder));
           }
           files.syncFolder(folder, (error) => {
             // LMDB keeps the mode of the first opening: open the store before this writable handle is closed, so that it stays writable.
-            const store = error === null ? openStore(folder) : error;
+            const store = error === null ? openStore(folder, copyOnWrite) : error;
             void db.close();
             if (store instanceof LmdbStore) done(null, store);
             else done(store, null);
@@ -70,32 +76,46 @@ function openForWriting(folder: string): Lmdb {
   }
 }
 
-function openStore(folder: string): LmdbStore | FileError {
+function openStore(folder: string, copyOnWrite: boolean): LmdbStore | FileError {
   try {
-    return new LmdbStore(folder);
+    return new LmdbStore(folder, copyOnWrite);
   } catch (error) {
     return error instanceof StorageError ? error : errorOf(failureOf(error), folder);
   }
 }
 
+/**
+ * On a copy-on-write file system, the overwrite of the root page can fail for lack of space. LMDB then panics: it
+ * rejects new transactions until it is reopened, but open ones keep working. So on such a file system all reads use
+ * one pinned transaction, which is replaced after each write, and the database is reopened once no reader is open.
+ */
 class LmdbStore implements StateStore {
   readonly #folder: string;
   readonly #writer: StoreWriter;
-  readonly #db: Lmdb;
+  #db: Lmdb;
+  /** null unless the file system is copy-on-write. */
+  #pinned: SharedView | null = null;
+  #hasPanicked = false;
+  /** Callbacks of finished writes whose rows cannot be read until the database is reopened. */
+  readonly #unreported: Done[] = [];
   readonly #heads: Map<string, Buffer>;
   readonly #spaces: readonly number[];
   readonly #readers = new Set<LmdbReader>();
   #closed = false;
 
   /** @throws StorageError, or an error of lmdb */
-  constructor(folder: string) {
+  constructor(folder: string, copyOnWrite: boolean) {
     this.#folder = folder;
     this.#db = openLmdb(folder, { readOnly: true });
     try {
       checkFormat(this.#db, this.#path);
       this.#heads = readHeads(this.#db, this.#path);
       this.#spaces = findSpaces(this.#db);
-      this.#writer = new StoreWriter(folder);
+      this.#writer = new StoreWriter(folder, copyOnWrite, () => {
+        this.#hasPanicked = true;
+        this.#reopenIfUnused();
+      });
+      if (copyOnWrite) this.#pinned = new SharedView(this.#db);
     } catch (error) {
       void this.#db.close();
       throw error;
@@ -124,14 +144,18 @@ class LmdbStore implements StateStore {
 
   get(space: number, key: Buffer): Buffer | undefined {
     const at = rowKey(space, key);
-    const sealed = this.#reading(() => this.#db.get(at));
+    const options = this.#pinned === null ? undefined : { transaction: this.#pinned.transaction };
+    const sealed = this.#reading(() => this.#db.get(at, options));
     return sealed && unseal(at, sealed, this.#path);
   }
 
   read(space: number, after: Buffer | null): RowReader {
-    const reader = this.#reading(
-      () => new LmdbReader(this.#db, this.#folder, space, after, () => this.#readers.delete(reader)),
-    );
+    const view = this.#pinned?.share() ?? this.#reading(() => new SharedView(this.#db));
+    const reader = new LmdbReader(this.#db, view, this.#folder, space, after, () => {
+      this.#readers.delete(reader);
+      // Deferred, because reopening calls the callbacks of writes.
+      if (this.#hasPanicked) setImmediate(() => this.#reopenIfUnused());
+    });
     this.#readers.add(reader);
     return reader;
   }
@@ -161,6 +185,9 @@ class LmdbStore implements StateStore {
     this.#closed = true;
     this.#writer.close(() => {
       for (const reader of this.#readers) reader.close();
+      this.#unpin();
+      const error = errorOf({ code: 'ENOSPC', message: 'it was closed while the disk was full' }, this.#folder);
+      for (const report of this.#unreported.splice(0)) report(error);
       this.#db.close().then(done, done);
     });
   }
@@ -171,12 +198,55 @@ class LmdbStore implements StateStore {
       setImmediate(() => done(error));
       return;
     }
+    const report: Done = (error) => {
+      if (error === null && head !== null) this.#heads.set(head.group, head.bytes);
+      done(error);
+    };
     give((error) => {
       // The read transaction of this turn does not show the write yet.
       this.#db.resetReadTxn();
-      if (error === null && head !== null) this.#heads.set(head.group, head.bytes);
-      done(error);
+      if (error !== null || (this.#unreported.length === 0 && this.#repin())) report(error);
+      else this.#unreported.push(report);
     });
+  }
+
+  /** Returns false if a later write has made LMDB panic. The writer reports that panic, or else that write's error. */
+  #repin(): boolean {
+    const pinned = this.#pinned;
+    if (pinned === null) return true;
+    try {
+      this.#pinned = new SharedView(this.#db);
+    } catch (error) {
+      if (isPanic(error)) return false;
+      throw errorOf(failureOf(error), this.#folder);
+    }
+    pinned.release();
+    return true;
+  }
+
+  #unpin(): void {
+    this.#pinned?.release();
+    this.#pinned = null;
+  }
+
+  /** Synchronous, so that no read finds the database closed. */
+  #reopenIfUnused(): void {
+    if (!this.#hasPanicked || this.#closed || this.#readers.size > 0) return;
+    this.#hasPanicked = false;
+    let error: FileError | null = null;
+    try {
+      this.#unpin();
+      void this.#db.close();
+      const writable = withLockInMemory(this.#folder, openForWriting);
+      this.#db = openLmdb(this.#folder, { readOnly: true });
+      void writable.close();
+      this.#pinned = new SharedView(this.#db);
+      this.#writer.reopen();
+    } catch (thrown) {
+      error = errorOf(failureOf(thrown), this.#folder);
+      this.#writer.fail(failureOf(thrown));
+    }
+    for (const report of this.#unreported.splice(0)) report(error);
   }
 
   /** @throws StorageError, or FileError that names the folder */
@@ -194,24 +264,24 @@ class LmdbReader implements RowReader {
   readonly #db: Lmdb;
   readonly #folder: string;
   readonly #space: number;
-  readonly #view: View;
+  readonly #view: SharedView;
   readonly #closed: () => void;
   #after: Buffer | null;
   #open = true;
 
-  constructor(db: Lmdb, folder: string, space: number, after: Buffer | null, closed: () => void) {
+  constructor(db: Lmdb, view: SharedView, folder: string, space: number, after: Buffer | null, closed: () => void) {
     this.#db = db;
     this.#folder = folder;
     this.#space = space;
     this.#after = after;
-    this.#view = viewOf(db);
+    this.#view = view;
     this.#closed = closed;
   }
 
   next(bytes_max: number): StoredRow[] {
     const rows: StoredRow[] = [];
     if (!this.#open) return rows;
-    const range = { ...rangeBehind(this.#space, this.#after), transaction: this.#view };
+    const range = { ...rangeBehind(this.#space, this.#after), transaction: this.#view.transaction };
     let bytes = 0;
     try {
       for (const { key: stored, value: sealed } of this.#db.getRange(range)) {
@@ -231,7 +301,7 @@ class LmdbReader implements RowReader {
   close(): void {
     if (!this.#open) return;
     this.#open = false;
-    this.#view.done();
+    this.#view.release();
     this.#closed();
   }
 }

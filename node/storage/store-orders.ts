@@ -4,6 +4,7 @@ import type { Failure } from './lmdb.js';
 /** The data that the writing thread is started with. */
 export interface WriterOptions {
   readonly folder: string;
+  readonly isCopyOnWrite: boolean;
   /** One 32-bit number, one of STATE. */
   readonly state: SharedArrayBuffer;
 }
@@ -34,6 +35,8 @@ export type Order =
       readonly head: { readonly group: string; readonly bytes: Uint8Array } | null;
     }
   | { readonly order: 'drop'; readonly id: number; readonly space: number }
+  /** The response to the report 'panic': the main thread has reopened the database. */
+  | { readonly order: 'reopen' }
   | { readonly order: 'close' };
 
 /** Messages from the writing thread: an order is done, or the disk has become full or has room again. `bytes`: the size of the file. `memory`: that of the rows, which comes back. */
@@ -45,4 +48,6 @@ export type Report =
       readonly bytes: number;
       readonly memory: readonly ArrayBuffer[];
     }
-  | { readonly report: 'full'; readonly full: boolean };
+  | { readonly report: 'full'; readonly full: boolean }
+  /** A write of the root page failed for lack of space, and the thread has closed its handle of the database. */
+  | { readonly report: 'panic' };

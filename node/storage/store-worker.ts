@@ -1,20 +1,25 @@
 /** The only thread that writes a state store: it takes orders from the main thread (lmdb-store.ts), and runs one transaction after the other. */
+import { closeSync, fdatasyncSync, openSync, statfsSync } from 'node:fs';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { eachPackedRow } from '../world/packed-rows.js';
 import { isFull } from '../world/world.js';
 import { giveWay } from './give-way.js';
-import { type Failure, failureOf, type Lmdb, openLmdb, sizeOf } from './lmdb.js';
+import { DATA_FILE, type Failure, failureOf, hasPanicked, type Lmdb, openLmdb, sizeOf } from './lmdb.js';
 import { hasRoom } from './room.js';
 import { memoryOf, type Order, type Report, STATE, type WriterOptions } from './store-orders.js';
 import { headKey, rangeBehind, rowKey, seal, sealedBytes } from './store-rows.js';
 
-type Job = Exclude<Order, { readonly order: 'close' }>;
+type Job = Exclude<Order, { readonly order: 'close' | 'reopen' }>;
 
 /** Most rows that one transaction of a drop deletes. */
 const DROP_ROWS = 4_096;
 
 /** Delay before another attempt while the disk is full, ms. */
 const RETRY_MS = 250;
+
+/** On a copy-on-write file system, a transaction starts only if this much is free in addition to its rows. */
+const HEADROOM_BYTES = 256 << 10;
+const NO_SPACE: Failure = { code: 'ENOSPC', message: 'no space left on device' };
 
 /** Thrown to undo a transaction because the process ends. */
 class Stopped extends Error {
@@ -24,7 +29,10 @@ class Stopped extends Error {
 }
 
 class Writer {
-  readonly #db: Lmdb;
+  #db: Lmdb;
+  /** After a panic the handle is 'closed' until the main thread has reopened the database, and then 'reopening'. */
+  #handle: 'open' | 'closed' | 'reopening' = 'open';
+  readonly #isCopyOnWrite: boolean;
   readonly #folder: string;
   readonly #state: Int32Array;
   readonly #port: MessagePort;
@@ -39,8 +47,9 @@ class Writer {
   #endPause: () => void = () => {};
   #scratch = Buffer.alloc(64 << 10);
 
-  constructor(db: Lmdb, port: MessagePort, folder: string, state: Int32Array) {
+  constructor(db: Lmdb, port: MessagePort, { folder, isCopyOnWrite }: WriterOptions, state: Int32Array) {
     this.#db = db;
+    this.#isCopyOnWrite = isCopyOnWrite;
     this.#folder = folder;
     this.#state = state;
     this.#port = port;
@@ -48,6 +57,7 @@ class Writer {
 
   take(order: Order): void {
     if (order.order === 'close') this.#closing = true;
+    else if (order.order === 'reopen') this.#handle = 'reopening';
     else (order.order === 'commit' ? this.#commits : this.#drops).push(order);
     this.#endPause();
     if (!this.#working) void this.#work();
@@ -62,7 +72,7 @@ class Writer {
     }
     this.#working = false;
     if (!this.#closing) return;
-    await this.#db.close();
+    if (this.#handle === 'open') await this.#db.close();
     this.#port.close();
   }
 
@@ -72,16 +82,50 @@ class Writer {
     if (job === undefined) return null;
     let over = true;
     try {
-      if (this.#dead === null)
+      if (this.#dead === null) {
+        if (this.#handle === 'reopening') this.#reopen();
+        if (this.#handle === 'closed' || !this.#hasSpaceFor(job)) return NO_SPACE;
         over = this.#transact(() => (job.order === 'commit' ? this.#commit(job) : this.#drop(job)));
-      await this.#db.flushed;
+        await this.#db.flushed;
+      }
     } catch (error) {
       const failure = failureOf(error);
-      if (lacksRoom(failure, this.#folder)) return { ...failure, code: 'ENOSPC' };
+      if (lacksRoom(failure, this.#folder)) {
+        await this.#closeIfPanicked();
+        return { ...failure, code: 'ENOSPC' };
+      }
       this.#dead = failure;
     }
     if (over) this.#end(line, this.#dead);
     return null;
+  }
+
+  /** On a copy-on-write file system a futile transaction would use up the space that the log needs. */
+  #hasSpaceFor(job: Job): boolean {
+    if (!this.#isCopyOnWrite) return true;
+    const rows = job.order === 'commit' ? job.rows : [];
+    const { bavail, bsize } = statfsSync(this.#folder);
+    return bavail * bsize >= rows.reduce((sum, { packed }) => sum + packed.byteLength, HEADROOM_BYTES);
+  }
+
+  async #closeIfPanicked(): Promise<void> {
+    if (!this.#isCopyOnWrite || this.#handle !== 'open' || !hasPanicked(this.#db)) return;
+    this.#handle = 'closed';
+    await this.#db.close();
+    this.#tell({ report: 'panic' });
+  }
+
+  #reopen(): void {
+    // The failed root may have reached the disk. LMDB has reverted it in the page cache, and that must be durable
+    // before the next transaction overwrites the pages that the failed root refers to.
+    const fd = openSync(`${this.#folder}/${DATA_FILE}`, 'r+');
+    try {
+      fdatasyncSync(fd);
+    } finally {
+      closeSync(fd);
+    }
+    this.#db = whole(this.#state, () => openLmdb(this.#folder, { readOnly: false }));
+    this.#handle = 'open';
   }
 
   #transact(work: () => boolean): boolean {
@@ -183,10 +227,10 @@ function main(): void {
   const port = parentPort;
   if (port === null) throw new Error('this file is for a worker thread');
   giveWay();
-  const { folder, state: shared }: WriterOptions = workerData;
-  const state = new Int32Array(shared);
-  const db = whole(state, () => openLmdb(folder, { readOnly: false }));
-  const writer = new Writer(db, port, folder, state);
+  const options: WriterOptions = workerData;
+  const state = new Int32Array(options.state);
+  const db = whole(state, () => openLmdb(options.folder, { readOnly: false }));
+  const writer = new Writer(db, port, options, state);
   port.on('message', (order: Order) => writer.take(order));
 }
 

@@ -19,6 +19,8 @@ export class StoreWriter {
   #worker: Worker | undefined;
   readonly #state = new SharedArrayBuffer(4);
   readonly #folder: string;
+  readonly #isCopyOnWrite: boolean;
+  readonly #onPanic: () => void;
   readonly #waiting = new Map<number, Done>();
   #ids = 0;
   #dead: FileError | null = null;
@@ -28,8 +30,11 @@ export class StoreWriter {
   full = false;
   bytes: number;
 
-  constructor(folder: string) {
+  /** `onPanic` is called when the thread starts to wait for `reopen`, which happens only if `isCopyOnWrite`. */
+  constructor(folder: string, isCopyOnWrite: boolean, onPanic: () => void) {
     this.#folder = folder;
+    this.#isCopyOnWrite = isCopyOnWrite;
+    this.#onPanic = onPanic;
     this.bytes = sizeOf(folder);
   }
 
@@ -42,6 +47,11 @@ export class StoreWriter {
     this.#order({ order: 'drop', id: this.#ids++, space }, done, []);
   }
 
+  /** Lets the thread continue after a panic. The database must be open again. */
+  reopen(): void {
+    this.#worker?.postMessage({ order: 'reopen' } satisfies Order);
+  }
+
   /** Ends the thread once all orders are done, or given up because the disk is full. */
   close(closed: () => void): void {
     this.#closed = closed;
@@ -50,17 +60,17 @@ export class StoreWriter {
   }
 
   #start(): Worker {
-    const workerData: WriterOptions = { folder: this.#folder, state: this.#state };
+    const workerData: WriterOptions = { folder: this.#folder, isCopyOnWrite: this.#isCopyOnWrite, state: this.#state };
     const worker = new Worker(new URL('./store-worker.js', import.meta.url), { workerData, execArgv: [] });
     worker.on('message', (report: Report) => this.#hear(report));
-    worker.on('error', (error) => this.#fail(failureOf(error)));
+    worker.on('error', (error) => this.fail(failureOf(error)));
     worker.once('exit', () => this.#ended());
     process.on('exit', this.#stop);
     return worker;
   }
 
   /** Fails all waiting orders and all later ones. */
-  #fail(failure: Failure): void {
+  fail(failure: Failure): void {
     const dead = errorOf(failure, this.#folder);
     this.#dead ??= dead;
     const waiting = [...this.#waiting.values()];
@@ -72,7 +82,7 @@ export class StoreWriter {
     process.off('exit', this.#stop);
     this.#gone = true;
     this.spare.close();
-    this.#fail({ code: 'EIO', message: 'the thread that writes it has ended' });
+    this.fail({ code: 'EIO', message: 'the thread that writes it has ended' });
     this.#closed();
   }
 
@@ -89,6 +99,7 @@ export class StoreWriter {
 
   #hear(report: Report): void {
     if (report.report === 'full') this.full = report.full;
+    if (report.report === 'panic') this.#onPanic();
     if (report.report !== 'over') return;
     const done = this.#waiting.get(report.id);
     this.#waiting.delete(report.id);

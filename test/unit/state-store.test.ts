@@ -10,10 +10,10 @@ import { lmdbStores } from '../../node/storage/lmdb-store.js';
 import { FORMAT_KEY, headKey, rowKey, seal } from '../../node/storage/store-rows.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
 import { realFiles } from '../../node/world/real-files.js';
-import type { StateStore } from '../../node/world/state-store.js';
+import type { StateStore, StateStores } from '../../node/world/state-store.js';
 import type { File, Files } from '../../node/world/world.js';
 import { call, codeOf } from './files-compliance.js';
-import { pack, storeCompliance } from './store-compliance.js';
+import { pack, type StoresUnderTest, storeCompliance } from './store-compliance.js';
 
 const folders: string[] = [];
 after(() => {
@@ -60,10 +60,13 @@ function methodsOf(file: File): File {
   };
 }
 
-storeCompliance('real', () => {
+storeCompliance('real', () => storesUnderTest(real));
+storeCompliance('real, on a copy-on-write file system', () => storesUnderTest(lmdbStores(realFiles, () => true)));
+
+function storesUnderTest(stores: StateStores): StoresUnderTest {
   const folder = newFolder();
   return {
-    stores: real,
+    stores,
     folder,
     call,
     rot: () =>
@@ -75,7 +78,7 @@ storeCompliance('real', () => {
       }),
     sabotage: (write) => write.add(1, pack([['z', 'cut short']]).subarray(0, -1)),
   };
-});
+}
 
 describe('a state store on a real disk', () => {
   let folder: string;
