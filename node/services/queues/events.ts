@@ -1,12 +1,13 @@
 /** Records events of jobs (progress, completed, failed, dead) for clients that ask or listen. Only queues with a `keep_ms` have events. */
-import { decode, encode } from '../../../protocol/codec.js';
-import { bytes, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { encode } from '../../../protocol/codec.js';
+import { tuple, u53 } from '../../../protocol/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
 import { JOB_EVENTS, type JobEvent, QUEUES } from '../../../protocol/services/queues.js';
-import { compareStrings, type KeyOf, stringKey, tupleKey } from '../keys.js';
+import { stringKey, tupleKey } from '../keys.js';
 import {
   type Command,
   type Effects,
-  NO_ROOM,
+  type Instant,
   type Outcome,
   PENDING,
   type Position,
@@ -14,46 +15,33 @@ import {
   result,
   TOO_MANY_PENDING,
 } from '../machine.js';
-import type { RowForm } from '../stored-table.js';
+import { pageOf } from '../paging.js';
+import { RULES_V4 } from '../rules.js';
+import { numberRow, type RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { NULL_VALUE } from '../values.js';
-import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
+import { EventListeners } from './event-listeners.js';
+import { EventLog } from './event-log.js';
 import type { QueueLimits } from './limits.js';
 
 /** Most bytes of values in an answer. A single value may be longer. */
 const ANSWER_BYTES_MAX = 500_000;
+const PAGE_EVENTS_MAX = QUEUES.limits.messages_per_command_max.value;
+/** The longest response of release 0.2.0 that the codec accepted: 5 items for each event and 4 around them. */
+const V3_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
 /** Most events that are removed before an entry is applied. The others are removed before the next entry. */
 const FORGOTTEN_MAX = 1000;
-
-const PROGRESS = JOB_EVENTS.indexOf('progress');
-/** The screen shows the progress of this many jobs, found among this many newest events. */
-const SHOWN_MAX = 3;
-const LOOKED_BACK = 50;
-/** Longest encoding of a number in MessagePack. */
-const NUMBER_BYTES = 9;
+/** After the switch, removal also stops at this many bytes of values, because they are read from the state store. */
+const FORGOTTEN_BYTES_MAX = 4 << 20;
+/** After the switch, a new event evicts at most this many old ones at once. `advance` evicts the rest. */
+const EVICTED_MAX = 8;
 
 /** How long a queue keeps events, and the numbers of the first and the last one; first > last when there is none. */
 interface Keeping {
   readonly keep_ms: number;
   readonly first: number;
   readonly last: number;
-}
-
-interface Kept {
-  /** Date of the event, ms. */
-  readonly date: number;
-  /** Index in JOB_EVENTS. */
-  readonly event: number;
-  /** Id of the message. */
-  readonly id: number;
-  /** Progress, result or error as a MessagePack value, or null. */
-  readonly value: Buffer | null;
-}
-
-interface Listener extends Waiter {
-  readonly after: number;
-  readonly most: number;
 }
 
 const KEEPING = tuple(u53, u53, u53);
@@ -65,58 +53,36 @@ const KEEPING_ROW: RowForm<unknown, Keeping> = {
     return { keep_ms, first, last };
   },
 };
-const KEPT = tuple(u53, u32, u53, orNull(bytes(QUEUES.limits.job_value_bytes_max.value)));
-const KEPT_ROW: RowForm<unknown, Kept> = {
-  since: 4,
-  pack: ({ date, event, id, value }) => [date, event, id, value],
-  unpack(packed) {
-    const [date, event, id, value] = KEPT.check(packed);
-    return { date, event, id, value };
-  },
-};
-const LISTENER = tuple(u53, u53, u53, u53, u32);
-const LISTENER_ROW: WaiterRow<Listener> = {
-  since: 4,
-  pack: ({ session, lane, deadline, after, most }) => [session, lane, deadline, after, most],
-  unpack(packed, [name, place]) {
-    const [session, lane, deadline, after, most] = LISTENER.check(packed);
-    return { name, place, session, lane, deadline, after, most };
-  },
-};
-
-const PAIR = tupleKey('string', 'number');
-type Pair = KeyOf<readonly ['string', 'number']>;
 const BY_DATE = tupleKey('number', 'string').compare;
 
 export class JobEvents {
   private readonly queues: Table<string, Keeping>;
-  /** By queue and number. */
-  private readonly events: Table<Pair, Kept>;
-  private readonly listeners: Waiters<Listener>;
+  private readonly log: EventLog;
+  /** Bytes of values that a queue must still evict to make room for events that it has already recorded. */
+  private readonly debts: Table<string, number>;
+  private readonly listeners: EventListeners;
   private readonly limits: QueueLimits;
   // Derived from the rows.
-  /** (queue, id of a message) -> number of its last event. */
-  private readonly newest: Index<Pair, number> = makeIndex(PAIR.compare);
   /** (date at which the first event of a queue expires, queue). */
   private readonly expiring: Index<readonly [number, string], null> = makeIndex(BY_DATE);
-  private bytes = 0;
-  /** Queues with new events that listeners have not been told of. Empty between entries. */
-  private readonly fresh = new Set<string>();
+  /** Sum of `debts`. */
+  private debt = 0;
 
   constructor(tables: Tables, limits: QueueLimits) {
     this.queues = tables.open('queues.kept', stringKey, KEEPING_ROW);
-    this.events = tables.open('queues.events', PAIR, KEPT_ROW);
-    this.listeners = new Waiters(tables, 'queues.listeners', LISTENER_ROW);
+    this.log = new EventLog(tables);
+    this.debts = tables.open('queues.events.debts', stringKey, { ...numberRow, since: 5 });
+    this.listeners = new EventListeners(tables, {
+      last: (queue) => this.queues.get(queue)?.last ?? 0,
+      page: (queue, after, most, at) => this.page(queue, after, most, at),
+    });
     this.limits = limits;
   }
 
   restored(): void {
     this.listeners.restored();
-    for (const [[queue, number], { id, value }] of this.events.scan()) {
-      this.newest.put([queue, id], number);
-      this.bytes += value?.length ?? 0;
-    }
-    for (const [queue, keeping] of this.queues.scan()) this.plan(queue, keeping);
+    for (const [queue, oldest] of this.log.restored()) this.plan(queue, undefined, endOf(oldest, this.keptBy(queue)));
+    for (const [, bytes] of this.debts.scan()) this.debt += bytes;
   }
 
   /** How long a queue keeps events, ms; 0 when it records none. */
@@ -133,28 +99,23 @@ export class JobEvents {
         return refusal('QUEUE_LIMIT', `${this.limits.queues_max} queues of this shard keep events, and no more may`);
     }
     const { first, last } = before ?? { first: 1, last: 0 };
-    this.change(queue, { keep_ms, first, last }, before);
+    this.queues.put(queue, { keep_ms, first, last });
+    const oldest = this.log.oldest(queue);
+    this.plan(queue, endOf(oldest, before?.keep_ms ?? 0), endOf(oldest, keep_ms));
     return undefined;
   }
 
   /** Records an event. `value` is copied. */
-  note(queue: string, id: number, event: JobEvent, value: Buffer | null, date: number): void {
+  note(queue: string, id: number, event: JobEvent, value: Buffer | null, { date, rules }: Instant): void {
     const keeping = this.queues.size === 0 ? undefined : this.queues.get(queue);
     if (keeping === undefined || keeping.keep_ms === 0) return;
-    const number = keeping.last + 1;
-    this.events.put([queue, number], {
-      date,
-      event: JOB_EVENTS.indexOf(event),
-      id,
-      value: value && Buffer.from(value),
-    });
-    this.newest.put([queue, id], number);
-    this.bytes += value?.length ?? 0;
-    this.change(queue, { ...keeping, last: number }, keeping);
-    // When there is no room, the oldest events go. Listeners are told how many they have missed.
-    const { job_events_max, job_events_bytes_max } = this.limits;
-    while ((this.events.size > job_events_max || this.bytes > job_events_bytes_max) && this.drop(queue));
-    this.fresh.add(queue);
+    const { keep_ms, first } = keeping;
+    const last = keeping.last + 1;
+    this.log.append(queue, last, { date, event: JOB_EVENTS.indexOf(event), id, value: value && Buffer.from(value) });
+    this.queues.put(queue, { keep_ms, first, last });
+    if (first === last) this.plan(queue, undefined, endOf(date, keep_ms));
+    this.evict(queue, rules < RULES_V4 ? Number.POSITIVE_INFINITY : EVICTED_MAX);
+    this.listeners.wake(queue);
   }
 
   /** Returns the events after a number, and waits when there are none. With null it returns only the last number, from which a client can go on. */
@@ -169,7 +130,7 @@ export class JobEvents {
     if (keeping === undefined || keeping.keep_ms === 0)
       return refusal('INVALID', `queue ${queue} keeps no events: set first for how long it is to`);
     if (after === null) return result(encode([keeping.last, 0, []]));
-    if (after !== keeping.last || wait_ms === 0) return this.since(queue, after, most, at.date);
+    if (after !== keeping.last || wait_ms === 0) return this.page(queue, after, most, at);
     if (!effects.mayWait(who.session)) return TOO_MANY_PENDING;
     if (this.listeners.size >= this.limits.waiters_max)
       return refusal('WAIT_LIMIT', 'too many commands wait for events');
@@ -180,46 +141,32 @@ export class JobEvents {
 
   /** The last event of a job: [event, ms ago, value], or nil. */
   find(queue: string, id: number, date: number): Outcome {
-    const number = this.keptBy(queue) === 0 ? undefined : this.newest.get([queue, id]);
-    const kept = number === undefined ? undefined : this.events.get([queue, number]);
+    const kept = this.keptBy(queue) === 0 ? undefined : this.log.newest(queue, id);
     if (kept === undefined) return result(NULL_VALUE);
     return result(encode([JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value]));
   }
 
   /** The progress of jobs that were reported last, in percent, the newest first. */
   progress(queue: string): number[] {
-    const found: number[] = [];
-    const { first, last } = (this.queues.size === 0 ? undefined : this.queues.get(queue)) ?? { first: 1, last: 0 };
-    for (let number = last; number >= Math.max(first, last - LOOKED_BACK) && found.length < SHOWN_MAX; number--) {
-      const kept = this.events.get([queue, number]);
-      if (kept?.event !== PROGRESS || this.newest.get([queue, kept.id]) !== number) continue;
-      const value = kept.value === null || kept.value.length > NUMBER_BYTES ? null : decode(kept.value);
-      if (typeof value === 'number' && value >= 0 && value <= 100) found.push(value);
-    }
-    return found;
+    const keeping = this.queues.size === 0 ? undefined : this.queues.get(queue);
+    return keeping === undefined ? [] : this.log.progress(queue, keeping.first);
   }
 
   /** Answers listeners that have new events. Called at the end of each entry that may have recorded some. */
   tell(at: Position, effects: Effects): void {
-    if (this.fresh.size === 0) return;
-    for (const queue of [...this.fresh].sort(compareStrings))
-      for (const listener of [...this.listeners.in(queue)]) this.settle(listener, at, effects);
-    this.fresh.clear();
+    this.listeners.answerUnread(at, effects);
   }
 
-  /** Removes expired events, and answers listeners whose time is over. */
+  /** Removes evicted and expired events, and answers listeners whose time is over. */
   advance(at: Position, effects: Effects): void {
-    for (let i = 0; i < FORGOTTEN_MAX; i++) {
-      const [next] = this.expiring.first() ?? [];
-      if (next === undefined || next[0] > at.date) break;
-      this.drop(next[1]);
+    const bytes_min = at.rules < RULES_V4 ? -1 : this.log.bytes - FORGOTTEN_BYTES_MAX;
+    for (let i = 0; i < FORGOTTEN_MAX && this.log.bytes > bytes_min; i++) {
+      const [end, expired] = this.expiring.first()?.[0] ?? [Number.POSITIVE_INFINITY];
+      const queue = this.debts.first()?.[0] ?? (end <= at.date ? expired : undefined);
+      if (queue === undefined) break;
+      this.drop(queue);
     }
-    for (
-      let late = this.listeners.shiftExpired(at.time);
-      late !== undefined;
-      late = this.listeners.shiftExpired(at.time)
-    )
-      effects.settle(late.session, late.lane, this.since(late.name, late.after, late.most, at.date));
+    this.listeners.answerExpired(at, effects);
   }
 
   abandon(session: number, lane: number): void {
@@ -231,68 +178,83 @@ export class JobEvents {
   }
 
   deadline(): number {
-    return this.listeners.deadline();
+    return this.debt > 0 ? 0 : this.listeners.deadline();
   }
 
   dateDeadline(): number {
     return this.expiring.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
   }
 
-  private settle(listener: Listener, at: Position, effects: Effects): void {
-    const { name, session, lane, after, most } = listener;
-    this.listeners.remove(listener);
-    effects.settle(session, lane, effects.hasRoom(session) ? this.since(name, after, most, at.date) : NO_ROOM);
+  /** The response to `queue.listen`: [number of its last event, events missed, [[id, event, ms ago, value]...]]. */
+  private page(queue: string, after: number, most: number, { date, rules }: Position): Outcome {
+    const { first, last } = this.queues.get(queue) ?? { first: 1, last: 0 };
+    const seen = Math.min(after, last);
+    const begin = Math.max(first, seen + 1);
+    const rowsUpTo = (count: number) => this.rows(queue, begin, Math.min(last, begin + count - 1), date);
+    // Release 0.2.0 ignored the declared length of the list. Its responses stay as they were unless they crashed it.
+    let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(most, V3_EVENTS_MAX + 1))] : undefined;
+    if (rows === undefined || rows.length > V3_EVENTS_MAX)
+      rows = pageOf(rowsUpTo(Math.min(most, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
+    return result(encode([begin - 1 + rows.length, begin - 1 - seen, rows]));
   }
 
-  /** The answer to a listener: [number of the last event in it, number of events missed, [[id, event, ms ago, value]...]]. */
-  private since(queue: string, after: number, most: number, date: number): Outcome {
-    const { first, last } = this.queues.get(queue) ?? { first: 1, last: 0 };
-    const begin = Math.max(first, Math.min(after, last) + 1);
-    const told: unknown[] = [];
-    let size = 0;
-    let number = begin;
-    for (; number <= last && told.length < most; number++) {
-      const kept = this.events.get([queue, number]);
-      if (kept === undefined) continue;
-      size += kept.value?.length ?? 0;
-      if (told.length > 0 && size > ANSWER_BYTES_MAX) break;
-      told.push([kept.id, JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value]);
+  /** The response rows of events `from` to `to` (included), up to ANSWER_BYTES_MAX bytes of values. */
+  private *rows(queue: string, from: number, to: number, date: number): IterableIterator<unknown> {
+    let bytes = 0;
+    for (let number = from; number <= to; number++) {
+      const kept = this.log.get(queue, number);
+      bytes += kept?.value?.length ?? 0;
+      if (kept === undefined || (number > from && bytes > ANSWER_BYTES_MAX)) return;
+      yield [kept.id, JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value];
     }
-    return result(encode([number - 1, begin - 1 - Math.min(after, last), told]));
+  }
+
+  /**
+   * Removes the queue's oldest events, at most `most`, while the shard is over its limits. Listeners are told how many
+   * they have missed. One large value can displace thousands of small events: bytes that remain become a debt.
+   */
+  private evict(queue: string, most: number): void {
+    const { job_events_max, job_events_bytes_max } = this.limits;
+    for (let left = most; ; left--) {
+      const excess = this.log.bytes - this.debt - job_events_bytes_max;
+      if (this.log.size <= job_events_max && excess <= 0) return;
+      if (left === 0 && excess > 0) this.owe(queue, excess);
+      if (left === 0 || !this.drop(queue)) return;
+    }
   }
 
   /** Removes the first event of a queue; false when it has none. */
   private drop(queue: string): boolean {
     const keeping = this.queues.get(queue);
     if (keeping === undefined || keeping.first > keeping.last) return false;
-    const { first } = keeping;
-    const kept = this.events.get([queue, first]);
-    // Has to come before the deletion, because it reads the date of the old first event.
-    this.change(queue, { ...keeping, first: first + 1 }, keeping);
-    this.events.delete([queue, first]);
-    if (kept === undefined) return true;
-    this.bytes -= kept.value?.length ?? 0;
-    if (this.newest.get([queue, kept.id]) === first) this.newest.delete([queue, kept.id]);
+    const { keep_ms, first, last } = keeping;
+    const was = endOf(this.log.oldest(queue), keep_ms);
+    const bytes = this.log.shift(queue, first, first === last);
+    this.queues.put(queue, { keep_ms, first: first + 1, last });
+    this.plan(queue, was, endOf(this.log.oldest(queue), keep_ms));
+    // A queue without events has nothing left to evict.
+    if (this.debt > 0) this.owe(queue, first === last ? -this.debt : -bytes);
     return true;
   }
 
-  private change(queue: string, keeping: Keeping, before: Keeping | undefined): void {
-    const was = before && this.end(queue, before);
-    const is = this.end(queue, keeping);
-    this.queues.put(queue, keeping);
+  /** Changes the debt of a queue, but not below 0. */
+  private owe(queue: string, bytes: number): void {
+    const before = this.debts.get(queue) ?? 0;
+    const after = Math.max(0, before + bytes);
+    this.debt += after - before;
+    if (after === 0) this.debts.delete(queue);
+    else this.debts.put(queue, after);
+  }
+
+  /** Moves a queue in `expiring`. Undefined: the queue has no events. */
+  private plan(queue: string, was: number | undefined, is: number | undefined): void {
     if (was === is) return;
     if (was !== undefined) this.expiring.delete([was, queue]);
     if (is !== undefined) this.expiring.put([is, queue], null);
   }
+}
 
-  private plan(queue: string, keeping: Keeping): void {
-    const end = this.end(queue, keeping);
-    if (end !== undefined) this.expiring.put([end, queue], null);
-  }
-
-  /** When the first event of a queue expires; undefined when it has none. */
-  private end(queue: string, { keep_ms, first, last }: Keeping): number | undefined {
-    const kept = first > last ? undefined : this.events.get([queue, first]);
-    return kept && Math.min(kept.date + keep_ms, Number.MAX_SAFE_INTEGER);
-  }
+/** The date at which an event of that date expires. */
+function endOf(date: number | undefined, keep_ms: number): number | undefined {
+  return date === undefined ? undefined : Math.min(date + keep_ms, Number.MAX_SAFE_INTEGER);
 }

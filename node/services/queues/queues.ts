@@ -5,7 +5,7 @@
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { DEFAULT_QUEUE, QUEUES } from '../../../protocol/services/queues.js';
+import { DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
 import type { Housekeeping } from '../entry.js';
 import { compareStrings } from '../keys.js';
 import { FORGOTTEN } from '../lanes.js';
@@ -33,6 +33,7 @@ import { MESSAGES_TABLE, Messages } from '../messages/messages.js';
 import { failuresOf } from '../messages/states.js';
 import { malformed } from '../operations.js';
 import { RecentNames } from '../recent-names.js';
+import { RULES_V4 } from '../rules.js';
 import type { Tables } from '../tables.js';
 import {
   type Delivery,
@@ -48,7 +49,7 @@ import {
 import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
 import { QueueCounts } from './counts.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
-import { ANSWER_BYTES_MAX, list, look, type QueueView, rowOf, schedulesIn, view } from './listing.js';
+import { ANSWER_BYTES_MAX, list, look, type QueueView, rowOf, schedulesIn, stacks, view } from './listing.js';
 import { FORMS, type Loan, Loans, type Request } from './loans.js';
 import { type Order, Orders } from './orders.js';
 import type { Choice } from './returned.js';
@@ -128,10 +129,10 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.set': this.on((argument, order) => this.orders.set(argument, order)),
     'queue.size': about((_, queue) => result(writeInteger(this.messages.find(queue)?.ready ?? 0))),
     'queue.look': about((argument, queue, now) => result(encode(look(this.stock, queue, argument, now)))),
-    'queue.list': (argument, _asked, { time }) => result(encode(list(this.stock, this.waiters, argument, time))),
-    'queue.find': about((_, queue, { time }) => {
+    'queue.list': (argument, _asked, now) => result(encode(list(this.stock, this.waiters, argument, now))),
+    'queue.find': about((_, queue, now) => {
       const { events, rates } = this.stock;
-      return result(encode([...rowOf(this.stock, this.waiters, queue, time), events.keptBy(queue), rates.of(queue)]));
+      return result(encode([...rowOf(this.stock, this.waiters, queue, now), events.keptBy(queue), rates.of(queue)]));
     }),
     'queue.recall': about(([id], queue, { date }) => this.stock.events.find(queue, id, date)),
     'queue.keep': this.on((argument, order) => this.orders.keep(argument, order)),
@@ -146,7 +147,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     ),
     'queue.listen': (argument, command, at, effects) =>
       this.stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
-    'queue.stacks': about(([ids], queue) => result(encode(ids.map((id) => this.stock.ends.stackOf(queue, id))))),
+    'queue.stacks': about((argument, queue) => stacks(this.stock, queue, argument)),
   };
 
   /** `messages`: an empty store for the messages of all queues. */
@@ -167,16 +168,16 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     this.schedules = new Schedules(tables, limits.schedules_max);
   }
 
-  restored(): void {
+  restored(time: number): void {
+    // Before the switch the rate limiter reads this clock. The checkpoint's time is the closest value that is known.
+    this.messages.pass(time);
     this.waiters.restored();
     this.loans.restored();
     this.stock.produced.restored();
     this.stock.recent.restored();
     this.stock.returned.restored();
     this.stock.events.restored();
-    this.stock.rates.restored();
-    this.stock.groups.restored();
-    this.schedules.restored();
+    this.stock.rates.restored(time);
     let count = 0;
     for (const { name } of this.messages.filled()) if (count++ < RECENT_MAX) this.recent.touch(name);
   }
@@ -315,9 +316,10 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   }
 
   /** The queue that a command is about, and that has something to do now. */
-  private queueOf({ name }: Command, { time }: Position): string {
+  private queueOf({ name }: Command, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
-    this.messages.pass(time);
+    this.messages.pass(at.time);
+    this.stock.refile(this.messages.find(queue), at);
     this.recent.touch(queue);
     return queue;
   }
@@ -350,12 +352,10 @@ export class Queues implements Service<typeof QUEUES>, Lender {
 
   /** Produces what schedules say. One whose queue is full is left out this time. */
   private produceDue(at: Position, effects: Effects): void {
-    for (let fired = 0; fired < FIRED_MAX; fired++) {
-      const due = this.schedules.take(at.date);
-      if (due === undefined) return;
-      const { queue, schedule } = due;
-      if (schedule === null) continue;
-      const { body, priority } = schedule;
+    for (const { queue, schedule } of this.schedules.takeDue(at)) {
+      const { body } = schedule;
+      // Release 0.2.0 stored schedules with any priority.
+      const priority = at.rules >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
       if (this.room.whyNot(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
       this.stock.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
       this.recent.touch(queue);
@@ -435,12 +435,13 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   ): Outcome | undefined {
     const { stock } = this;
     const queue = this.messages.find(name);
+    stock.refile(queue, at);
     let next = choice === 'next' ? queue?.first() : choice === 'later' ? undefined : queue?.message(choice);
     if (queue === undefined || next === undefined) return undefined;
-    const most = Math.min(choice === 'next' ? request.most : 1, stock.free(name));
+    const most = Math.min(choice === 'next' ? request.most : 1, stock.free(name, at));
     if (most <= 0) return undefined;
     if (request.form === FORMS.dequeue) {
-      stock.give(queue, next);
+      stock.give(queue, next, at);
       return result(writeMessage(next.id, next.body));
     }
     if (choice !== 'next') stock.returned.give(name, next.id, session, at.time);
@@ -470,7 +471,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   /** Gives messages to the commands that wait for them. Called whenever a queue may have more to give. */
   private serve(queue: string, at: Position, effects: Effects): void {
     const { stock } = this;
-    while (this.waiters.lengthOf(queue) > 0 && stock.hasMore(queue) && stock.free(queue) > 0) {
+    while (this.waiters.lengthOf(queue) > 0 && stock.hasMore(queue) && stock.free(queue, at) > 0) {
       const next = this.nextInLine(queue, effects);
       if (next === undefined) return;
       const [waiter, choice] = next;
