@@ -6,17 +6,23 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { freeAddresses } from '../../tui/cluster/ports.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { projectRoot } from '../mutations/source.js';
 import { isReady } from '../soak/ready.js';
+import { JobLoad } from './job-load.js';
 import { Programs } from './programs.js';
 
 const IDS = ['n1', 'n2', 'n3'];
 /** However busy the machine is. */
 const READY_MS_MAX = 120_000;
+/** The load runs this long in each combination of releases, so that each one elects leaders and applies entries. */
+const STEP_MS = 2000;
+/** How an older release rejects newer entries in the log, or newer rows in a checkpoint, whichever it reads first. */
+const NEWER_FORMAT = /run a newer version of Concord|its rows are of version \d+, known are .* or a newer one/;
 const tell = (text: string) => void process.stdout.write(`${text}\n`);
 
 function need(holds: boolean, what: string): void {
@@ -47,6 +53,9 @@ async function upgrade(release: string): Promise<void> {
   await using older = await connect({ nodes: cluster.addresses, timeout_ms: 30_000 });
   const newer = await cluster.client();
   const programs = new Programs([older, newer]);
+  const jobs = JobLoad.isSupportedBy(older) ? new JobLoad(older, [older, newer]) : null;
+  await jobs?.start();
+  await sleep(STEP_MS);
 
   const start = async (id: string, isNew: boolean) => {
     if (isNew) {
@@ -62,21 +71,25 @@ async function upgrade(release: string): Promise<void> {
   const replace = async (id: string, isNew: boolean) => {
     await cluster.stop(id);
     await start(id, isNew);
+    await sleep(STEP_MS);
   };
   for (const id of ['n1', 'n2']) await replace(id, true);
   for (const id of ['n2', 'n1']) await replace(id, false);
   for (const id of IDS) await replace(id, true);
+  const jobChecks = (await jobs?.stop()) ?? [];
   const { calls, failures, missing, doubled, longest_ms } = await programs.stop();
   need(
     failures.length === 0,
     `none of ${calls} calls has failed, and none took more than ${(longest_ms / 1000).toFixed(1)} s ${failures.slice(0, 3)}`,
   );
   need(missing === 0 && doubled === 0, 'each message came out once');
+  for (const [holds, statement] of jobChecks) need(holds, statement);
 
   // By now the cluster has stored what only this release can read.
   await cluster.stop('n3');
   const { stderr } = await cluster.node('n3').fail({ main });
-  need(stderr.includes('run a newer version of Concord'), 'the release before does not start any more, and says why');
+  tell(`  ${stderr.trim()}`);
+  need(NEWER_FORMAT.test(stderr), 'the release before does not start any more, and says why');
   await start('n3', true);
 }
 

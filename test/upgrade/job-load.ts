@@ -1,0 +1,181 @@
+/** A load of message groups, job results, a rate limit and schedules: the queue features that release 0.2.0 added. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Cluster } from '../../protocol/client/index.js';
+import { ScheduleLoad } from './schedule-load.js';
+
+const GROUPS_PER_CLIENT = 3;
+const PAUSE_MS = 40;
+/** Deliveries per second of the rate-limited queue. The producers are faster, so the limit is always in effect. */
+const RATE = 10;
+/** The limiter allows a burst of one second, and its clock can be up to one second ahead. */
+const BURST_SECONDS = 2;
+const DRAIN_MS_MAX = 60_000;
+
+/** A statement about the load, and whether it holds. */
+export type Check = readonly [holds: boolean, statement: string];
+
+interface OrderedJob {
+  readonly group: string;
+  readonly n: number;
+}
+
+export class JobLoad {
+  readonly #clients: readonly Cluster[];
+  readonly #admin: Cluster;
+  readonly #schedules: ScheduleLoad;
+  readonly #failures: string[] = [];
+  readonly #producers: Promise<void>[] = [];
+  readonly #workers: Promise<unknown>[] = [];
+  readonly #stopWorkers = new AbortController();
+  #isProducing = true;
+  #startedAt = 0;
+  /** By message group: the number of acknowledged jobs, and the job numbers in the order of their delivery. */
+  readonly #groups = new Map<string, { produced: number; readonly delivered: number[] }>();
+  /** The expected result by job ID. */
+  readonly #results = new Map<number, string>();
+  readonly #limited = { produced: new Set<string>(), delivered: [] as string[] };
+
+  /** True if the release of this client has the features. */
+  static isSupportedBy(client: Cluster): boolean {
+    return 'schedule' in client.queue();
+  }
+
+  /** `admin` configures the queues and checks the outcome. Each of the `clients` produces and processes jobs. */
+  constructor(admin: Cluster, clients: readonly Cluster[]) {
+    this.#admin = admin;
+    this.#clients = clients;
+    this.#schedules = new ScheduleLoad(admin);
+  }
+
+  async start(): Promise<void> {
+    await this.#admin.queue('results').settings({ keep_ms: 3_600_000 });
+    await this.#admin.queue('limited').settings({ rate: RATE });
+    await this.#schedules.start();
+    this.#startedAt = performance.now();
+    for (const [i, client] of this.#clients.entries()) {
+      this.#startGroups(client, `client-${i}`);
+      this.#startResults(client, `client-${i}`);
+      this.#startRateLimited(client, `client-${i}`);
+    }
+  }
+
+  /** Stops the producers, lets the workers drain the queues, and checks the outcome. */
+  async stop(): Promise<Check[]> {
+    const schedules = await this.#schedules.stop();
+    this.#isProducing = false;
+    await Promise.all(this.#producers);
+    const rate = this.#checkRate();
+    await this.#admin.queue('limited').settings({ rate: 0 });
+    for (const queue of ['ordered', 'results', 'limited']) await this.#drain(queue);
+    this.#stopWorkers.abort();
+    await Promise.all(this.#workers);
+    const { produced, delivered } = this.#limited;
+    return [
+      [this.#failures.length === 0, `no call of a producer or worker failed ${this.#failures.slice(0, 3)}`],
+      this.#checkGroups(),
+      await this.#checkResults(),
+      rate,
+      [
+        delivered.length === produced.size && new Set(delivered).size === produced.size,
+        `each of ${produced.size} rate-limited jobs was delivered once`,
+      ],
+      schedules,
+    ];
+  }
+
+  #startGroups(client: Cluster, name: string): void {
+    const queue = client.queue<OrderedJob>('ordered');
+    for (let i = 0; i < GROUPS_PER_CLIENT; i++) {
+      const group = `${name}-${i}`;
+      const record = { produced: 0, delivered: [] };
+      this.#groups.set(group, record);
+      this.#produce(async (n) => {
+        await queue.produce({ group, n }, { group });
+        record.produced++;
+      });
+    }
+    this.#work<OrderedJob>(client, 'ordered', async ({ group, n }) => {
+      // Uneven durations: if two jobs of a message group were in flight together, the later one could finish first.
+      await sleep(n % 4 === 0 ? 2 * PAUSE_MS : 0);
+      this.#groups.get(group)?.delivered.push(n);
+    });
+  }
+
+  #startResults(client: Cluster, name: string): void {
+    const queue = client.queue<string>('results');
+    this.#produce(async (n) => {
+      const body = `${name} ${n}`;
+      const { id } = await queue.produce(body);
+      this.#results.set(id, resultOf(body));
+      const report = await queue.result(id, { wait_ms: 20_000 });
+      if (report?.kind !== 'completed') throw new Error(`job ${id} has no result: ${JSON.stringify(report)}`);
+    });
+    this.#work(client, 'results', resultOf);
+  }
+
+  #startRateLimited(client: Cluster, name: string): void {
+    this.#produce(async (n) => {
+      await client.queue('limited').produce(`${name} ${n}`);
+      this.#limited.produced.add(`${name} ${n}`);
+    });
+    this.#work<string>(client, 'limited', (body) => void this.#limited.delivered.push(body));
+  }
+
+  #checkGroups(): Check {
+    const groups = [...this.#groups.values()];
+    const total = groups.reduce((sum, { produced }) => sum + produced, 0);
+    return [
+      groups.every(({ produced, delivered }) => delivered.length === produced && delivered.every((n, i) => n === i)),
+      `each of ${total} jobs in ${groups.length} message groups was delivered once, in order`,
+    ];
+  }
+
+  async #checkResults(): Promise<Check> {
+    let wrong = 0;
+    for (const [id, expected] of this.#results) {
+      const report = await this.#admin.queue('results').result(id);
+      if (report?.kind !== 'completed' || report.value !== expected) wrong++;
+    }
+    return [wrong === 0, `all ${this.#results.size} job results are retained (missing or wrong: ${wrong})`];
+  }
+
+  #checkRate(): Check {
+    const { length } = this.#limited.delivered;
+    const seconds = (performance.now() - this.#startedAt) / 1000;
+    return [
+      length > 0 && length <= RATE * (seconds + BURST_SECONDS),
+      `the limit of ${RATE} jobs per second held: ${length} were delivered in ${seconds.toFixed(1)} s`,
+    ];
+  }
+
+  #produce(produce: (n: number) => Promise<void>): void {
+    const loop = async () => {
+      for (let n = 0; this.#isProducing; n++) {
+        await produce(n).catch((error: Error) => this.#failures.push(error.message));
+        await sleep(PAUSE_MS);
+      }
+    };
+    this.#producers.push(loop());
+  }
+
+  #work<Job>(client: Cluster, queue: string, handler: (job: Job) => unknown): void {
+    const fail = (error: unknown) => void this.#failures.push(String(error));
+    const { signal } = this.#stopWorkers;
+    const working = client
+      .queue<Job>(queue)
+      .work(handler, { concurrency: 4, signal, signals: false, onFailure: ({ error }) => fail(error) });
+    this.#workers.push(working.catch(fail));
+  }
+
+  /** Gives up after DRAIN_MS_MAX. The checks then report the jobs that were not delivered. */
+  async #drain(queue: string): Promise<void> {
+    for (const end = performance.now() + DRAIN_MS_MAX; performance.now() < end; await sleep(PAUSE_MS)) {
+      const { ready, delayed, taken } = await this.#admin.queue(queue).counts();
+      if (ready + delayed + taken === 0) return;
+    }
+  }
+}
+
+function resultOf(body: string): string {
+  return `result of ${body}`;
+}
