@@ -33,19 +33,26 @@ describe('the log on a full copy-on-write file system', () => {
     return () => isAcknowledged;
   };
 
-  for (const operation of ['write', 'sync'] as const)
-    for (const code of ['ENOSPC', 'EDQUOT'])
-      it(`acknowledges an append only once it is durable, after ${code} on ${operation}`, () => {
-        world.disk.faults.fail({ operation, code, times: ALWAYS });
-        const isAcknowledged = append(run('c', 2));
-        world.time.pass(5000);
-        expect([isAcknowledged(), world.log.space()]).to.deep.equal([false, 'full']);
-        world.disk.faults.heal();
-        world.time.pass(2000);
-        expect([isAcknowledged(), world.log.space(), world.fatal]).to.deep.equal([true, 'ok', []]);
-        world.crash().open();
-        expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
-      });
+  const expectDurableAfterFailed = (operation: 'write' | 'sync') => {
+    for (const code of ['ENOSPC', 'EDQUOT']) {
+      begin();
+      world.disk.faults.fail({ operation, code, times: ALWAYS });
+      const isAcknowledged = append(run('c', 2));
+      world.time.pass(5000);
+      expect([isAcknowledged(), world.log.space()]).to.deep.equal([false, 'full']);
+      world.disk.faults.heal();
+      world.time.pass(2000);
+      expect([isAcknowledged(), world.log.space(), world.fatal]).to.deep.equal([true, 'ok', []]);
+      world.crash().open();
+      expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
+    }
+  };
+
+  it('acknowledges an append only once it is durable, after a write lacked space', () =>
+    expectDurableAfterFailed('write'));
+
+  it('acknowledges an append only once it is durable, after a sync lacked space', () =>
+    expectDurableAfterFailed('sync'));
 
   it('recovers every acknowledged batch after a power cut while an append waits', () => {
     for (let seed = 1; seed <= 60; seed++) {

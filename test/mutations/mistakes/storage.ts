@@ -39,7 +39,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
       'After ENOSPC only the sync is repeated, not the write: the batch is acknowledged, but a power cut loses it.',
     test: {
       file: 'test/unit/log-copy-on-write.test.ts',
-      title: 'acknowledges an append only once it is durable',
+      title: 'acknowledges an append only once it is durable, after a sync lacked space',
     },
     source: 'PostgreSQL and its failed syncs, 2018',
     edits: [
