@@ -5,7 +5,7 @@ import { JOB_EVENTS, QUEUES } from '../../../protocol/services/queues.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import type { PagedIndex, PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
-import { numberRow } from '../stored-table.js';
+import { plainRow } from '../stored-table.js';
 import type { Index } from '../table.js';
 import type { Tables } from '../tables.js';
 
@@ -15,6 +15,9 @@ const SHOWN_MAX = 3;
 const LOOKED_BACK = 50;
 /** Longest encoding of a number in MessagePack. */
 const NUMBER_BYTES = 9;
+/** Consecutive message ids that share a row of the index by job. Jobs end roughly in order, so this saves most I/O. */
+const BLOCK_IDS = 32;
+const EMPTY_BLOCK: readonly number[] = new Array(BLOCK_IDS).fill(0);
 
 export interface StoredEvent {
   /** Date of the event, ms. */
@@ -35,8 +38,6 @@ interface Summary {
   readonly bytes: number;
   /** Date of the first event, ms. */
   readonly oldest: number;
-  /** No event has a higher message id. */
-  readonly id_max: number;
   /** Recent progress events that are the last event of their job, oldest first. */
   readonly progress: readonly Progress[];
 }
@@ -54,14 +55,17 @@ const EVENT_ROW: PagedRow<Pair, StoredEvent> = {
     return { date, event, id, value };
   },
 };
-const NEWEST_ROW: PagedRow<Pair, number> = { ...numberRow, bytesOf: ([queue]) => queue.length };
-const SUMMARY = tuple(u53, u53, u53, list(tuple(u53, u53, any), LOOKED_BACK + 1));
+const NEWEST_ROW: PagedRow<Pair, readonly number[]> = {
+  ...plainRow<readonly number[]>(list(u53, BLOCK_IDS)),
+  bytesOf: ([queue]) => 50 + queue.length + 8 * BLOCK_IDS,
+};
+const SUMMARY = tuple(u53, u53, list(tuple(u53, u53, any), LOOKED_BACK + 1));
 const SUMMARY_ROW: PagedRow<string, Summary> = {
   bytesOf: (queue, { progress }) => 100 + queue.length + 80 * progress.length,
-  pack: ({ bytes, oldest, id_max, progress }) => [bytes, oldest, id_max, progress],
+  pack: ({ bytes, oldest, progress }) => [bytes, oldest, progress],
   unpack(packed) {
-    const [bytes, oldest, id_max, progress] = SUMMARY.check(packed);
-    return { bytes, oldest, id_max, progress };
+    const [bytes, oldest, progress] = SUMMARY.check(packed);
+    return { bytes, oldest, progress };
   },
 };
 
@@ -69,8 +73,8 @@ const SUMMARY_ROW: PagedRow<string, Summary> = {
 export class EventLog {
   /** By queue and number. */
   readonly #events: PagedIndex<Pair, StoredEvent>;
-  /** Derived: (queue, id of a message) -> number of its last event. */
-  readonly #newest: PagedIndex<Pair, number>;
+  /** Derived: (queue, block of message ids) -> the number of each message's last event, or 0. */
+  readonly #newest: Index<Pair, readonly number[]>;
   /** Derived, for each queue that has events. */
   readonly #summaries: Index<string, Summary>;
   #bytes = 0;
@@ -110,8 +114,8 @@ export class EventLog {
 
   /** The last event of a job. */
   newest(queue: string, id: number): StoredEvent | undefined {
-    const number = this.#newest.get([queue, id]);
-    return number === undefined ? undefined : this.get(queue, number);
+    const number = this.#newestOf(queue, id);
+    return number === 0 ? undefined : this.get(queue, number);
   }
 
   /** Date of the queue's first event, ms. */
@@ -142,23 +146,34 @@ export class EventLog {
     const bytes = event.value?.length ?? 0;
     this.#events.delete([queue, number]);
     this.#bytes -= bytes;
-    if (this.#newest.get([queue, event.id]) === number) this.#newest.delete([queue, event.id]);
+    if (this.#newestOf(queue, event.id) === number) this.#setNewest(queue, event.id, 0);
     const next = isLast ? undefined : this.get(queue, number + 1);
     if (next === undefined) this.#summaries.delete(queue);
-    else this.#summaries.put(queue, { ...summary, bytes: summary.bytes - bytes, oldest: next.date });
+    else this.#summaries.put(queue, { bytes: summary.bytes - bytes, oldest: next.date, progress: summary.progress });
     return bytes;
+  }
+
+  #newestOf(queue: string, id: number): number {
+    return this.#newest.get([queue, Math.floor(id / BLOCK_IDS)])?.[id % BLOCK_IDS] ?? 0;
+  }
+
+  #setNewest(queue: string, id: number, number: number): void {
+    const key: Pair = [queue, Math.floor(id / BLOCK_IDS)];
+    const block = (this.#newest.get(key) ?? EMPTY_BLOCK).slice();
+    block[id % BLOCK_IDS] = number;
+    if (number > 0 || block.some((one) => one > 0)) this.#newest.put(key, block);
+    else this.#newest.delete(key);
   }
 
   #index(queue: string, number: number, { date, event, id, value }: StoredEvent): void {
     const summary = this.#summaries.get(queue);
-    const id_max = summary?.id_max ?? 0;
-    this.#newest.put([queue, id], number, id > id_max);
+    this.#setNewest(queue, id, number);
     let progress = summary?.progress ?? [];
     if (progress.length > 0) progress = progress.filter(([at, job]) => job !== id && at >= number - LOOKED_BACK);
     const percent = event === PROGRESS ? percentOf(value) : undefined;
     if (percent !== undefined) progress = [...progress, [number, id, percent]];
     const bytes = (summary?.bytes ?? 0) + (value?.length ?? 0);
-    this.#summaries.put(queue, { bytes, oldest: summary?.oldest ?? date, id_max: Math.max(id, id_max), progress });
+    this.#summaries.put(queue, { bytes, oldest: summary?.oldest ?? date, progress });
   }
 }
 
