@@ -77,5 +77,7 @@ export class CheckpointWatch {
 }
 
 function newMachine(group: string, limits: MachineLimits): GroupMachine {
-  return group === COORDINATION ? coordinationMachine(undefined, limits).machine : shardMachine(group);
+  return group === COORDINATION
+    ? coordinationMachine(undefined, limits).machine
+    : shardMachine(group, undefined, limits);
 }

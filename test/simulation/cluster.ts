@@ -7,19 +7,20 @@ import type { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { connect } from '../../protocol/client/index.js';
 import { deputy } from '../../protocol/client/session/deputy/deputy.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
+import type { Identity, Network } from '../../protocol/env.js';
 import { SimulatedNodes } from './nodes.js';
 import type { Process } from './time.js';
 
 export class SimulatedCluster extends SimulatedNodes {
   /** Called when a node has done something. */
-  looked: (node: Node) => void = () => {};
+  looked: (node: Node, id: string) => void = () => {};
   /** Called when the process of a client has done something. */
   clientMoved: (name: string) => void = () => {};
   readonly #clients = new Map<string, Process>();
   readonly #connected = new Map<string, Cluster>();
 
-  /** Starts a client of the cluster: a process with a thread for its deputy. */
-  async client(name: string, options: Partial<ConnectOptions> = {}): Promise<Cluster> {
+  /** Starts a client of the cluster: a process with a thread for its deputy. With `identity` it logs in as a user. */
+  async client(name: string, options: Partial<ConnectOptions> = {}, identity?: Identity): Promise<Cluster> {
     const process = this.time.process(name, true, this.options.clock?.());
     this.#clients.set(name, process);
     const client = await connect({
@@ -27,11 +28,11 @@ export class SimulatedCluster extends SimulatedNodes {
       clientId: name,
       env: {
         scheduler: process,
-        network: this.network.of(process),
+        network: this.#networkOf(process, identity),
         random: this.random,
         deputy: () => {
           const thread = process.thread();
-          const order = deputy({ scheduler: thread, network: this.network.of(thread) });
+          const order = deputy({ scheduler: thread, network: this.#networkOf(thread, identity) });
           return { now: () => thread.now(), keep: (kept) => thread.defer(() => order(0, kept)) };
         },
       },
@@ -83,6 +84,14 @@ export class SimulatedCluster extends SimulatedNodes {
     return everyone(this.judge.configuration(group)).sort();
   }
 
+  /** True if a majority of the group's voters is running with a clock that is right to within a second. */
+  knowsDate(group: string): boolean {
+    const { voters } = this.judge.configuration(group);
+    return (
+      2 * voters.filter((id) => this.isUp(id) && Math.abs(this.machine(id).wrong_ms) < 1000).length > voters.length
+    );
+  }
+
   /** The index that all running members of the group have applied; null while they differ, or while one of them is being restored. */
   converged(group: string): number | null {
     const replicas = this.#replicas(group);
@@ -109,9 +118,15 @@ export class SimulatedCluster extends SimulatedNodes {
         continue;
       }
       this.judge.look(name, node);
-      this.looked(node);
+      this.looked(node, name);
     }
     ran.length = 0;
+  }
+
+  #networkOf(process: Process, identity: Identity | undefined): Network {
+    const network = this.network.of(process);
+    if (identity === undefined) return network;
+    return { ...network, identity, connect: (to, handlers) => network.connect(to, handlers, { asNobody: true }) };
   }
 
   #nodes(): { id: string; node: Node }[] {

@@ -84,6 +84,7 @@ export class Connection {
 /** One end of a connection, as its process uses it. */
 class End implements Socket {
   readonly remote: string;
+  certified?: boolean;
   readonly #network: SimulatedNetwork;
   readonly #connection: Connection;
   process: Process | null;

@@ -22,8 +22,10 @@ export class DateWatch {
     if (date < this.#date) throw new BrokenPromise(`dates fall from ${this.#date} to ${date}`);
     this.#date = date;
     if (entry?.kind === 'date') {
-      if (!this.#isKnown || entry.wall === 0 || entry.set) this.#least = Number.POSITIVE_INFINITY;
-      this.#isKnown = entry.wall !== 0;
+      // With a spread, the clocks disagree, and dates may be late by as much.
+      const isKnown = entry.wall !== 0 && (entry.spread ?? 0) === 0;
+      if (!this.#isKnown || !isKnown || entry.set) this.#least = Number.POSITIVE_INFINITY;
+      this.#isKnown = isKnown;
     }
     if (made === undefined) return;
     const behind = made - date;

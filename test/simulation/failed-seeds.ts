@@ -18,6 +18,7 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
   },
   {
     seed: 245,
+    work: 'queue',
     found: 'a read whose message to the leader was lost was not passed on again: it stood until its deadline',
   },
   { seed: 100_782, found: 'cluster time, cut to whole milliseconds, let a session end up to one too early' },
@@ -35,6 +36,7 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
   { seed: 404_752, found: 'as 400444' },
   {
     seed: 401_202,
+    work: 'caches',
     found:
       'the checks: what was acquired on top of a hold that was to end, and came together with word of that end, counted as a hold of its own',
   },
@@ -49,7 +51,7 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
   { seed: 403_096, found: 'as 401050' },
   { seed: 403_116, found: 'as 401050' },
   { seed: 403_199, found: 'as 401050' },
-  { seed: 404_430, found: 'as 401050' },
+  { seed: 404_430, work: 'locks', found: 'as 401050' },
   {
     seed: 10,
     found:
@@ -57,6 +59,7 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
   },
   {
     seed: 286,
+    work: 'queue',
     found:
       'the simulated state store forgot the rows of a transaction that was abandoned on its way, and kept its head',
   },
@@ -68,6 +71,7 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
   { seed: 1101, found: 'rows of a snapshot, or the answer to them, were lost on the way, and nobody sent them again' },
   {
     seed: 1306,
+    work: 'queue',
     found: 'a row of the state store that had rotted was met while an entry was applied: nothing caught that',
   },
   {
@@ -96,7 +100,11 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     found:
       'the checks: a member was lost for good just as its group gave it a vote, and of four voters another one was lost already',
   },
-  { seed: 1635, found: 'the checks: all members were lost for good but those that had been told to leave' },
+  {
+    seed: 1635,
+    work: 'queue',
+    found: 'the checks: all members were lost for good but those that had been told to leave',
+  },
   {
     seed: 1152,
     found: 'the checks: one that caught up in tiny steps was to have all that clients at work went on to ask for',
@@ -129,7 +137,7 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     found:
       'a node whose admission was given to it again took an old list of members for a new one, and sent away who had joined since',
   },
-  { seed: 4299, found: 'a rotten bit in the version of identity.json was taken for another version' },
+  { seed: 4299, work: 'locks', found: 'a rotten bit in the version of identity.json was taken for another version' },
   {
     seed: 7987,
     found: 'the checks: a repeat that came with the turn of the first one was taken for somebody who passed a line',

@@ -22,7 +22,7 @@ export interface Storage {
 }
 
 /** Errors of a node that finds damaged data. */
-const DAMAGED: ReadonlySet<string> = new Set(['ROT', 'BAD_ROW', 'OLDER_COPY']);
+const DAMAGED: ReadonlySet<string> = new Set(['ROT', 'OLDER_COPY']);
 
 export class Machine {
   readonly id: string;

@@ -1,10 +1,35 @@
 /** Faults of clocks, and stops that are long by the calendar. */
 import { type Mischief, node, nothing, type Stage } from './stage.js';
+import type { Dice } from './swarm.js';
 
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 365 * 24 * HOUR_MS;
 /** One node is started up to this much later than the others, ms: longer than they wait for its clock. */
 const LATE_MS_MAX = 15_000;
+
+/** The largest error of a skewed clock, ms. Larger errors are left to the fault 'wrong clock'. */
+export const SKEW_MS_MAX = 60_000;
+
+/** Draws an error of some seconds, in either direction, ms. */
+export function drawSkew(dice: Dice): number {
+  return dice.one([-1, 1]) * (2000 + dice.chance() * (SKEW_MS_MAX - 2000));
+}
+
+/** Faults for seeds in which one clock is wrong by seconds: too little to be obvious, and too much to be harmless. */
+export const SKEW_MISCHIEF = {
+  'clock wrong by seconds': ({ cluster, swarm, dice }) => {
+    const machine = cluster.machine(swarm.astray);
+    machine.wrong_ms = drawSkew(dice);
+    cluster.note(`the clock of ${swarm.astray} is set wrong by ${machine.wrong_ms.toFixed(0)} ms`);
+    return nothing;
+  },
+
+  // Until the last node is back, the others can have no majority of right clocks.
+  'restart of all, one late': (stage) => {
+    for (const id of stage.cluster.ids) stage.cluster.kill(id);
+    return () => startAgain(stage);
+  },
+} satisfies Record<string, Mischief>;
 
 export const DATE_MISCHIEF = {
   'wrong clock': ({ cluster, swarm, dice }) => {

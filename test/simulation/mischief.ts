@@ -4,7 +4,7 @@ import type { SimulatedCluster } from './cluster.js';
 import type { Operation } from './faults.js';
 import { CACHE_MISCHIEF } from './mischief-caches.js';
 import { CLIENT_MISCHIEF } from './mischief-clients.js';
-import { DATE_MISCHIEF } from './mischief-dates.js';
+import { DATE_MISCHIEF, SKEW_MISCHIEF } from './mischief-dates.js';
 import { END_MISCHIEF } from './mischief-ends.js';
 import { MEMBER_MISCHIEF } from './mischief-members.js';
 import { STATE_MISCHIEF } from './mischief-state.js';
@@ -260,6 +260,7 @@ export const MISCHIEF = {
   ...CLIENT_MISCHIEF,
   ...END_MISCHIEF,
   ...DATE_MISCHIEF,
+  ...SKEW_MISCHIEF,
 };
 
 /** The name of a kind of mischief. */

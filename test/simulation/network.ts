@@ -2,7 +2,7 @@
  * A simulated network: which process listens where, which ones can reach each other, and the faults of what they send (the connections themselves are in
  * connection.ts).
  */
-import type { Listener, Network, Random, Socket, SocketHandlers } from '../../protocol/env.js';
+import type { Listener, Meeting, Network, Random, Socket, SocketHandlers } from '../../protocol/env.js';
 import { Connection } from './connection.js';
 import type { Process, SimulatedTime } from './time.js';
 
@@ -32,6 +32,8 @@ export class SimulatedNetwork {
    */
   frameFaults: FrameFaults | null = null;
   readonly members = new Set<string>();
+  /** If true, nodes require a login of each connection made `asNobody`. All others count as having a certificate. */
+  hasCertificates = false;
   /** Called for every frame between members when it is sent. */
   tap: ((from: string, to: string, body: Buffer) => void) | null = null;
   /** Called for every frame between members with the time until it arrives, ms; null when it does not. */
@@ -59,7 +61,7 @@ export class SimulatedNetwork {
   /** The network for one process. */
   of(process: Process): Network {
     return {
-      connect: (address, handlers) => this.#connect(process, address, handlers),
+      connect: (address, handlers, meeting) => this.#connect(process, address, handlers, meeting),
       listen: (address, accept, done) => this.#listen(process, address, accept, done),
     };
   }
@@ -156,8 +158,9 @@ export class SimulatedNetwork {
     for (const connection of [...this.#connections]) end(connection);
   }
 
-  #connect(process: Process, address: string, handlers: SocketHandlers): Socket {
+  #connect(process: Process, address: string, handlers: SocketHandlers, meeting?: Meeting): Socket {
     const connection = new Connection(this, process, address, this.#ports++);
+    if (this.hasCertificates) connection.far.certified = meeting?.asNobody !== true;
     connection.near.handlers = handlers;
     this.#connections.add(connection);
     this.time.add(this.delay(), () => this.#arrive(connection, address, SYN_RETRY_MS), null);

@@ -8,6 +8,7 @@ import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import { decodeEntry } from '../../node/services/entry.js';
+import type { MachineLimits } from '../../node/services/machines.js';
 import { boot } from '../../node/startup/boot.js';
 import { type JoinOptions, join } from '../../node/startup/join.js';
 import { decodeHead } from '../../node/storage/checkpoint-head.js';
@@ -42,12 +43,18 @@ export interface SimulationOptions {
   readonly copies?: number;
   /** A member that has been silent for this long is replaced, ms. Default: 5 min. */
   readonly replace_ms?: number;
+  /** Interval between comparisons of each Raft group's replicas, ms. Default: 0 (only on demand). */
+  readonly compare_ms?: number;
+  /** If true, the test injects bugs, so replicas can stop or differ. Otherwise that fails the test. Default: false. */
+  readonly injectsBugs?: boolean;
   /** Rough duration of a call to a disk, ms. */
   readonly disk_ms?: number;
   /** Settings of the nodes' caches. Default: those of a real node. */
   readonly cache?: CacheSettings;
   /** Settings for files. Default: those of a real node. */
   readonly files?: FileSettings;
+  /** Lower limits for the state machines. Default: those of a real node. */
+  readonly limits?: MachineLimits;
   /** Returns the clock of a process that starts. Default: true time. */
   readonly clock?: () => Clock;
   /** Returns the error of a machine's wall clock, ms. Default: none. */
@@ -57,13 +64,16 @@ export interface SimulationOptions {
 /** Called when rows of a snapshot are sent. */
 type OnSnapshot = (from: string, to: string, group: string) => void;
 
-const CLUSTER = 'sim';
+export const CLUSTER = 'sim';
 /** The date at which every simulation begins, ms since 1970. */
 const BEGINNING = Date.UTC(2030, 0, 1);
 /** Default duration of a call to the disk, ms. */
 const DISK_MS = 0.2;
 /** A stop that takes longer than this becomes a kill, as in concord-node. */
 const STOP_MS_MAX = 4500;
+
+/** The events by which a node reports a bug that it has contained. */
+const BUG_EVENTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
 
 /** The nodes of a cluster, and the faults that they meet. */
 export class SimulatedNodes extends SimulatedWorld {
@@ -291,11 +301,13 @@ export class SimulatedNodes extends SimulatedWorld {
       shards: this.options.shards ?? 1,
       copies: this.options.copies ?? 3,
       replace_ms: this.options.replace_ms ?? 300_000,
+      compare_ms: this.options.compare_ms ?? 0,
       raft: { ...DEFAULT_RAFT_SETTINGS, ...this.options.raft, ...this.options.own?.[id] },
       segment_bytes: this.options.segment_bytes ?? 256 << 10,
       budgets: this.options.budgets ?? { memory_budget: 256 << 20, log_budget: 512 << 20 },
       ...(this.options.cache && { cache: this.options.cache }),
       ...(this.options.files && { files: this.options.files }),
+      ...(this.options.limits && { limits: this.options.limits }),
       version: '0',
       pid: 1,
     };
@@ -352,13 +364,18 @@ export class SimulatedNodes extends SimulatedWorld {
     const { entries } = this.machine(to);
     if (entries < ENTRIES_VERSION && stopsOlderRelease(message, entries))
       this.fail(new BrokenPromise(`${from} sends ${message.kind}, which ${to} refuses: it runs an older release`));
+    if (message.kind === 'digest') this.count('digest sent');
     if (message.kind !== 'snapshot_rows') return;
     this.count('rows of a snapshot sent');
     for (const action of this.#snapshots.splice(0)) action(from, to, message.group);
   }
 
   #told(id: string, what: string, facts: Readonly<Record<string, unknown>>): void {
-    if (what === 'role')
+    if (BUG_EVENTS.has(what) && !this.options.injectsBugs) {
+      const { err: cause, ...others } = facts;
+      const error = cause === undefined ? '' : ` ${cause}`;
+      this.fail(new BrokenPromise(`${id} reports "${what}": ${JSON.stringify(others)}${error}`, { cause }));
+    } else if (what === 'role')
       this.note(`${id} ${facts['group']} ${facts['role']} term ${facts['term']} leader ${facts['leader'] || '-'}`);
     else if (what === 'peer down') this.note(`${id} lost its link to ${facts['peer']}: ${facts['reason']}`);
     else if (what === 'member') {

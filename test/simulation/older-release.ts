@@ -12,7 +12,19 @@ const PREFIX_BYTES = 4;
  * Messages between members that need a later version of entries than the first. Answers are not listed, because the simulated member runs the present release,
  * and sends questions that an older one would not.
  */
-const SINCE: Readonly<Record<string, number>> = { room: 2, record: 2, clock_ask: 3, behind: 3, stopping: 3 };
+const SINCE: Readonly<Record<string, number>> = {
+  room: 2,
+  record: 2,
+  clock_ask: 3,
+  behind: 3,
+  stopping: 3,
+  replica_stopped: 4,
+  replica_state: 4,
+  rebuild_request: 4,
+  rebuild: 4,
+  skipped: 4,
+  digest: 4,
+};
 
 /** The network of a member that understands entries up to that version, or that once ran such a release. */
 export function asOlderRelease(network: Network, entries: number): Network {

@@ -16,6 +16,14 @@ import { CacheWork } from './cache-workload.js';
 import { drawChanges } from './changes.js';
 import { CheckpointWatch } from './checkpoint-watch.js';
 import { SimulatedCluster } from './cluster.js';
+import { BackupWork } from './features/backup-workload.js';
+import { BatchWork } from './features/batch-workload.js';
+import { FeatureContext } from './features/context.js';
+import { drawFeature, drawFeatureSwarm, isFeature } from './features/draw.js';
+import { checkIdle } from './features/idle-check.js';
+import { JobWork } from './features/job-workload.js';
+import { ScheduleWork } from './features/schedule-workload.js';
+import { UserWork } from './features/user-workload.js';
 import { FileWork } from './file-workload.js';
 import { LockWork } from './lock-workload.js';
 import { Nemesis } from './nemesis.js';
@@ -26,6 +34,7 @@ import { replay } from './shadow.js';
 import {
   Dice,
   drawCaches,
+  drawComparisons,
   drawDates,
   drawQueues,
   drawSwarm,
@@ -71,9 +80,13 @@ const CACHES_SALT = 0xcac4e;
 const WORK_SALT = 0x3063;
 const FILES_SALT = 0xf11e;
 const DATES_SALT = 0xda7e;
+const COMPARISONS_SALT = 0xd19e57;
+const FEATURE_SALT = 0xfea7;
+const FEATURE_SWARM_SALT = 0xfea75;
 
 /** The workloads of clients. */
 const WORK = { queue: QueueWork, locks: LockWork, caches: CacheWork, workers: WorkerWork, files: FileWork };
+const FEATURES = { jobs: JobWork, schedules: ScheduleWork, batches: BatchWork, users: UserWork, backups: BackupWork };
 
 /** The result of a run. */
 export interface Run {
@@ -112,12 +125,13 @@ export function swarmOf(seed: number, work?: WorkName): Swarm {
   const dice = (salt: number) => new Dice(seededRandom(seed ^ salt));
   const drawn = drawSwarm(dice(SWARM_SALT));
   const swarm = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCaches(dice(CACHES_SALT)) };
-  const workload = work ?? drawWork(dice(WORK_SALT), drawn.workload);
+  const workload = work ?? drawFeature(dice(FEATURE_SALT)) ?? drawWork(dice(WORK_SALT), drawn.workload);
   const harm = workload === 'caches' && harmToCaches(drawn);
   // So short that unneeded chunks are removed while other files are being put.
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).one([5000, 20_000, 3_600_000]) } };
   const changed = drawChanges(dice(CHANGES_SALT), { ...swarm, workload, ...harm, ...files });
-  return drawDates(dice(DATES_SALT), changed);
+  const dated = drawDates(dice(DATES_SALT), { ...changed, compare_ms: drawComparisons(dice(COMPARISONS_SALT)) });
+  return isFeature(workload) ? drawFeatureSwarm(dice(FEATURE_SWARM_SALT), dated) : dated;
 }
 
 /** Plays a seed to its end. `look` gets the cluster before anything has happened. @throws Broken */
@@ -128,6 +142,7 @@ export async function explore(
 ): Promise<Run> {
   const swarm = swarmOf(seed, work);
   const cluster = new SimulatedCluster(seed, swarm);
+  if (swarm.skew_ms !== undefined) cluster.machine(swarm.astray).wrong_ms = swarm.skew_ms;
   look(cluster);
   try {
     return await new Story(seed, cluster, swarm).play();
@@ -152,9 +167,12 @@ class Story {
     this.#swarm = swarm;
     this.#dice = new Dice(cluster.random);
     const dice = this.#dice;
-    this.#work = new WORK[swarm.workload](cluster, swarm, dice);
+    const { workload } = swarm;
+    this.#work = isFeature(workload)
+      ? new FEATURES[workload](new FeatureContext(cluster, swarm, dice), swarm)
+      : new WORK[workload](cluster, swarm, dice);
     this.#workload = new Workload(cluster, swarm, dice, this.#work);
-    this.#limits = limitsFor(swarm.files ?? FILE_SETTINGS);
+    this.#limits = { ...limitsFor(swarm.files ?? FILE_SETTINGS), ...swarm.limits };
     const entries = (...which: Parameters<typeof cluster.judge.entries>) => cluster.judge.entries(...which);
     const checkpoints = new CheckpointWatch(cluster.groups, entries, this.#limits);
     cluster.written = (id, head, state) => {
@@ -169,13 +187,14 @@ class Story {
     cluster.network.delay_ms = NEAR;
     cluster.start(...cluster.ids);
     await this.#agree(() => cluster.ids, 'are bootstrapped');
+    await this.#workload.prepare(HEALED_MS_MAX);
     const proves = await this.#safety();
     const { asked: commands, succeeded } = this.#work.calls;
     await this.#liveness();
     await this.#recovery();
     const { faults, time, trace } = cluster;
     this.#checkShadows();
-    this.#work.check();
+    await this.#work.check();
     cluster.note(`${succeeded} of ${commands} commands succeeded`);
     const simulated_ms = time.now();
     return {
@@ -273,6 +292,10 @@ class Story {
     await this.#misdirect();
     await this.#sleep(living);
     await cluster.result(this.#workload.drain(HEALED_MS_MAX));
+    if (isFeature(this.#swarm.workload)) {
+      await this.#workload.silence();
+      await checkIdle(cluster);
+    }
     await this.#agree(living, 'agree');
     // A node that was removed is down, and need not remove old log any more.
     const tidiers = () =>

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { FAILED_SEEDS } from './failed-seeds.js';
 import { type Outcome, playSeeds } from './pool.js';
 import { explore, swarmOf } from './scenario.js';
-import type { WorkName } from './swarm.js';
+import { type FeatureName, WORK_NAMES, type WorkName } from './swarm.js';
 
 /** Time limit for all seeds, on a machine that is busy with other work. */
 const LIMIT_MS = 900_000;
@@ -13,7 +13,13 @@ const LIMIT_MS = 900_000;
 const VOID_FEW = 4;
 
 /** A seed of each kind of work, on 3 or 4 nodes: those that take the least time. */
-const FIRST_SEEDS: Readonly<Record<WorkName, number>> = { queue: 12, locks: 10, caches: 16, workers: 14, files: 21 };
+const FIRST_SEEDS: Readonly<Record<Exclude<WorkName, FeatureName>, number>> = {
+  queue: 12,
+  locks: 10,
+  caches: 16,
+  workers: 14,
+  files: 21,
+};
 const PLAYED_TWICE: readonly WorkName[] = ['queue', 'locks'];
 const MORE_SEEDS = Array.from({ length: 198 }, (_, i) => i + 1);
 
@@ -47,9 +53,13 @@ describe('a simulated cluster', function () {
   });
 
   for (const { title, seeds, work } of [
-    { title: `${MORE_SEEDS.length} seeds`, seeds: MORE_SEEDS },
-    { title: 'all seeds that ever failed', seeds: failed() },
-    { title: 'all that failed with caches alone', seeds: failed('caches'), work: 'caches' as const },
+    { title: `${MORE_SEEDS.length} seeds`, seeds: MORE_SEEDS, work: undefined },
+    { title: 'all seeds that ever failed', seeds: failed(), work: undefined },
+    ...WORK_NAMES.filter((work) => failed(work).length > 0).map((work) => ({
+      title: `all seeds that failed with ${work}`,
+      seeds: failed(work),
+      work,
+    })),
   ])
     it(`keeps its promises in ${title} @long`, async () => {
       const outcomes: Outcome[] = [];

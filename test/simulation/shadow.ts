@@ -33,6 +33,7 @@ const FIRST_APPLICATION_KIND = 16;
 const ENQUEUE = OPERATIONS['queue.enqueue'].number;
 const TAKE = OPERATIONS['queue.take'].number;
 const SIZE = OPERATIONS['queue.size'].number;
+const PURGE = OPERATIONS['queue.purge'].number;
 const VOID = OPERATIONS['lane.void'].number;
 const CONFIRM = OPERATIONS['lane.confirm'].number;
 
@@ -63,13 +64,15 @@ export function replay(
       semaphores.applied(entry, at, applied);
     };
   } else {
-    machine = shardMachine(group, tables);
+    machine = shardMachine(group, tables, limits);
     const messages = new MessageWatch(tables, machine, (queue) => placeOfQueue(queue, shards).group === group);
     look = messages.applied;
     end = () => messages.end();
   }
   const rebuilt = new Rebuilt(machine, () => {
-    return group === COORDINATION ? coordinationMachine(undefined, limits).machine : shardMachine(group);
+    return group === COORDINATION
+      ? coordinationMachine(undefined, limits).machine
+      : shardMachine(group, undefined, limits);
   });
   for (const { entry, at, made } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
@@ -109,6 +112,8 @@ class MessageWatch {
   readonly #waiters: Waiters;
   /** Ids of messages, by queue. */
   readonly #enqueued = new Map<string, Set<number>>();
+  /** Queues whose messages cannot be counted. Workloads that purge a queue never use `queue.take` on it. */
+  readonly #purged = new Set<string>();
   /** Messages of two queues may have the same id, but not the same body. */
   readonly #holders = new Map<string, Holder>();
 
@@ -126,6 +131,7 @@ class MessageWatch {
     this.#confirm(command);
     this.#giveBack((one) => ended.includes(one.session) || (isVoid && one.session === session && one.lane === lane));
     if (operation === ENQUEUE && outcome?.form === 'result') this.#enqueue(name, Number(decode(outcome.bytes)));
+    if (operation === PURGE && outcome?.form === 'result') this.#purged.add(name);
     if (operation === TAKE) this.#give(outcome, { session, lane, waited: false, confirmed: false });
     for (const one of settled)
       this.#give(one.outcome, { session: one.session, lane: one.lane, waited: true, confirmed: false });
@@ -138,6 +144,7 @@ class MessageWatch {
   end(): void {
     let [enqueued, left] = [0, 0];
     for (const [queue, ids] of this.#enqueued) {
+      if (this.#purged.has(queue)) continue;
       const size = this.#machine.read(SIZE, encode([]), queue);
       enqueued += ids.size;
       left += size.form === 'result' ? Number(decode(size.bytes)) : Number.NaN;

@@ -25,7 +25,7 @@ export class SoftwareFaults {
 
   /** Two shards, all groups led by n1. */
   static async start(options: SimulationOptions = {}): Promise<SoftwareFaults> {
-    const cluster = await running({ shards: 2, ...options });
+    const cluster = await running({ shards: 2, injectsBugs: true, ...options });
     await lead(cluster, 'n1', 's1');
     return new SoftwareFaults(cluster, await cluster.result(cluster.client('app')));
   }

@@ -3,6 +3,7 @@ import type { CacheSettings } from '../../node/cache/settings.js';
 import type { Budgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
+import type { MachineLimits } from '../../node/services/machines.js';
 import type { Random } from '../../protocol/env.js';
 import type { Changes } from './changes.js';
 import { DAMAGE, EARLY, LATER, type MischiefName } from './mischief.js';
@@ -21,7 +22,11 @@ const RUNS_PER_S_MIN = 150;
 /** The greatest share of frames between members that are lost, doubled or overtaken. */
 const FRAME_FAULT_MAX = 0.3;
 
-export const WORK_NAMES = ['queue', 'locks', 'caches', 'workers', 'files'] as const;
+/** The workloads in features/. */
+export const FEATURE_NAMES = ['jobs', 'schedules', 'batches', 'users', 'backups'] as const;
+export type FeatureName = (typeof FEATURE_NAMES)[number];
+
+export const WORK_NAMES = ['queue', 'locks', 'caches', 'workers', 'files', ...FEATURE_NAMES] as const;
 export type WorkName = (typeof WORK_NAMES)[number];
 
 /** All properties of a seed, drawn before it begins. */
@@ -60,6 +65,12 @@ export interface Swarm extends Changes, DateSwarm {
   readonly caches: CacheSwarm;
   /** How long nodes keep chunks that belong to no file. */
   readonly files?: FileSettings;
+  /** Interval between comparisons of each Raft group's replicas, ms; 0: never. */
+  readonly compare_ms?: number;
+  /** Lower limits for the state machines. */
+  readonly limits?: MachineLimits;
+  /** The error with which the clock of `astray` begins, ms. Default: as for the other nodes. */
+  readonly skew_ms?: number;
 }
 
 /** The clocks of a seed. */
@@ -257,6 +268,14 @@ export function drawDates(dice: Dice, swarm: Omit<Swarm, keyof DateSwarm>): Swar
     wrong_ms: () => (dice.chance() - 0.5) * TRUE_MS,
     mischief: new Set(mischief).size < 2 || !dice.happens(DATING) ? mischief : [...mischief, ...more],
   };
+}
+
+/** The share of seeds that compare replicas. In the others, no digest entry hides that an idle leader misses a timer. */
+const COMPARING = 0.6;
+
+/** Draws the interval between comparisons of replicas, ms, from a source of its own. */
+export function drawComparisons(dice: Dice): number {
+  return dice.happens(COMPARING) ? dice.one([2000, 5000, 10_000]) : 0;
 }
 
 function drawLocks(dice: Dice): LockSwarm {

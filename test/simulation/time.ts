@@ -138,6 +138,11 @@ export class SimulatedTime {
     return this.#now;
   }
 
+  /** When the next event is due, or Infinity. */
+  get next(): number {
+    return this.#heap[0]?.due ?? Number.POSITIVE_INFINITY;
+  }
+
   process(name: string, promises = false, clock = TRUE_CLOCK): Process {
     return new Process(this, name, promises, clock);
   }

@@ -1,6 +1,7 @@
 /** Runs the clients of a simulated cluster, whatever their work is: they connect, do things at random times, are paused, killed and replaced. */
 import type { Node } from '../../node/node.js';
 import type { Cluster, Member } from '../../protocol/client/types.js';
+import type { Identity } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Calls } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -12,6 +13,10 @@ export interface Work {
   readonly calls: Calls;
   /** Most things that a client does at the same time. Beyond that it waits. */
   readonly atOnce_max: number;
+  /** Configures the cluster before any fault begins. The client stays connected, and no fault is aimed at it. */
+  prepare?(client: Cluster): Promise<void>;
+  /** Chooses the user as whom a new client logs in. By default a client has a node's certificate. */
+  identityOf?(client: string): Identity;
   /** Lets a client do something. Resolves when it is done. @throws BrokenPromise */
   act(client: Cluster): Promise<unknown>;
   /** Lets a client do something with patience, because it is going to be paused in the middle. */
@@ -22,13 +27,13 @@ export interface Work {
   /** Kills the process of a client, if it is alive. Set by the code that runs the clients. */
   kill?: (client: Cluster) => void;
   /** A node has done something. */
-  looked?(node: Node): void;
+  looked?(node: Node, id: string): void;
   /** Runs one ordinary command. Returns 'ok' or the code of the error. */
   serve(client: Cluster, timeout_ms: number): Promise<string>;
   /** Removes everything that clients have left in the cluster. @throws BrokenPromise */
   drain(client: Cluster, timeout_ms: number): Promise<void>;
   /** Checks that all answers together make sense. @throws BrokenPromise */
-  check(): void;
+  check(): void | Promise<void>;
 }
 
 /** Mean time between two commands of all clients together, ms. */
@@ -45,6 +50,11 @@ const KILLED = 0.002;
 const STALLS = 0.2;
 /** How often a client asks a leader to transfer its leadership. */
 const TRANSFERS = 0.005;
+
+/** The name of the client that runs `Work.prepare`. */
+const PREPARER = 'admin';
+/** Within this time the session of a killed client has ended in every group, ms. */
+const SESSIONS_END_MS = 12_000;
 
 export class Workload {
   readonly #cluster: SimulatedCluster;
@@ -68,7 +78,7 @@ export class Workload {
     work.kill = (client) => {
       if (this.#living.has(client.clientId)) this.#kill(client);
     };
-    cluster.looked = (node) => this.#look(node);
+    cluster.looked = (node, id) => this.#look(node, id);
     cluster.clientMoved = (name) => {
       const client = this.#connected.get(name);
       if (client !== undefined) work.moved?.(client);
@@ -84,6 +94,21 @@ export class Workload {
   get underWay(): number {
     if (this.#failure !== null) throw this.#failure;
     return [...this.#living.values()].reduce((sum, calls) => sum + calls, 0);
+  }
+
+  async prepare(timeout_ms: number): Promise<void> {
+    if (this.#work.prepare === undefined) return;
+    const cluster = this.#cluster;
+    await cluster.result(this.#work.prepare(await cluster.result(cluster.client(PREPARER, { timeout_ms }))));
+  }
+
+  /** Kills all clients, and waits until their sessions have ended. Afterwards the nodes receive no client traffic. */
+  async silence(): Promise<void> {
+    const cluster = this.#cluster;
+    const names = [...this.#connected.keys(), ...(this.#work.prepare === undefined ? [] : [PREPARER])];
+    this.#connected.clear();
+    for (const name of names) cluster.killClient(name);
+    await cluster.pass(SESSIONS_END_MS);
   }
 
   start(): void {
@@ -172,7 +197,7 @@ export class Workload {
   async #connect(name: string, ttl_ms: number): Promise<Cluster | null> {
     while (!this.#stopped) {
       try {
-        return await this.#cluster.client(name, { timeout_ms: CONNECT_MS, ttl_ms });
+        return await this.#cluster.client(name, { timeout_ms: CONNECT_MS, ttl_ms }, this.#work.identityOf?.(name));
       } catch (error) {
         if (!(error instanceof ConcordError)) throw error;
       }
@@ -211,8 +236,8 @@ export class Workload {
   }
 
   // A session must not end while its client is still sure of it.
-  #look(node: Node): void {
-    this.#work.looked?.(node);
+  #look(node: Node, nodeId: string): void {
+    this.#work.looked?.(node, nodeId);
     const { coordination, sessions } = node.groups;
     if (coordination.applied <= this.#lookedAt) return;
     this.#lookedAt = coordination.applied;

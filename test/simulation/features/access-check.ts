@@ -1,0 +1,51 @@
+/**
+ * Checks permissions. Each node checks a request against its own replica of `c`, so a change has taken effect once the
+ * nodes have applied it. While a change is in flight, either the old or the new permissions can decide.
+ */
+import type { Right } from '../../../protocol/rights.js';
+import { BrokenPromise } from '../promise.js';
+
+/** The permissions of a user from one entry of `c` on. */
+export interface Grant {
+  readonly index: number;
+  /** Without wildcards. Null if the user was removed. */
+  readonly rights: readonly Right[] | null;
+}
+
+/** A request of a user that has ended. */
+export interface Attempt {
+  readonly what: string;
+  readonly need: Right;
+  /** 'ok', or the error code. */
+  readonly code: string;
+  /** An index of `c` that every node that could serve the request had applied before the request began. */
+  readonly from: number;
+  /** The same as `from`, but before the client connected. After a failed login the library fails all further calls. */
+  readonly connectedFrom: number;
+  /** The commit index of `c` when the request ended. */
+  readonly to: number;
+}
+
+/** `grants`: in log order. Returns true if the permissions left only one correct outcome. @throws BrokenPromise */
+export function checkAttempt(grants: readonly Grant[], attempt: Attempt): boolean {
+  const { what, need, code, to } = attempt;
+  const from = code === 'LOGIN_FAILED' ? attempt.connectedFrom : attempt.from;
+  const possible = [
+    grants.findLast(({ index }) => index <= from)?.rights ?? null,
+    ...grants.filter(({ index }) => index > from && index <= to).map(({ rights }) => rights),
+  ];
+  const verdicts = new Set(possible.map((rights) => verdictOn(need, rights)));
+  if (!['ok', 'FORBIDDEN', 'LOGIN_FAILED'].includes(code)) return false;
+  if (!verdicts.has(code))
+    throw new BrokenPromise(
+      `Permissions: ${what} ended in ${code}, expected ${[...verdicts].join(' or ')} (entries ${from} to ${to} of c)`,
+    );
+  return verdicts.size === 1;
+}
+
+function verdictOn(need: Right, rights: Grant['rights']): string {
+  if (rights === null) return 'LOGIN_FAILED';
+  const covers = ({ level, kind, names }: Right) =>
+    kind === need.kind && names === need.names && (level === 'write' || level === need.level);
+  return rights.some(covers) ? 'ok' : 'FORBIDDEN';
+}

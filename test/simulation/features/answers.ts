@@ -1,0 +1,82 @@
+/** Replays the committed log of a group and lists its successful commands, as the reference for the feature checks. */
+import { decodeEntry } from '../../../node/services/entry.js';
+import type { GroupMachine } from '../../../node/services/group-machine.js';
+import type { Outcome } from '../../../node/services/machine.js';
+import { coordinationMachine, type MachineLimits, shardMachine } from '../../../node/services/machines.js';
+import { decode } from '../../../protocol/codec.js';
+import type { Envelope } from '../../../protocol/envelope.js';
+import { COORDINATION } from '../../../protocol/groups.js';
+import { type ArgumentOf, type OperationName, operationOf, type ResultOf } from '../../../protocol/operations.js';
+import type { CommittedEntry } from '../shadow.js';
+
+/** Entries of lower kinds belong to the Raft core. */
+const FIRST_APPLICATION_KIND = 16;
+
+/** The position and the times of a log entry. */
+export interface LogPoint {
+  readonly index: number;
+  /** Cluster time, ms. */
+  readonly time: number;
+  /** The Raft group's date, ms. */
+  readonly date: number;
+  /** The true date at which the leader created the entry, ms since 1970; undefined if that was not observed. */
+  readonly made: number | undefined;
+}
+
+/** A command that succeeded. `at` is the entry that produced its result: for a wait, the entry that ended it. */
+export type Answer = {
+  [N in OperationName]: {
+    readonly operation: N;
+    /** The queue or key. */
+    readonly name: string;
+    readonly argument: ArgumentOf<N>;
+    readonly result: ResultOf<N>;
+    readonly at: LogPoint;
+  };
+}[OperationName];
+
+/** Called after each entry with the commands that succeeded in it. */
+export type Visitor = (at: LogPoint, answers: readonly Answer[], machine: GroupMachine) => void;
+
+/** Returns each successful command once, in log order, however often it was retried. */
+export function replayAnswers(
+  group: string,
+  entries: readonly CommittedEntry[],
+  limits: MachineLimits,
+  visit?: Visitor,
+): Answer[] {
+  const machine =
+    group === COORDINATION ? coordinationMachine(undefined, limits).machine : shardMachine(group, undefined, limits);
+  const commands = new Map<string, Envelope>();
+  const answered = new Set<string>();
+  const all: Answer[] = [];
+  for (const { entry, at: position, made } of entries) {
+    if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
+    const applied = machine.applyEntry(entry, position);
+    const at = { index: position.index, time: position.time, date: machine.dates.at(position.time), made };
+    const decoded = decodeEntry(entry);
+    const own = `${applied.session}/${applied.lane}`;
+    // A `lane.void` reuses the sequence number of the command that it cancels, and can return that command's result.
+    if (decoded !== undefined && 'envelope' in decoded && !(commands.has(own) && isVoid(decoded.envelope)))
+      commands.set(own, decoded.envelope);
+    const answers: Answer[] = [];
+    for (const { session, lane, outcome } of [applied, ...applied.settled]) {
+      const key = `${session}/${lane}`;
+      const command = commands.get(key);
+      if (command === undefined || outcome?.form !== 'result' || answered.has(key)) continue;
+      answered.add(key);
+      answers.push(answerOf(command, outcome, at));
+    }
+    visit?.(at, answers, machine);
+    all.push(...answers);
+  }
+  return all;
+}
+
+function isVoid({ operation }: Envelope): boolean {
+  return operationOf(operation)?.name === 'lane.void';
+}
+
+function answerOf({ operation, name, body }: Envelope, { bytes }: Outcome & { form: 'result' }, at: LogPoint): Answer {
+  return { operation: operationOf(operation)?.name, name, argument: decode(body), result: decode(bytes), at } as Answer;
+}

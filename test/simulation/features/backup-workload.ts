@@ -1,0 +1,192 @@
+/** Clients that write to every shard and take backups during faults. At the end, backups are restored and compared. */
+import { BackupWriter, KIND } from '../../../protocol/backup.js';
+import type { Cluster } from '../../../protocol/client/types.js';
+import { decode, encode } from '../../../protocol/codec.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { COORDINATION } from '../../../protocol/groups.js';
+import type { Calls } from '../calls.js';
+import { FAIR } from '../fair.js';
+import { BrokenPromise } from '../promise.js';
+import type { Work } from '../workload.js';
+import { checkPrefix } from './backup-check.js';
+import { type FeatureContext, PATIENT_MS } from './context.js';
+import { RestoredCluster } from './restored-cluster.js';
+
+/** These are in different shards, if there are as many. */
+const QUEUES = ['default', 'd', 'b', 'e'] as const;
+const SETTINGS = { rate: 7, keep_ms: 60_000, concurrency: 3 };
+const LOCK = 'guard';
+const KEY_PREFIX = 'write:';
+/** INVALID: the node has restarted or has waited too long for the next request, and has dropped the backup. */
+const BACKUP_ERRORS: ReadonlySet<string> = new Set([...FAIR, 'INVALID']);
+
+interface Backup {
+  readonly bytes: Buffer;
+  /** The writes that were acknowledged before it began. */
+  readonly acknowledged: ReadonlySet<number>;
+}
+
+export class BackupWork implements Work {
+  readonly calls: Calls;
+  readonly atOnce_max = 16;
+  readonly #context: FeatureContext;
+  readonly #acknowledged = new Set<number>();
+  readonly #backups: Backup[] = [];
+  /** The fencing tokens of the original cluster, oldest first. */
+  readonly #fences: string[] = [];
+  #writes = 0;
+
+  constructor(context: FeatureContext) {
+    this.#context = context;
+    this.calls = context.calls;
+  }
+
+  async prepare(client: Cluster): Promise<void> {
+    await client.queue('configured').settings(SETTINGS);
+    await client.queue('configured').schedule('nightly', 0, { cron: '0 3 * * *' });
+    await client.command('user.set', ['ann', [['read', 'all', '']], 0, null, 0]);
+    await this.#writeFenced(client);
+  }
+
+  act(client: Cluster): Promise<unknown> {
+    const choice = this.#context.dice.chance();
+    if (choice < 0.005) return this.#backUp(client);
+    return choice < 0.05 ? this.#writeFenced(client) : this.#write(client);
+  }
+
+  actPatiently(client: Cluster): Promise<string> {
+    return this.#write(client, PATIENT_MS);
+  }
+
+  serve(client: Cluster, timeout_ms: number): Promise<string> {
+    return this.#write(client, timeout_ms);
+  }
+
+  /** A healthy cluster must complete a backup. */
+  async drain(client: Cluster, timeout_ms: number): Promise<void> {
+    const { time } = this.#context.cluster;
+    const end = time.now() + timeout_ms;
+    while (this.#backups.length === 0) {
+      if (time.now() > end) throw new BrokenPromise('Backup: a healthy cluster does not complete a backup');
+      await this.#backUp(client);
+      await this.#context.pause(1000);
+    }
+  }
+
+  async check(): Promise<void> {
+    const { cluster, dice } = this.#context;
+    const backup = this.#backups[dice.below(this.#backups.length)];
+    if (backup === undefined) return;
+    const restored = await RestoredCluster.from(cluster, backup.bytes);
+    await restored.until(() => restored.groups.every((group) => restored.leaders(group).length > 0), 10_000);
+    const client = await restored.result(restored.client('auditor'));
+    await restored.result(this.#checkWrites(client, backup));
+    await restored.result(checkConfiguration(client));
+    await restored.result(this.#checkFences(client));
+    this.#context.exercised('restored backup');
+  }
+
+  async #write(client: Cluster, timeout_ms?: number, fenced?: { readonly fence: string }): Promise<string> {
+    const context = this.#context;
+    const value = this.#writes++;
+    const queue = context.dice.happens(0.8) ? context.dice.one(QUEUES) : undefined;
+    const write = (options: { readonly timeout_ms: number }): Promise<unknown> =>
+      queue === undefined
+        ? client.cache().set(`${KEY_PREFIX}${value}`, value, { ...options, ...fenced, durability: 'quorum' })
+        : client.queue(queue).enqueue(value, { ...options, ...fenced });
+    const terms = { timeout_ms, allowed: fenced === undefined ? [] : ['FENCED'] };
+    const { code } = await context.call(client, `write ${value} to ${queue ?? 'a key'}`, write, terms);
+    if (code === 'ok') this.#acknowledged.add(value);
+    return code;
+  }
+
+  async #writeFenced(client: Cluster): Promise<void> {
+    const { value: lock } = await this.#context.call(
+      client,
+      `acquire ${LOCK}`,
+      (options) => client.lock(LOCK).acquire({ ...options, wait_ms: 0, hold_ms: 500 }),
+      { allowed: ['WOULD_BLOCK', 'LOCK_LOST'] },
+    );
+    if (lock === undefined) return;
+    this.#fences.push(lock.fence);
+    await this.#write(client, undefined, { fence: lock.fence });
+  }
+
+  /** Makes the requests of `concord backup`, which cannot run on simulated time itself. */
+  async #backUp(client: Cluster): Promise<void> {
+    const { cluster } = this.#context;
+    const acknowledged = new Set(this.#acknowledged);
+    const writer = new BackupWriter();
+    const shards = cluster.groups.filter((group) => group !== COORDINATION);
+    const pieces = [writer.begin('concord', shards.length)];
+    try {
+      for (const group of [...shards, COORDINATION]) {
+        const leader = client.leaderOf(group);
+        const { node, value } = await client.admin('backup', { group }, leader === '' ? {} : { node: leader });
+        const { reading, head } = value as { readonly reading: number; readonly head: Buffer };
+        pieces.push(writer.add(KIND.group, encode([group, head])));
+        for (;;) {
+          const { rows } = (await client.admin('backup', { reading }, { node })).value as { readonly rows: Buffer };
+          if (rows.length === 0) break;
+          pieces.push(writer.add(KIND.rows, rows));
+        }
+      }
+    } catch (error) {
+      if (!(error instanceof ConcordError)) throw error;
+      if (!BACKUP_ERRORS.has(error.code) && error.code !== 'UNKNOWN_NODE')
+        throw new BrokenPromise(`Backup: ${client.clientId} gets ${error.code}: ${error.message}`);
+      return cluster.note(`the backup of ${client.clientId} fails with ${error.code}`);
+    }
+    cluster.note(`${client.clientId} has a backup with at least ${acknowledged.size} writes`);
+    this.#backups.push({ bytes: Buffer.concat([...pieces, writer.end()]), acknowledged });
+  }
+
+  async #checkWrites(client: Cluster, { acknowledged }: Backup): Promise<void> {
+    const context = this.#context;
+    const restored: (readonly [name: string, write: number])[] = [];
+    for (const queue of QUEUES)
+      for (let page = await client.queue<number>(queue).peek({ n: 1000 }); page.length > 0; ) {
+        restored.push(...page.map(({ body }) => [queue, body] as const));
+        page = await client.queue<number>(queue).peek({ n: 1000, after: page.at(-1) as (typeof page)[number] });
+      }
+    for await (const key of client.cache().keys(KEY_PREFIX))
+      restored.push([key, Number(await client.cache().get(key))]);
+    for (const group of context.cluster.groups.slice(1)) {
+      const logged = context.answers(group).flatMap(({ operation, name, argument }) => {
+        const isWrite = operation === 'queue.enqueue' || (operation === 'line.write' && name.startsWith(KEY_PREFIX));
+        return isWrite && argument[0] !== null ? [Number(decode(argument[0]))] : [];
+      });
+      const here = restored.filter(([name]) => context.groupOf(name) === group).map(([, write]) => write);
+      checkPrefix(group, logged, acknowledged, here);
+    }
+  }
+
+  /** The newest token is the hardest to reject: the original cluster can have issued it after the backup. */
+  async #checkFences(client: Cluster): Promise<void> {
+    for (const fence of [...this.#fences.slice(0, 1), ...this.#fences.slice(-1)])
+      for (const queue of QUEUES) {
+        const code = await client
+          .queue(queue)
+          .enqueue(0, { fence })
+          .then(
+            () => 'ok',
+            (error: ConcordError) => error.code,
+          );
+        if (code !== 'FENCED')
+          throw new BrokenPromise(`Backup: a write with the old token ${fence} ends in ${code}, expected FENCED`);
+        this.#context.exercised('fencing token from before a restore');
+      }
+    const { fence } = await client.lock(LOCK).acquire();
+    for (const queue of QUEUES) await client.queue(queue).enqueue(0, { fence });
+  }
+}
+
+/** Checks that what `prepare` created is restored. @throws BrokenPromise */
+async function checkConfiguration(client: Cluster): Promise<void> {
+  const { rate, keep_ms, concurrency } = await client.queue('configured').settings();
+  const schedules = (await client.queue('configured').schedules()).map(({ name }) => name);
+  const users = ((await client.read('user.list', ['', 10])).value as [string][]).map(([name]) => name);
+  const found = JSON.stringify([{ rate, keep_ms, concurrency }, schedules, users]);
+  const expected = JSON.stringify([SETTINGS, ['nightly'], ['ann']]);
+  if (found !== expected) throw new BrokenPromise(`Backup: the restored cluster has ${found}, expected ${expected}`);
+}

@@ -1,0 +1,83 @@
+/** Clients that enqueue many messages in one step, which the library batches, into a queue that is often nearly full. */
+import type { Cluster } from '../../../protocol/client/types.js';
+import { decode } from '../../../protocol/codec.js';
+import type { Calls } from '../calls.js';
+import type { Work } from '../workload.js';
+import { checkEnqueues, type Enqueue } from './batch-check.js';
+import { type FeatureContext, PATIENT_MS } from './context.js';
+
+const QUEUE = 'batched';
+const STEP_CALLS_MAX = 12;
+/** A batched call has no options, so the client's default timeout applies. That is at most this long, ms. */
+const DEFAULT_TIMEOUT_MS_MAX = 3000;
+
+export class BatchWork implements Work {
+  readonly calls: Calls;
+  readonly atOnce_max = 4;
+  readonly #context: FeatureContext;
+  readonly #enqueues: Enqueue[] = [];
+
+  constructor(context: FeatureContext) {
+    this.#context = context;
+    this.calls = context.calls;
+  }
+
+  act(client: Cluster): Promise<unknown> {
+    const { dice } = this.#context;
+    return dice.happens(0.4) ? this.#step(client) : this.#makeRoom(client, 1 + dice.below(STEP_CALLS_MAX / 2));
+  }
+
+  actPatiently(client: Cluster): Promise<string> {
+    return this.#enqueue(client, PATIENT_MS);
+  }
+
+  async serve(client: Cluster, timeout_ms: number): Promise<string> {
+    const code = await this.#enqueue(client, timeout_ms);
+    return code === 'QUEUE_FULL' ? 'ok' : code;
+  }
+
+  async drain(client: Cluster): Promise<void> {
+    await client.queue(QUEUE).purge();
+  }
+
+  check(): void {
+    const context = this.#context;
+    const stored: (readonly [body: number, id: number])[] = [];
+    for (const { operation, name, argument, result } of context.answers(context.groupOf(QUEUE))) {
+      if (name !== QUEUE) continue;
+      if (operation === 'queue.enqueue') stored.push([Number(decode(argument[0])), result]);
+      if (operation !== 'queue.produce') continue;
+      for (const [i, [body]] of argument[0].entries()) stored.push([Number(decode(body)), result[i]?.[0] ?? 0]);
+      context.exercised('batch of enqueues');
+    }
+    checkEnqueues(this.#enqueues, stored);
+  }
+
+  async #step(client: Cluster): Promise<void> {
+    const { dice } = this.#context;
+    // A call with options is sent by itself, between two batches.
+    const enqueue = () => this.#enqueue(client, dice.happens(0.15) ? DEFAULT_TIMEOUT_MS_MAX : undefined);
+    const codes = await Promise.all(Array.from({ length: 2 + dice.below(STEP_CALLS_MAX - 1) }, enqueue));
+    if (codes.includes('ok') && codes.includes('QUEUE_FULL')) this.#context.exercised('batch at a nearly full queue');
+  }
+
+  /** Without `timeout_ms`, the call can be batched. */
+  async #enqueue(client: Cluster, timeout_ms: number | undefined): Promise<string> {
+    const call: Enqueue = { client: client.clientId, body: this.#enqueues.length, outcome: 'unknown' };
+    this.#enqueues.push(call);
+    const { code, isRejected, value } = await this.#context.call(
+      client,
+      `enqueue ${call.body}`,
+      (options) => client.queue(QUEUE).enqueue(call.body, timeout_ms === undefined ? undefined : options),
+      { timeout_ms: timeout_ms ?? DEFAULT_TIMEOUT_MS_MAX, allowed: ['QUEUE_FULL'] },
+    );
+    call.outcome = value ?? (isRejected ? 'rejected' : 'unknown');
+    return code;
+  }
+
+  #makeRoom(client: Cluster, n: number): Promise<unknown> {
+    return this.#context.call(client, `take ${n} messages`, (options) =>
+      client.command('queue.consume', [n, 0, 0, true], { ...options, queue: QUEUE }),
+    );
+  }
+}

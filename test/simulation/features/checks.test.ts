@@ -1,0 +1,170 @@
+/** Each feature check accepts a correct history and rejects one that breaks its guarantee. */
+import { expect } from 'chai';
+import type { JobNews } from '../../../protocol/client/types.js';
+import { encode } from '../../../protocol/codec.js';
+import type { Right } from '../../../protocol/rights.js';
+import { ACKED } from '../../../protocol/services/queues.js';
+import { checkAttempt } from './access-check.js';
+import type { Answer, LogPoint } from './answers.js';
+import { checkPrefix } from './backup-check.js';
+import { checkEnqueues, type Enqueue } from './batch-check.js';
+import { EventLog } from './event-check.js';
+import { checkGroups } from './group-check.js';
+import { checkRate } from './rate-check.js';
+import { ScheduleCheck, type Timing } from './schedule-check.js';
+
+/** An entry whose index, cluster time, date and true date are all `ms`. */
+const point = (ms: number): LogPoint => ({ index: ms, time: ms, date: ms, made: ms });
+const answer = (ms: number, operation: Answer['operation'], argument: unknown, result: unknown) =>
+  ({ operation, name: 'q', argument, result, at: point(ms) }) as Answer;
+const deliver = (ms: number, ...ids: number[]) =>
+  answer(
+    ms,
+    'queue.consume',
+    [],
+    ids.map((id) => [id, encode(0), 1, 0]),
+  );
+const finish = (ms: number, id: number, how: number = ACKED.done) =>
+  answer(ms, 'queue.finish', [id, 1, encode(`result ${id}`)], [how, 1]);
+
+describe('the check of rate limits', () => {
+  const limit = answer(1, 'queue.rate', [10], 10);
+
+  it('accepts a burst of a tenth of a second plus one, followed by an even pace', () => {
+    expect(checkRate([limit, deliver(1000, 1, 2), deliver(1100, 3), deliver(1200, 4)])).to.equal(3);
+  });
+
+  it('rejects a larger burst, and a faster pace', () => {
+    expect(() => checkRate([limit, deliver(1000, 1, 2, 3)])).to.throw('job 3 of q exceeds 10 per second');
+    expect(() => checkRate([limit, deliver(1000, 1, 2), deliver(1099, 3)])).to.throw('job 3 of q exceeds');
+  });
+});
+
+describe('the check of message groups', () => {
+  const produced = [1, 2].map((id) => answer(id, 'queue.line', ['g', []], [[id, false]]));
+
+  it('accepts a redelivery, and the next job after a completion', () => {
+    expect(checkGroups([...produced, deliver(3, 1), deliver(4, 1), finish(5, 1), deliver(6, 2)])).to.equal(2);
+  });
+
+  it('rejects two jobs in flight, jobs out of order, and the next job after a stale acknowledgement', () => {
+    for (const rest of [[deliver(3, 1, 2)], [deliver(3, 2)], [deliver(3, 1), finish(4, 1, ACKED.stale), deliver(5, 2)]])
+      expect(() => checkGroups([...produced, ...rest])).to.throw('job 2 of q is delivered, but 1 is next');
+  });
+});
+
+describe('the check of job events and results', () => {
+  const log = () => new EventLog('q', [deliver(5, 1, 2, 3), finish(10, 1), finish(20, 2), finish(30, 3)]);
+  const completed = (id: number, value = `result ${id}`) => ({ kind: 'completed', id, ago_ms: 0, value }) as const;
+  const receive =
+    (from: number, ...news: JobNews[]) =>
+    () =>
+      log().checkSubscription({ client: 'a', from, news });
+
+  it('accepts a listener that begins late, or whose gap is reported', () => {
+    expect(receive(10, completed(2), completed(3))).not.to.throw();
+    expect(receive(0, completed(1), { kind: 'missed', count: 1 }, completed(3))).not.to.throw();
+  });
+
+  it('rejects a repeated event, an invented event and a gap that is not fully reported', () => {
+    expect(receive(0, completed(1), completed(1))).to.throw('twice or out of order');
+    expect(receive(0, completed(1, 'other'))).to.throw('not in the log');
+    expect(receive(0, completed(1), completed(3))).to.throw('skipped 1 events');
+    expect(receive(0, { kind: 'missed', count: 1 }, completed(3))).to.throw('skipped 2 events');
+  });
+
+  it('accepts a missing result only after its retention', () => {
+    const lookup = { id: 1, from: 10, report: undefined };
+    log().checkLookup({ ...lookup, date: 4010 }, 5000);
+    expect(() => log().checkLookup({ ...lookup, date: 4009 }, 5000)).to.throw('expected "1 completed result 1"');
+  });
+
+  it("rejects a result that is another job's, or not the handler's", () => {
+    expect(() => log().checkLookup({ id: 1, from: 0, date: 0, report: completed(2) }, 0)).to.throw('not in the log');
+    expect(() => log().checkHandler(1, 1, 'other')).to.throw('returned "other"');
+  });
+});
+
+describe('the check of schedules', () => {
+  const play =
+    (timing: Partial<Timing>, ...entries: (readonly [runs: number, date: number, made?: number])[]) =>
+    () => {
+      const check = new ScheduleCheck('q', 1000);
+      check.set({ isCron: false, period_ms: 10_000, skipsMissed: false, ...timing }, point(2000));
+      for (const [runs, date, made = date] of entries) check.applied(runs, { ...point(date), made });
+    };
+
+  it('accepts one run for all that were missed, or none if the schedule skips them', () => {
+    expect(play({}, [0, 11_999], [1, 12_000], [1, 95_000], [0, 101_999], [1, 102_000])).not.to.throw();
+    expect(play({ skipsMissed: true }, [0, 95_000], [1, 102_000])).not.to.throw();
+    expect(play({ isCron: true }, [1, 9500], [1, 95_000], [1, 100_000])).not.to.throw();
+  });
+
+  it('rejects a run that is lost or repeated', () => {
+    expect(play({}, [0, 12_000])).to.throw('produced 0 jobs, expected 1');
+    expect(play({}, [1, 12_000], [1, 12_001])).to.throw('produced 1 jobs, expected 0');
+    expect(play({ isCron: true }, [1, 9500], [1, 10_001])).to.throw('early, or twice');
+  });
+
+  it('rejects a run that is more than a second early by the true date', () => {
+    expect(play({}, [1, 12_000, 10_999])).to.throw('1001 ms early');
+    expect(play({ isCron: true }, [1, 8999])).to.throw('1001 ms early');
+  });
+});
+
+describe('the check of batched enqueues', () => {
+  const calls = (...outcomes: Enqueue['outcome'][]) =>
+    outcomes.map((outcome, body) => ({ client: 'a', body, outcome }));
+  /** The bodies get the ids 1, 2 and so on. */
+  const stored = (...bodies: number[]) => bodies.map((body, i) => [body, i + 1] as const);
+
+  it('accepts rejected calls and calls with an unknown outcome between ordered ones', () => {
+    checkEnqueues(calls(1, 'rejected', 'unknown', 3), stored(0, 2, 3));
+  });
+
+  it('rejects a reordering, a duplicate, a loss, and a rejected call that took effect', () => {
+    expect(() => checkEnqueues(calls(2, 1), stored(1, 0))).to.throw('overtook');
+    expect(() => checkEnqueues(calls(1), stored(0, 0))).to.throw('twice');
+    expect(() => checkEnqueues(calls(1), stored())).to.throw('returned 1');
+    expect(() => checkEnqueues(calls('rejected'), stored(0))).to.throw('returned rejected');
+  });
+});
+
+describe('the check of permissions', () => {
+  const need: Right = { level: 'write', kind: 'queue', names: 'q' };
+  const grants = [
+    { index: 1, rights: [need] },
+    { index: 10, rights: [{ ...need, level: 'read' as const }] },
+    { index: 20, rights: null },
+  ];
+  const check = (code: string, from: number, to: number) => () =>
+    checkAttempt(grants, { what: 'a write', need, code, from, connectedFrom: from, to });
+
+  it('accepts either outcome while a revocation is in flight', () => {
+    expect([check('ok', 9, 10)(), check('FORBIDDEN', 9, 10)()]).to.deep.equal([false, false]);
+  });
+
+  it('rejects a success after a revocation or a removal, and a rejection before it', () => {
+    expect(check('ok', 10, 11)).to.throw('expected FORBIDDEN');
+    expect(check('ok', 20, 21)).to.throw('expected LOGIN_FAILED');
+    expect(check('FORBIDDEN', 1, 9)).to.throw('expected ok');
+  });
+});
+
+describe('the check of a restored backup', () => {
+  const restore =
+    (...restored: number[]) =>
+    () =>
+      checkPrefix('s0', [7, 5, 9, 6], new Set([5]), restored);
+
+  it('accepts any prefix that has the acknowledged writes', () => {
+    expect(restore(5, 7)).not.to.throw();
+    expect(restore(5, 6, 7, 9)).not.to.throw();
+  });
+
+  it('rejects a lost write, a gap and a duplicate', () => {
+    expect(restore(7)).to.throw('write 5 to s0 was acknowledged');
+    expect(restore(7, 5, 6)).to.throw('not a prefix');
+    expect(restore(7, 5, 5)).to.throw('not a prefix');
+  });
+});

@@ -1,0 +1,58 @@
+/** Checks message groups: a job is delivered only after all earlier jobs of its group are completed or dead. */
+import { ACKED } from '../../../protocol/services/queues.js';
+import { BrokenPromise } from '../promise.js';
+import type { Answer } from './answers.js';
+
+/**
+ * `answers`: those of one queue, in which a job dies only by `reject` and is never redriven. Returns the number of
+ * deliveries that had later jobs of their group waiting. @throws BrokenPromise
+ */
+export function checkGroups(answers: readonly Answer[]): number {
+  /** The ids of unfinished jobs in order, by message group and by job. */
+  const byGroup = new Map<string, Set<number>>();
+  const byJob = new Map<number, Set<number>>();
+  let contended = 0;
+  for (const answer of answers) {
+    const { operation, name, argument, result, at } = answer;
+    if (operation === 'queue.line') {
+      const open = byGroup.get(argument[0]) ?? new Set();
+      byGroup.set(argument[0], open);
+      for (const [id] of result) byJob.set(id, open.add(id));
+    }
+    for (const { id } of completionsIn(answer)) byJob.get(id)?.delete(id);
+    if (operation === 'queue.reject') byJob.get(argument[0])?.delete(argument[0]);
+    if (operation !== 'queue.consume') continue;
+    for (const [id] of result) {
+      const open = byJob.get(id);
+      if (open === undefined) continue;
+      const [first] = open;
+      if (first !== id)
+        throw new BrokenPromise(
+          `Message groups: job ${id} of ${name} is delivered, but ${first ?? 'none'} is next (entry ${at.index})`,
+        );
+      if (open.size > 1) contended++;
+    }
+  }
+  return contended;
+}
+
+/** An accepted acknowledgement. */
+export interface Completion {
+  readonly id: number;
+  readonly delivery: number;
+  /** The encoded result of the job, if it has one. */
+  readonly value: Buffer | null;
+}
+
+/** The acknowledgements that a command got accepted, including those of jobs that were already completed. */
+export function completionsIn({ operation, argument, result }: Answer): Completion[] {
+  const isAccepted = (how: number | undefined) => how === ACKED.done || how === ACKED.late;
+  if (operation === 'queue.finish') {
+    const [id, delivery, value] = argument;
+    return isAccepted(result[0]) ? [{ id, delivery, value }] : [];
+  }
+  if (operation !== 'queue.ack') return [];
+  return argument[0]
+    .filter((_, i) => isAccepted(result[i]?.[0]))
+    .map(([id, delivery]) => ({ id, delivery, value: null }));
+}

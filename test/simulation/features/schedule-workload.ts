@@ -1,0 +1,181 @@
+/** Clients that use everything that depends on dates: interval and cron schedules, delayed jobs and expiring keys. */
+import type { Cluster } from '../../../protocol/client/types.js';
+import { decode, encode } from '../../../protocol/codec.js';
+import { type ArgumentOf, OPERATIONS } from '../../../protocol/operations.js';
+import type { Calls } from '../calls.js';
+import { EARLY_MS_MAX } from '../date-watch.js';
+import { SKEW_MS_MAX } from '../mischief-dates.js';
+import { BrokenPromise } from '../promise.js';
+import type { Swarm } from '../swarm.js';
+import type { Work } from '../workload.js';
+import { type FeatureContext, PATIENT_MS } from './context.js';
+import { ScheduleCheck, type Timing } from './schedule-check.js';
+
+/** Each has one schedule and no consumer, so that its size counts the runs. */
+const SCHEDULED = ['hourglass', 'calendar', 'pulse'] as const;
+const DELAYED = 'delayed';
+/** Delays and TTLs, ms. The longest ones outlast most clock errors. */
+const SPANS_MS = [1500, 4000, 12_000, 45_000] as const;
+const NO_ARGUMENT = encode([]);
+
+export class ScheduleWork implements Work {
+  readonly calls: Calls;
+  readonly atOnce_max = 16;
+  readonly #context: FeatureContext;
+  readonly #lag_ms: number;
+  /** What clients last asked for on each queue. */
+  readonly #timings = new Map<string, Timing>();
+  /** Acknowledged keys, with the true date before which each must not expire. */
+  readonly #keys: (readonly [key: string, expires: number])[] = [];
+  #keyCount = 0;
+
+  constructor(context: FeatureContext, { astray }: Swarm) {
+    this.#context = context;
+    this.calls = context.calls;
+    // While one clock is unknown and another is slow, the leader uses the slow one.
+    this.#lag_ms = EARLY_MS_MAX + (astray === '' ? 0 : SKEW_MS_MAX);
+  }
+
+  async prepare(client: Cluster): Promise<void> {
+    for (const [i, queue] of SCHEDULED.entries()) await this.#schedule(client, queue, this.#drawTiming(i % 2 === 1));
+  }
+
+  act(client: Cluster): Promise<unknown> {
+    const context = this.#context;
+    const { dice } = context;
+    const queue = dice.one(SCHEDULED);
+    const choice = dice.chance();
+    if (choice < 0.002)
+      return context.call(client, `unschedule ${queue}`, (options) => client.queue(queue).unschedule('s', options));
+    if (choice < 0.008) return this.#schedule(client, queue, this.#drawTiming(dice.happens(0.5)));
+    // A program declares its schedules at every start, which must not move them.
+    if (choice < 0.1) return this.#schedule(client, queue, this.#timings.get(queue) ?? this.#drawTiming(true));
+    if (choice < 0.2)
+      return context.call(client, `schedules of ${queue}`, (options) =>
+        client.read('queue.schedules', ['', 10], { ...options, queue }),
+      );
+    if (choice < 0.35) return this.#produce(client);
+    if (choice < 0.6) return this.#consume(client);
+    if (choice < 0.7) return this.#setKey(client);
+    return this.#getKey(client);
+  }
+
+  actPatiently(client: Cluster): Promise<string> {
+    return this.#produce(client, PATIENT_MS);
+  }
+
+  serve(client: Cluster, timeout_ms: number): Promise<string> {
+    return this.#produce(client, timeout_ms);
+  }
+
+  /** Every schedule that has lived through the faults must still have a next run. */
+  async drain(client: Cluster, timeout_ms: number): Promise<void> {
+    const context = this.#context;
+    const { time } = context.cluster;
+    const end = time.now() + timeout_ms;
+    for (const name of SCHEDULED) {
+      const queue = client.queue(name);
+      const before = await queue.size();
+      const isRunning = (await queue.schedules()).length > 0 && context.cluster.knowsDate(context.groupOf(name));
+      while (isRunning && (await queue.size()) === before) {
+        if (time.now() > end) throw new BrokenPromise(`Schedules: ${name} has stopped`);
+        await context.pause(1000);
+      }
+      await queue.unschedule('s');
+    }
+    await client.queue(DELAYED).purge();
+  }
+
+  check(): void {
+    const context = this.#context;
+    for (const queue of SCHEDULED) {
+      const check = new ScheduleCheck(queue, this.#lag_ms);
+      let size = 0;
+      context.answers(context.groupOf(queue), (at, answers, machine) => {
+        const outcome = machine.read(OPERATIONS['queue.size'].number, NO_ARGUMENT, queue);
+        const before = size;
+        size = outcome.form === 'result' ? Number(decode(outcome.bytes)) : Number.NaN;
+        check.applied(size - before, at);
+        for (const { operation, name, argument } of answers) {
+          if (name === queue && operation === 'queue.schedule') check.set(timingOf(argument), at);
+          if (name === queue && operation === 'queue.unschedule') check.set(undefined, at);
+        }
+      });
+      context.exercised('run of an interval schedule', check.runs.interval);
+      context.exercised('run of a cron schedule', check.runs.cron);
+    }
+  }
+
+  #drawTiming(isCron: boolean): Timing {
+    const { dice } = this.#context;
+    const period_ms = isCron ? dice.one([1000, 3000, 10_000]) : dice.one([250, 1700, 7000]);
+    return { isCron, period_ms, skipsMissed: dice.happens(0.5) };
+  }
+
+  #schedule(client: Cluster, queue: string, timing: Timing): Promise<unknown> {
+    const { isCron, period_ms, skipsMissed } = timing;
+    const when = isCron ? { cron: `*/${period_ms / 1000} * * * * *` } : { every_ms: period_ms };
+    this.#timings.set(queue, timing);
+    return this.#context.call(client, `schedule ${queue} ${JSON.stringify(when)}`, (options) =>
+      client.queue(queue).schedule('s', 0, { ...options, ...when, missed: skipsMissed ? 'skip' : 'once' }),
+    );
+  }
+
+  async #produce(client: Cluster, timeout_ms?: number): Promise<string> {
+    const context = this.#context;
+    const delay_ms = context.dice.one(SPANS_MS);
+    const due = Math.floor(context.cluster.date) + delay_ms;
+    const { code } = await context.call(
+      client,
+      `produce with a delay of ${delay_ms} ms`,
+      async (options) => (await client.queue(DELAYED).produce(due, { ...options, delay_ms })).id,
+      { timeout_ms },
+    );
+    return code;
+  }
+
+  async #consume(client: Cluster): Promise<void> {
+    const context = this.#context;
+    const { value: messages = [] } = await context.call(client, 'consume delayed jobs', (options) =>
+      client.queue<number>(DELAYED).consume({ ...options, n: 10, visibility_ms: 3000 }),
+    );
+    for (const { id, body: due } of messages) this.#checkDue(`delayed job ${id} is delivered`, due);
+    context.exercised('delayed job', messages.length);
+    const terms = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
+    await Promise.all(
+      messages.map((one) => context.call(client, `ack ${one.id}`, (options) => one.ack(options), terms)),
+    );
+  }
+
+  async #setKey(client: Cluster): Promise<void> {
+    const context = this.#context;
+    const key = `key${this.#keyCount++}`;
+    const expire_ms = context.dice.one(SPANS_MS);
+    const expires = context.cluster.date + expire_ms;
+    const { code } = await context.call(client, `set ${key} for ${expire_ms} ms`, (options) =>
+      client.cache().set(key, 0, { ...options, expire_ms, durability: 'quorum' }),
+    );
+    if (code === 'ok') this.#keys.push([key, expires]);
+  }
+
+  async #getKey(client: Cluster): Promise<void> {
+    const context = this.#context;
+    const known = this.#keys[this.#keys.length - 1 - context.dice.below(40)];
+    if (known === undefined) return await this.#setKey(client);
+    const [key, expires] = known;
+    const { code, value } = await context.call(client, `get ${key}`, (options) => client.cache().get(key, options));
+    if (code !== 'ok' || value !== undefined) return;
+    this.#checkDue(`${key} has expired`, expires);
+    context.exercised('expired key');
+  }
+
+  #checkDue(what: string, due: number): void {
+    const early = due - this.#context.cluster.date;
+    if (early > EARLY_MS_MAX) throw new BrokenPromise(`Dates: ${what} ${early.toFixed(0)} ms early`);
+  }
+}
+
+function timingOf([, , , cron, , every_ms, skipsMissed]: ArgumentOf<'queue.schedule'>): Timing {
+  const isCron = cron !== '';
+  return { isCron, period_ms: isCron ? 1000 * Number.parseInt(cron.slice('*/'.length), 10) : every_ms, skipsMissed };
+}

@@ -1,0 +1,165 @@
+/** Clients that log in as users, while an operator changes their permissions, removes them and creates them again. */
+import type { Node } from '../../../node/node.js';
+import type { Cluster } from '../../../protocol/client/types.js';
+import { decode } from '../../../protocol/codec.js';
+import type { Identity } from '../../../protocol/env.js';
+import { COORDINATION } from '../../../protocol/groups.js';
+import type { Right } from '../../../protocol/rights.js';
+import { hashOf } from '../../../protocol/secret.js';
+import { packRights, unpackRights } from '../../../protocol/services/users.js';
+import type { Calls } from '../calls.js';
+import { BrokenPromise } from '../promise.js';
+import type { Work } from '../workload.js';
+import { type Attempt, checkAttempt, type Grant } from './access-check.js';
+import { type FeatureContext, PATIENT_MS } from './context.js';
+
+const USERS = ['ann', 'bob'] as const;
+type Resource = Omit<Right, 'level'>;
+const RESOURCES: readonly [Resource, ...Resource[]] = [
+  { kind: 'queue', names: 'mail' },
+  { kind: 'queue', names: 'jobs' },
+  { kind: 'key', names: 'conf' },
+];
+/** The probability that an action is a change by the operator. */
+const CHANGES = 0.03;
+
+/** For each node, the highest index of `c` that it has ever applied. */
+type Progress = ReadonlyMap<string, number>;
+
+export class UserWork implements Work {
+  readonly calls: Calls;
+  readonly atOnce_max = 16;
+  kill: (client: Cluster) => void = () => {};
+  readonly #context: FeatureContext;
+  readonly #logins = new Map<string, { readonly user: string; readonly progress: Progress }>();
+  readonly #attempts: (Attempt & { readonly user: string })[] = [];
+  /** The values of writes that failed with a definite error. */
+  readonly #rejected = new Set<number>();
+  readonly #progress = new Map<string, number>();
+  /** For each node, the simulated time at which it last ran. */
+  readonly #ranAt = new Map<string, number>();
+  #operator: Cluster | undefined;
+  #values = 0;
+
+  constructor(context: FeatureContext) {
+    this.#context = context;
+    this.calls = context.calls;
+    context.cluster.network.hasCertificates = true;
+  }
+
+  async prepare(client: Cluster): Promise<void> {
+    this.#operator = client;
+    for (const user of USERS) await this.#grant(client, user, PATIENT_MS);
+  }
+
+  identityOf(client: string): Identity {
+    const user = this.#context.dice.one(USERS);
+    this.#logins.set(client, { user, progress: new Map(this.#progress) });
+    return { user, secret: () => Buffer.from(secretOf(user)), trust: null };
+  }
+
+  looked({ groups }: Node, id: string): void {
+    this.#progress.set(id, Math.max(this.#progress.get(id) ?? 0, groups.coordination.applied));
+    this.#ranAt.set(id, this.#context.cluster.time.now());
+  }
+
+  act(client: Cluster): Promise<unknown> {
+    const { dice } = this.#context;
+    if (this.#operator !== undefined && dice.happens(CHANGES)) return this.#change(this.#operator);
+    return this.#attempt(client, { ...dice.one(RESOURCES), level: dice.one(['read', 'write']) });
+  }
+
+  actPatiently(client: Cluster): Promise<unknown> {
+    return this.#attempt(client, { ...RESOURCES[0], level: 'write' }, PATIENT_MS);
+  }
+
+  serve(client: Cluster, timeout_ms: number): Promise<string> {
+    return this.#grant(client, USERS[0], timeout_ms);
+  }
+
+  async drain(client: Cluster): Promise<void> {
+    for (const { kind, names } of RESOURCES) if (kind === 'queue') await client.queue(names).purge();
+  }
+
+  check(): void {
+    const context = this.#context;
+    const grants = new Map<string, Grant[]>(USERS.map((user) => [user, []]));
+    const answers = context.cluster.groups.flatMap((group) => context.answers(group));
+    for (const { operation, name, argument, result, at } of answers) {
+      const { index } = at;
+      if (operation === 'user.set') grants.get(argument[0])?.push({ index, rights: unpackRights(result[0]) });
+      if (operation === 'user.remove') grants.get(argument[0])?.push({ index, rights: null });
+      if (!RESOURCES.some(({ names }) => names === name)) continue;
+      const written = operation === 'queue.enqueue' || operation === 'line.write' ? argument[0] : null;
+      if (written !== null && this.#rejected.has(Number(decode(written))))
+        throw new BrokenPromise(`Permissions: write ${decode(written)} failed with a definite error, but took effect`);
+    }
+    for (const attempt of this.#attempts)
+      if (checkAttempt(grants.get(attempt.user) ?? [], attempt))
+        context.exercised(attempt.code === 'ok' ? 'permitted request' : 'request after a revocation');
+  }
+
+  async #change(operator: Cluster): Promise<void> {
+    const context = this.#context;
+    const user = context.dice.one(USERS);
+    if (context.dice.happens(0.1)) {
+      await context.call(operator, `remove ${user}`, (options) => operator.command('user.remove', [user], options));
+      await context.pause(context.dice.between(100, 2000));
+    }
+    await this.#grant(operator, user);
+  }
+
+  async #grant(operator: Cluster, user: string, timeout_ms?: number): Promise<string> {
+    const { dice } = this.#context;
+    const draw = (resource: Resource): Right[] =>
+      dice.happens(0.2) ? [] : [{ ...resource, level: dice.one(['read', 'write', 'write']) }];
+    const rights = packRights(RESOURCES.flatMap(draw));
+    const { code } = await this.#context.call(
+      operator,
+      `permit ${user} ${rights.join(' ')}`,
+      (options) => operator.command('user.set', [user, rights, 0, hashOf(secretOf(user)), 0], options),
+      { timeout_ms },
+    );
+    return code;
+  }
+
+  async #attempt(client: Cluster, need: Right, timeout_ms?: number): Promise<void> {
+    const context = this.#context;
+    const { judge, time } = context.cluster;
+    const login = this.#logins.get(client.clientId);
+    if (login === undefined) throw new Error(`${client.clientId} has not logged in`);
+    const { user } = login;
+    const value = this.#values++;
+    const what = `${user}: ${need.level} ${need.kind} ${need.names} #${value}`;
+    const [began, progress] = [time.now(), new Map(this.#progress)];
+    const terms = { timeout_ms, allowed: ['FORBIDDEN', 'LOGIN_FAILED'] };
+    const { code, isRejected } = await context.call(
+      client,
+      what,
+      (options) => use(client, need, value, options),
+      terms,
+    );
+    if (isRejected) this.#rejected.add(value);
+    const active = [...this.#ranAt].filter(([, at]) => at >= began).map(([id]) => id);
+    const from = Math.min(...active.map((id) => progress.get(id) ?? 0));
+    const connectedFrom = Math.min(...[...this.#ranAt.keys()].map((id) => login.progress.get(id) ?? 0));
+    this.#attempts.push({ user, what, need, code, from, connectedFrom, to: judge.committed(COORDINATION) });
+    if (code === 'LOGIN_FAILED') this.kill(client);
+  }
+}
+
+function secretOf(user: string): string {
+  return `${user}@sim/${user.padEnd(43, 'x')}`;
+}
+
+function use(
+  client: Cluster,
+  { level, kind, names }: Right,
+  value: number,
+  options: { readonly timeout_ms: number },
+): Promise<unknown> {
+  if (kind === 'queue')
+    return level === 'read' ? client.queue(names).size(options) : client.queue(names).enqueue(value, options);
+  const cache = client.cache();
+  return level === 'read' ? cache.get(names, options) : cache.set(names, value, { ...options, durability: 'quorum' });
+}
