@@ -265,13 +265,14 @@ class Story {
     await this.#calm(quorum);
   }
 
-  // The leaders are alive and heard. But where members change, a leader transfers its leadership when it leaves a group or leads more than its share.
+  // The leaders are alive and reachable. But with member changes or several shards, a leader transfers its leadership
+  // when it leaves a group or leads more than its share.
   async #calm(nodes: readonly string[]): Promise<void> {
     const cluster = this.#cluster;
     const { time } = cluster;
     const terms = () =>
       cluster.groups.map((group) => Math.max(...nodes.map((id) => cluster.replica(id, group)?.raft.term ?? 0))).join();
-    const end = time.now() + (this.#swarm.newcomers > 0 ? HEALED_MS_MAX : 0);
+    const end = time.now() + (this.#swarm.newcomers > 0 || this.#swarm.shards > 1 ? HEALED_MS_MAX : 0);
     for (;;) {
       const before = terms();
       await cluster.pass(CALM_MS);

@@ -46,11 +46,18 @@ export class BatchWork implements Work {
     for (const { operation, name, argument, result } of context.answers(context.groupOf(QUEUE))) {
       if (name !== QUEUE) continue;
       if (operation === 'queue.enqueue') stored.push([Number(decode(argument[0])), result]);
-      if (operation !== 'queue.produce') continue;
-      for (const [i, [body]] of argument[0].entries()) stored.push([Number(decode(body)), result[i]?.[0] ?? 0]);
+      // The library falls back to `queue.produce` while it does not know that the cluster supports `queue.batch`.
+      if (operation === 'queue.produce')
+        for (const [i, [body]] of argument[0].entries()) stored.push([Number(decode(body)), result[i]?.[0] ?? 0]);
+      if (operation !== 'queue.batch') continue;
+      for (const [i, body] of argument[0].entries()) stored.push([Number(decode(body)), result[i] ?? 0]);
       context.exercised('batch of enqueues');
     }
-    checkEnqueues(this.#enqueues, stored);
+    // A batch returns the id 0 for a message that did not fit.
+    checkEnqueues(
+      this.#enqueues,
+      stored.filter(([, id]) => id > 0),
+    );
   }
 
   async #step(client: Cluster): Promise<void> {

@@ -36,7 +36,8 @@ interface LoggedEvent {
 export class EventLog {
   readonly #queue: string;
   readonly #events: LoggedEvent[] = [];
-  readonly #positions = new Map<string, number>();
+  /** Only failures can repeat: the library words some reasons itself. */
+  readonly #positions = new Map<string, number[]>();
   readonly #completed = new Map<number, LoggedEvent & { readonly delivery: number }>();
   readonly #deliveries = new Map<number, number>();
 
@@ -71,15 +72,16 @@ export class EventLog {
         continue;
       }
       const key = keyOfReport(one);
-      const position = this.#positions.get(key);
-      if (position === undefined) {
+      const positions = this.#positions.get(key);
+      if (positions === undefined) {
         // The cluster itself fails a delivery whose visibility timeout passes or whose session ends.
         const count = (timeouts.get(one.id) ?? 0) + 1;
         timeouts.set(one.id, count);
         if (one.kind === 'failed' && count <= (this.#deliveries.get(one.id) ?? 0)) continue;
         throw broken(`received "${key}", which is not in the log`);
       }
-      if (position < next) throw broken(`received "${key}" twice or out of order`);
+      const position = positions.find((candidate) => candidate >= next);
+      if (position === undefined) throw broken(`received "${key}" twice or out of order`);
       const skipped = this.#events.slice(next, position).filter(({ at, isOptional }) => at.index > from && !isOptional);
       if (skipped.length > missed)
         throw broken(`skipped ${skipped.length} events before "${key}", and ${missed} were reported as missed`);
@@ -111,7 +113,8 @@ export class EventLog {
 
   #add(key: string, at: LogPoint, isOptional = false): LoggedEvent {
     const event = { key, at, isOptional };
-    this.#positions.set(key, this.#events.push(event) - 1);
+    this.#positions.set(key, [...(this.#positions.get(key) ?? []), this.#events.length]);
+    this.#events.push(event);
     return event;
   }
 }
