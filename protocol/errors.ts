@@ -98,7 +98,7 @@ export const CODES = {
   NO_LEADER: code(
     true,
     'The group has no leader at the moment.',
-    'Try again shortly: a majority of its nodes has to be up and connected.',
+    'Retry shortly. If the error persists, run `concord health`.',
   ),
   MOVED: code(
     true,
@@ -345,8 +345,9 @@ export class ConcordError extends Error {
 
   /** What a person can do next. */
   get hint(): string {
-    // The catalogue speaks of a command that may have taken effect.
-    if (this.definite && !CODES[this.code].definite) return 'It did not happen: repeat it if it is still wanted.';
+    // The catalogue speaks of a command that may have taken effect. A retry would only hit a bug again.
+    if (this.definite && !CODES[this.code].definite && this.code !== 'INTERNAL')
+      return 'It did not happen: repeat it if it is still wanted.';
     return CODES[this.code].hint;
   }
 }

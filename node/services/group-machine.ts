@@ -68,6 +68,7 @@ const EXPIRED = refusal('SESSION_EXPIRED');
 const SKIPPED = refusal(
   'INTERNAL',
   'the command hit a bug in Concord and an operator skipped it: it had no effect; do not send it again until the bug is fixed',
+  { skipped: true },
 );
 
 /** The state machine of one group. All its state is in tables. */

@@ -249,8 +249,7 @@ describe('the difference between a reply and what was expected', () => {
   });
 
   it('says which error came, or that none did', () => {
-    const error =
-      '+ error NO_LEADER: nobody leads s0. Try again shortly: a majority of its nodes has to be up and connected.';
+    const error = '+ error NO_LEADER: nobody leads s0. Retry shortly. If the error persists, run `concord health`.';
     expect(told(null, failure)).to.deep.equal(['- success', error]);
     expect(told({ equals: 5 }, failure)).to.deep.equal(['- 5', error]);
     expect(told({ error: ['TIMEOUT', 'USAGE'] }, failure)).to.deep.equal(['- error TIMEOUT or error USAGE', error]);

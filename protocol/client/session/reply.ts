@@ -10,7 +10,8 @@ export function readReply(reply: { readonly ok: boolean; readonly result: Buffer
     const value = decode(reply.result);
     if (reply.ok) return value;
     const [code, message, details] = REFUSAL.check(value);
-    return errorOf(code, message, details);
+    // INTERNAL leaves the effect of a command open, unless an operator has skipped its entry.
+    return errorOf(code, message, details, Object(details).skipped === true || undefined);
   } catch (error) {
     return new ConcordError('INTERNAL', `${node} sent a result that cannot be read: ${(error as Error).message}`);
   }
