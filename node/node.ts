@@ -81,7 +81,7 @@ export class Node {
   readonly #handlers: NodeHandlers;
   readonly #log: Log;
   readonly #keeper: StateKeeper;
-  readonly #integrity: Integrity;
+  readonly integrity: Integrity;
   readonly #turn: Turn;
   readonly #network: Network;
   /** Public for tests and the simulator. */
@@ -128,7 +128,7 @@ export class Node {
     const lacksSpace = () => log.space() !== 'ok' || store.full;
     const notLeader = (replica: Replica) => this.#redirects.notLeader(replica);
     const replica = (group: string) => this.groups.replica(group);
-    const failed = (what: string, error: unknown) => this.#integrity.failed(what, error);
+    const failed = (what: string, error: unknown) => this.integrity.failed(what, error);
     const skipped = new SkippedEntries(options.identity.skipped ?? [], (entries, done) =>
       this.#network.members.saveSkipped(entries, done),
     );
@@ -157,9 +157,9 @@ export class Node {
         rowsBehind: (group, key) => rowsBehind(store, this.#keeper.checkpoints.of(group)?.space ?? 0, key),
         integrity: {
           failed,
-          stopped: (one, error) => this.#integrity.stops.stopped(one, error),
+          stopped: (one, error) => this.integrity.stops.stopped(one, error),
           isSkipped: (group, { index, term }) => skipped.has(group, index, term),
-          digest: (one, at) => this.#integrity.comparisons.applied(one, at),
+          digest: (one, at) => this.integrity.comparisons.applied(one, at),
           afterOperation: options.faults?.afterOperation,
         },
       },
@@ -175,14 +175,14 @@ export class Node {
         reach: (to) => this.#network.peers.reach(to),
         members: () => this.#network.members.others(),
         event: handlers.event,
-        isRebuildSource: (group, member) => this.#integrity.stops.isRebuildSource(group, member),
-        rebuilt: (one) => this.#integrity.stops.rebuilt(one),
+        isRebuildSource: (group, member) => this.integrity.stops.isRebuildSource(group, member),
+        rebuilt: (one) => this.integrity.stops.rebuilt(one),
         repaired: (group, done) => this.#network.members.repaired(group, done),
         fatal: (error) => this.#fatal(error),
       },
     );
     const copyState = stateCopier(world.files, store, options.data);
-    this.#integrity = new Integrity(this.#integrityHost(), skipped, copyState, options.compare_ms ?? 0);
+    this.integrity = new Integrity(this.#integrityHost(), skipped, copyState, options.compare_ms ?? 0);
     this.#fullDisk = new FullDisk(log, this.groups, options.raft.election_ms, {
       lacksSpace,
       withRoom: () => this.#network.members.withRoom(),
@@ -222,8 +222,8 @@ export class Node {
       load: (run, done) => this.#readRun(run.place, done, () => done(null)),
       checkpoint: (group) => this.#keeper.checkpoints.index(group),
       failed,
-      compare: (one, deadline, done) => this.#integrity.comparisons.request(one, deadline, done),
-      skip: (one, index, force, done) => this.#integrity.skip(one, index, force, done),
+      compare: (one, deadline, done) => this.integrity.comparisons.request(one, deadline, done),
+      skip: (one, index, force, done) => this.integrity.skip(one, index, force, done),
       status: () => this.state(),
       sessions: (after) => sessionRows(this.groups, options.id, after),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
@@ -322,7 +322,7 @@ export class Node {
     });
     const known = {
       repairs: (id: string) => this.#keeper.repairs(id),
-      mustNotLead: (id: string) => this.cache.isStopping(id) || this.#integrity.stops.hasStoppedReplica(id),
+      mustNotLead: (id: string) => this.cache.isStopping(id) || this.integrity.stops.hasStoppedReplica(id),
     };
     this.#layout = new Layout(options.id, options, this.groups, this.#network, known, now);
     this.#redirects = new Redirects(options.id, this.groups, this.#network);
@@ -334,7 +334,7 @@ export class Node {
       disk: this.#disk,
       log,
       keeper: this.#keeper,
-      integrity: this.#integrity,
+      integrity: this.integrity,
       network: this.#network,
       cache: this.cache.host.controller.history,
       files: this.files,
@@ -432,7 +432,7 @@ export class Node {
   }
 
   #connected(peer: string, now: number): void {
-    this.#integrity.connected(peer);
+    this.integrity.connected(peer);
     this.groups.multi.connected(peer, now, this.#network.members.electionOf(peer));
   }
 
@@ -467,7 +467,7 @@ export class Node {
     // The leader's status shows how far other members are, so it has changed.
     if (message.kind === 'append_reply') this.#status.touch();
     try {
-      if (!this.#keeper.receive(peer, message) && !this.#integrity.receive(peer, message))
+      if (!this.#keeper.receive(peer, message) && !this.integrity.receive(peer, message))
         this.groups.multi.receive(peer, message as PeerMessage, this.#world.scheduler.now());
     } catch (error) {
       if (error instanceof ForgottenError) {
@@ -567,7 +567,7 @@ export class Node {
     this.#disk.pump(this.groups.busy());
     for (const change of changes) {
       this.#handlers.event('role', { ...change });
-      this.#integrity.comparisons.leaderChanged(change.group);
+      this.integrity.comparisons.leaderChanged(change.group);
     }
     if (this.groups.apply()) this.#turn.wake();
     if (this.#network.members.isBehind && this.unready() === null) this.#network.members.caughtUp();
@@ -580,7 +580,7 @@ export class Node {
     this.#admin.turn(now);
     if (changes.length > 0 || othersCame) this.#announce();
     if (moved) this.#status.touch();
-    const wanted = Math.min(this.#integrity.turn(now), this.#keeper.turn());
+    const wanted = Math.min(this.integrity.turn(now), this.#keeper.turn());
     const ofRequests = Math.min(this.#commands.deadline(), this.#admin.deadline());
     return Math.min(wanted, ofRequests, this.groups.deadline(), this.#layout.deadline(), clocks.deadline());
   }
@@ -611,7 +611,7 @@ export class Node {
       version: this.#options.version,
       pid: this.#options.pid,
       members: this.#redirects.members(),
-      integrityOf: (replica) => this.#integrity.statusOf(replica),
+      integrityOf: (replica) => this.integrity.statusOf(replica),
       cache: this.cache.state,
       cached: this.cache.served,
       certificate_ends: endsSoon(this.#world),
@@ -628,7 +628,7 @@ export class Node {
 
   /** Reports an exception in code outside of the node that reads its state, such as a metrics scrape. */
   failed(what: string, error: unknown): void {
-    this.#integrity.failed(what, error);
+    this.integrity.failed(what, error);
   }
 
   /** Why programs should not use this node yet, and no other node be stopped; null when it is ready. A missing leader is no reason: the remaining nodes stay ready. */
@@ -684,7 +684,7 @@ export class Node {
   }
 
   #shut(done: () => void): void {
-    this.#integrity.comparisons.close();
+    this.integrity.comparisons.close();
     this.files.close(() => this.#network.close(() => this.#log.close(() => this.#keeper.close(done))));
   }
 }

@@ -24,7 +24,7 @@ const WAIT_MS = 5000;
 const RETRY_MS = 1000;
 /** A difference is checked again with exponential backoff up to this interval, ms. */
 const RECHECK_MS_MAX = 900_000;
-/** The interval of a large group is at least this many times the duration of its digest. */
+/** The interval of a group is at least this many times the duration of its digest. */
 const IDLE_FACTOR = 50;
 /** The digest version by which a replica reports that it has no digest. */
 const NO_DIGEST = 0;
@@ -39,6 +39,8 @@ interface Round {
   /** When this replica applied the entry, and until when it waits for other digests; monotonic ms. */
   began: number | undefined;
   closesAt: number;
+  /** How long this replica's digest took, ms. */
+  took_ms: number;
 }
 
 interface GroupComparisons {
@@ -88,11 +90,14 @@ export class Comparisons {
 
   /** Compares the replicas of a group that this node leads. `deadline`: monotonic ms. @throws ConcordError */
   request(replica: Replica, deadline: number, respond: Respond): void {
-    const { id, log } = replica.raft;
+    const { id, log, configuration } = replica.raft;
     const outdated = replica.outdated(RULES_V4);
     if (outdated !== '')
       throw new ConcordError('UNKNOWN_COMMAND', `cannot compare replicas until ${outdated} runs 0.3.0 or later`);
-    if (replica.stopped !== null) throw new ConcordError('INVALID', `cannot compare ${id} while its leader is stopped`);
+    if (replica.stopped !== null) {
+      respond(null, compareDigests(replica.applied, new Map(), configuration));
+      return;
+    }
     this.#groups.get(id)?.requests.push({ after: log.last, deadline, respond });
     this.#schedule(id, 0);
   }
@@ -148,7 +153,8 @@ export class Comparisons {
     if (round?.index !== index) return;
     const now = this.#host.now();
     round.digests.set(this.#host.self, tables);
-    round.closesAt = now + WAIT_MS + 2 * (now - (round.began ?? now));
+    round.took_ms = now - (round.began ?? now);
+    round.closesAt = now + WAIT_MS + 2 * round.took_ms;
     this.#lookAt = 0;
     this.#host.changed();
   }
@@ -197,7 +203,7 @@ export class Comparisons {
       );
   }
 
-  #close(group: GroupComparisons, { index, digests, began }: Round, now: number): void {
+  #close(group: GroupComparisons, { index, digests, took_ms }: Round, now: number): void {
     const { raft } = group.replica;
     const usable = new Map([...digests].flatMap(([id, tables]) => (tables === null ? [] : [[id, tables] as const])));
     const result = compareDigests(index, usable, raft.configuration);
@@ -213,7 +219,7 @@ export class Comparisons {
     // A replica that was busy is compared again soon, or a busy group might never be checked.
     const isUnsettled = group.difference !== undefined || digests.size > usable.size;
     const delay_ms = isUnsettled ? Math.min(group.recheck_ms, this.#interval_ms) : this.#interval_ms;
-    const idle_ms = group.difference === undefined ? IDLE_FACTOR * (now - (began ?? now)) : 0;
+    const idle_ms = group.difference === undefined ? IDLE_FACTOR * took_ms : 0;
     group.recheck_ms = isUnsettled ? Math.min(2 * group.recheck_ms, RECHECK_MS_MAX) : RETRY_MS;
     const answered = group.requests.filter(({ after }) => after < index);
     group.requests = group.requests.filter(({ after }) => after >= index);
@@ -249,6 +255,6 @@ export class Comparisons {
 function roundAt(group: GroupComparisons, index: number): Round | undefined {
   if (index <= group.closed || index < (group.round?.index ?? 0)) return undefined;
   if (group.round?.index !== index)
-    group.round = { index, digests: new Map(), began: undefined, closesAt: Number.POSITIVE_INFINITY };
+    group.round = { index, digests: new Map(), began: undefined, closesAt: Number.POSITIVE_INFINITY, took_ms: 0 };
   return group.round;
 }

@@ -46,6 +46,17 @@ describe('a comparison of replicas', () => {
     expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ['n1', 'n2'], absent: ['n3'] });
   });
 
+  it('keeps its interval while a member is connected but sends no digest', async () => {
+    faults = await SoftwareFaults.start({ compare_ms: 2000 });
+    const { cluster } = faults;
+    const completed = () => cluster.node('n1').integrity.comparisons.completed;
+    cluster.node('n3').integrity.comparisons.applied = () => {};
+    await cluster.pass(10_000);
+    const before = completed();
+    await cluster.pass(10_000);
+    expect(completed()).to.be.above(before);
+  });
+
   it('reports a follower that differs, and rebuilds it without touching its log, term or vote', async () => {
     await startAltered(['n3']);
     const { cluster } = faults;
