@@ -104,6 +104,7 @@ export class Integrity {
   #learnSkipped(from: NodeId, entries: readonly SkippedEntry[]): void {
     for (const [group, index] of this.#skipped.add(entries, () => this.#publishSkipped()))
       this.#withReplica(group, (replica) => {
+        this.#host.event('skip received', { group, index, from });
         // The entry was skipped with --force while this node was down, after it had been applied here.
         if (replica.applied >= index) this.stops.outvote(replica, [from]);
       });

@@ -176,7 +176,7 @@ export class StoppedReplicas {
         `a majority of its replicas must be up and stopped at it; start ${names}, or wait for it to catch up`,
       );
     if (force) return [group, index, recovery.stop.term];
-    throw reject(`${names} may have applied it; start ${names}, or use --force to discard the entry's effect there`);
+    throw reject(`${names} may have applied it; start ${names}, or use --force, which can undo acknowledged commands`);
   }
 
   /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */

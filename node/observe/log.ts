@@ -12,6 +12,9 @@ export interface NodeLog {
   flush(): void;
 }
 
+/** Events that mean a bug in Concord. They are logged at the error level. */
+const FAULTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
+
 /** Opens `<folder>/node.log` for appending. */
 export function openNodeLog(folder: string, node: string): NodeLog {
   makeFolder(dirname(resolve(folder)));
@@ -21,7 +24,7 @@ export function openNodeLog(folder: string, node: string): NodeLog {
   const logger: Logger = pino({ base: { node }, timestamp: pino.stdTimeFunctions.isoTime }, file);
   const count = () => (file.dropped === 0 ? {} : { dropped: file.dropped });
   return {
-    event: (event, facts) => logger.info({ ...facts, ...count() }, event),
+    event: (event, facts) => logger[FAULTS.has(event) ? 'error' : 'info']({ ...facts, ...count() }, event),
     error: (error, message) => logger.error({ err: error, ...count() }, message),
     flush: () => file.flush(),
   };

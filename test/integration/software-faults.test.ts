@@ -29,7 +29,7 @@ describe('a real cluster with a software fault', () => {
     expect(client.groupOf('d')).not.to.equal(group);
     await jobs.enqueue('before');
     await concord(cluster, 'throw', 'queue.produce');
-    const outcome = jobs.produce('poison').catch(({ code }) => code);
+    const outcome = jobs.produce('poison').catch((error) => error);
     const stops = () => Promise.all(['n1', 'n2', 'n3'].map(async (id) => (await cluster.replica(group, id)).stopped));
     await until('all replicas are stopped', async () => (await stops()).every(Boolean));
     const index = (await stops())[0]?.index;
@@ -38,9 +38,11 @@ describe('a real cluster with a software fault', () => {
     expect(await concord(cluster, 'health')).to.contain(
       `${group} is stopped on n1, n2 and n3: entry ${index} (queue.produce) threw "injected exception in queue.produce"`,
     );
+    expect(await concord(cluster, 'compare')).to.match(/^0 .*unknown.*replicas are equal in 2 of 3 groups$/s);
+    expect(await concord(cluster, 'skip', 'a', `${index}`, '--yes')).to.contain('there is no Raft group a');
     expect(await concord(cluster, 'skip', group, '1', '--yes')).to.contain(`it is stopped at entry ${index}`);
     expect(await concord(cluster, 'skip', group, `${index}`, '--yes')).to.match(/^0 .*resumed n1,n2,n3$/);
-    expect(await outcome).to.equal('INTERNAL');
+    expect(await outcome).to.include({ code: 'INTERNAL', definite: true });
 
     // After a restart the entry no longer throws, so only the durable record keeps it skipped.
     await cluster.kill();

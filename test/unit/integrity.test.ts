@@ -99,8 +99,15 @@ describe('health', () => {
 
   it('suggests `skip` only if every replica is stopped, and at an entry', () => {
     expect(problemsOf({ stopped }, { stopped })[0]?.what).to.contain('`skip s3 9`');
-    expect(problemsOf({ stopped }, {})[0]?.what).to.equal('s3 is stopped on n1: entry 9 (queue.ack) threw "a bug"');
+    expect(problemsOf({ stopped }, {})[0]?.what).to.equal(
+      's3 is stopped on n1: entry 9 (queue.ack) threw "a bug"; a rebuild is pending',
+    );
     expect(problemsOf({ stopped: { ...stopped, cause: 'rows' } })[0]?.what).not.to.contain('skip');
+  });
+
+  it('suggests starting a replica that is down, instead of `skip`', () => {
+    const voters = ['n1', 'n2', 'n3'];
+    expect(problemsOf({ stopped, voters }, { stopped, voters })[0]?.what).to.match(/"a bug"; start n3 first$/);
   });
 
   it('suggests a transfer only if the leader differs', () => {

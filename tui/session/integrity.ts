@@ -27,9 +27,14 @@ function stopProblems(group: string, replicas: Replicas): Problem[] {
   return [...byReason].map(([reason, { stop, nodes }]): Problem => {
     const what = `${group} is stopped on ${listOf(nodes)}: ${reason}`;
     const hasSource = replicas.some(({ state }) => state.stopped === undefined);
-    if (hasSource) return { what, mend: `wait: it is rebuilt from another replica automatically; ${REPORT}` };
+    if (hasSource)
+      return { what: `${what}; a rebuild is pending`, mend: `wait for the automatic rebuild, and ${REPORT}` };
     if (stop.cause !== 'entry')
       return { what, mend: `keep the data directories, ${REPORT}, and run a release that fixes it`, stops: true };
+    // A replica that is down may have applied the entry. Then a rebuild loses nothing, but a forced skip would.
+    const absent = listOf((replicas[0]?.state.voters ?? []).filter((id) => replicas.every((one) => one.id !== id)));
+    if (absent !== '')
+      return { what: `${what}; start ${absent} first`, mend: `start ${absent}, and run \`health\` again`, stops: true };
     const skip = `\`skip ${group} ${stop.index}\``;
     return { what: `${what}; ${skip} resumes it`, mend: `run ${skip}, and ${REPORT}`, stops: true };
   });

@@ -115,7 +115,9 @@ export function replyRows(answered: Reply, width: number, look: Look): ScreenRow
 
 function answerRows(answered: Reply, width: number, look: Look): ScreenRow[] {
   const reply = { ...answered, result: pictureOf(answered) };
-  const mark = span(`  ${look.glyphs.ok} `, { tone: 'good', bold: true });
+  const mark = answered.unwell
+    ? span(`  ${look.glyphs.flag} `, { tone: 'warn', bold: true })
+    : span(`  ${look.glyphs.ok} `, { tone: 'good', bold: true });
   const isLong = isBare(reply) && isLongValue(reply.result, width);
   const sentence = isBare(reply) && reply.found !== false ? '' : sentenceOf(answered);
   const isSaid = isBare(reply) || (sentence !== '' && !hasRows(answered));

@@ -289,7 +289,8 @@ function orderOf(action: string | undefined, value: string | undefined): Readonl
         throw new ConcordError('USAGE', 'cache policy lru, or cache policy sieve');
       return { policy: value };
     case 'capacity':
-      if (!/^[1-9]\d{0,8}$/.test(value ?? '')) throw new ConcordError('USAGE', 'cache capacity n: how many keys?');
+      if (!/^[1-9]\d{0,8}$/.test(value ?? ''))
+        throw new ConcordError('USAGE', 'cache capacity n: expected a number of keys from 1 to 999999999');
       return { capacity: Number(value) };
     default:
       return {};

@@ -95,7 +95,7 @@ export const FAULT_WORDS = {
   throw: row({
     section: 'nodes',
     arguments: [
-      { name: 'operation', kind: 'text', help: 'an operation of the protocol, such as queue.produce' },
+      { name: 'operation', kind: 'text', help: 'an operation of protocol/README.md, such as queue.produce' },
       { ...node, help: 'only on this node (default: all nodes that are up)', optional: true },
     ],
     flags: [],

@@ -18,7 +18,9 @@ const POLL_MS = 100;
 export const INTEGRITY_WORDS = {
   compare: row({
     section: 'cluster',
-    arguments: [{ name: 'group', kind: 'group', help: 'compare only this Raft group (default: all)', optional: true }],
+    arguments: [
+      { name: 'group', kind: 'group', help: 'a Raft group, or a queue in it (default: all)', optional: true },
+    ],
     flags: [],
     effect: 'changes',
     returns: '[{group, result, index, compared, absent, differ, tables}]',
@@ -85,7 +87,10 @@ function isClean({ result, absent }: Compared): boolean {
 
 function comparisonText(results: readonly Compared[]): string {
   const equal = results.filter(({ result }) => result === 'equal').length;
-  const summary = `replicas are equal in ${equal} of ${some(results.length, 'group')}`;
+  const absent = [...new Set(results.flatMap((one) => (one.result === 'equal' ? one.absent : [])))];
+  const [only] = results;
+  const where = equal === 1 && results.length === 1 ? only?.group : `${equal} of ${some(results.length, 'group')}`;
+  const summary = `replicas are equal in ${where}${absent.length > 0 ? `, not counting ${listOf(absent)}` : ''}`;
   return results.every(isClean) ? summary : `${table(results.filter((one) => !isClean(one)))}\n${summary}`;
 }
 
@@ -97,13 +102,21 @@ interface Skipped {
   readonly resumed: readonly string[];
 }
 
-async function skip(name: string, index: number, force: boolean, call: Call): Promise<Answer<Skipped>> {
-  const group = await groupNamed(name, call);
+async function skip(group: string, index: number, force: boolean, call: Call): Promise<Answer<Skipped>> {
+  // Other commands accept a queue for its group, but a mistyped name must not select what is destroyed.
+  const { groups } = await call.groups();
+  if (!groups.includes(group))
+    throw new ConcordError('NO_SUCH_GROUP', `there is no Raft group ${group}: \`health\` names the stopped groups`, {
+      details: { group },
+    });
   const stopped = replicasIn(await survey(call), group).filter(({ state }) => state.stopped?.cause === 'entry');
   const node = stopped.find(({ state }) => state.stopped?.index === index)?.id;
   if (node === undefined) {
     const at = stopped[0]?.state.stopped?.index;
-    const reason = at === undefined ? 'no replica is stopped at an entry' : `it is stopped at entry ${at}`;
+    const reason =
+      at === undefined
+        ? 'the group is not stopped at an entry, or it was skipped already'
+        : `it is stopped at entry ${at}`;
     throw new ConcordError('INVALID', `cannot skip entry ${index} of ${group}: ${reason}; see \`health\``);
   }
   const receipt = await (await call.cluster()).admin('skip', { group, index, force }, call.asking(node));

@@ -152,7 +152,7 @@ export class RemoteCache<T> implements Cache<T> {
       invalid(`durability is memory or quorum, not ${shown(durability)}`);
     const life_ms = expire_ms ?? 0;
     if (!Number.isSafeInteger(life_ms) || life_ms < 0)
-      invalid(`expire_ms is a whole number of milliseconds, 0 for never, not ${shown(life_ms)}`);
+      invalid(`expire_ms is a whole number of milliseconds below 2^53, 0 for never, not ${shown(life_ms)}`);
     const change: ArgumentOf<'line.write'> = [value(), life_ms, condition?.() ?? conditionOf(ifVersion)];
     try {
       if (durability === 'quorum' || terms.fence !== '')

@@ -26,7 +26,8 @@ export async function schedule(
 ): Promise<void> {
   const { cron, timezone, every_ms, missed, priority, ...options } = optionsOf(given);
   const every = spanOf('every_ms', every_ms);
-  if ((cron === undefined || cron === null) === (every === 0)) invalid('a schedule has either `cron` or `every_ms`');
+  if ((cron === undefined || cron === null) === (every === 0))
+    invalid('a schedule has either `cron` or an `every_ms` above 0');
   if (![undefined, null, 'once', 'skip'].includes(missed)) invalid(`missed is once or skip, not ${shown(missed)}`);
   const when = cron ? nameOf('a schedule, cron,', cron) : '';
   const zone = timezone ? nameOf('a time zone', timezone) : '';
