@@ -1,0 +1,205 @@
+/** Data directories on which release 0.2.0 could not start (test/unstartable). This release opens them with all data. */
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { expect } from 'chai';
+import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
+import { called } from '../../node/startup/join.js';
+import type { Own } from '../../node/startup/own-identity.js';
+import { ownIdentity } from '../../node/startup/own-identity.js';
+import { reinstate } from '../../node/startup/reinstate.js';
+import { Restarts } from '../../node/startup/restarts.js';
+import { restoreBackup } from '../../node/startup/restore-backup.js';
+import type { World } from '../../node/world/world.js';
+import { realWorld } from '../../node/world-real.js';
+import { type Cluster, connect } from '../../protocol/client/index.js';
+import { freeAddresses } from '../../tui/cluster/ports.js';
+import { projectRoot } from '../mutations/source.js';
+
+const FIXTURES = join(projectRoot(), 'test/unstartable');
+const CLUSTER = 'fixture';
+
+describe('data on which release 0.2.0 could not start', () => {
+  let folder: string;
+  let nodes: Restarts[];
+  let client: Cluster | undefined;
+
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'concord-unstartable-'));
+    nodes = [];
+  });
+
+  afterEach(async () => {
+    await stop();
+    rmSync(folder, { recursive: true });
+  });
+
+  function unpack(name: string): void {
+    execFileSync('tar', ['xzf', join(FIXTURES, `${name}.tar.gz`), '-C', folder]);
+  }
+
+  function identityOf(id: string): { readonly addresses: Record<string, string>; readonly starts: string[] } {
+    return JSON.parse(readFileSync(join(folder, id, 'identity.json'), 'utf8'));
+  }
+
+  /** Starts the nodes in this process. The addresses that they have stored are mapped to free ports. */
+  async function start(members = new Map(Object.entries(identityOf('n1').addresses))): Promise<Cluster> {
+    const free = await freeAddresses(members.size);
+    const stored = [...members.values()];
+    const mapped = (address: string) => free[stored.indexOf(address)] as string;
+    const real = realWorld();
+    const world: World = {
+      ...real,
+      network: {
+        connect: (address, handlers) => real.network.connect(mapped(address), handlers),
+        listen: (address, accept, done) =>
+          real.network.listen(mapped(address), accept, (error, listener) =>
+            done(error, listener && { address, close: listener.close.bind(listener) }),
+          ),
+      },
+    };
+    const fatal = (error: Error) => {
+      throw error;
+    };
+    nodes = [...members].map(([id, listen]) => {
+      const options = {
+        ...{ id, listen, members, cluster: CLUSTER, data: join(folder, id), version: 'test', pid: process.pid },
+        ...{ shards: 2, copies: 3, replace_ms: 300_000, segment_bytes: 1 << 20 },
+        raft: { ...DEFAULT_RAFT_SETTINGS, election_ms: 200, heartbeat_ms: 30 },
+        budgets: { memory_budget: 256 << 20, log_budget: 512 << 20 },
+      };
+      return new Restarts(world, options, { event: () => {}, listening: () => {}, portFailed: fatal, fatal });
+    });
+    for (const node of nodes) node.start();
+    client = await connect({ nodes: stored, env: world, timeout_ms: 30_000 });
+    return client;
+  }
+
+  async function stop(): Promise<void> {
+    await client?.close();
+    client = undefined;
+    await Promise.all(nodes.splice(0).map((node) => new Promise<void>((resolve) => node.stop(resolve))));
+  }
+
+  async function expectOrdinaryData(cluster: Cluster, messages: readonly string[]): Promise<void> {
+    const jobs = await cluster.queue('other').peek({ n: 10 });
+    expect(jobs.map(({ body }) => body)).to.eql(messages);
+    expect(await cluster.cache().get('city')).to.equal('ok');
+    expect((await cluster.read('sem.find', ['pool'])).value).to.eql([3, 3, [], 0]);
+    expect(await text(cluster.files.get('notes.txt'))).to.equal('text');
+  }
+
+  async function expectUnreadableRows(cluster: Cluster): Promise<void> {
+    // The message with priority 10 becomes deliverable at the switch, which waits until all members have met.
+    let job = await cluster.queue('jobs').dequeue();
+    for (let i = 0; i < 100 && job === undefined; i++) job = await cluster.queue('jobs').dequeue({ wait_ms: 200 });
+    expect(job?.body).to.equal(1);
+    const users = (await cluster.read('user.list', ['', 10])).value as unknown[][];
+    expect(users.map(([name]) => name)).to.eql(['forever']);
+    expect(await cluster.cache().get('huge')).to.equal(2);
+    for (const key of ['huge', 'deleted']) {
+      await cluster.cache().set(key, 3);
+      expect(await cluster.cache().get(key)).to.equal(3);
+    }
+  }
+
+  const BOTH = ['precious', 'after the checkpoint'];
+
+  it('opens a log with a queue.listen that crashed every node', async () => {
+    unpack('listen');
+    const cluster = await start();
+    await expectOrdinaryData(cluster, ['precious']);
+    const [last] = (await cluster.command('queue.listen', [null, 0, 0], { queue: 'jobs' })).value as [number];
+    expect(last).to.equal(14_000);
+  });
+
+  for (const [fixture, state] of [
+    ['rows', 'checkpoints with undecodable rows'],
+    ['store-quarantined', 'nodes that have all quarantined their stores'],
+    ['log-quarantined', 'nodes that have all quarantined their stores and logs'],
+  ] as const)
+    it(`opens ${state}`, async () => {
+      unpack(fixture);
+      const cluster = await start();
+      await expectOrdinaryData(cluster, BOTH);
+      await expectUnreadableRows(cluster);
+      for (const id of ['n1', 'n2', 'n3']) expect(readdirSync(join(folder, id)).join(), id).not.to.include('damaged');
+    });
+
+  it('restores a backup with undecodable rows', async () => {
+    const [from, address] = [join(FIXTURES, 'rows.backup'), '127.0.0.1:7101'];
+    await restoreBackup(realWorld(), { id: 'n1', cluster: CLUSTER, address, data: join(folder, 'n1'), from });
+    const cluster = await start(new Map([['n1', address]]));
+    await expectOrdinaryData(cluster, ['precious']);
+    await expectUnreadableRows(cluster);
+  });
+
+  describe('reinstating a quarantined node', () => {
+    const path = (name: string) => join(folder, 'n1', name);
+    const names = () => readdirSync(path('')).filter((name) => /^(base|log)/.test(name));
+
+    async function reinstated(): Promise<boolean> {
+      const [world, data] = [realWorld(), path('')];
+      const own = await called<Own | null>((done) => ownIdentity(world, { id: 'n1', cluster: CLUSTER, data }, done));
+      return called<boolean>((done) => reinstate(world, data, own as Own, done));
+    }
+
+    async function expectRefused(): Promise<void> {
+      const before = names();
+      expect(await reinstated()).to.equal(false);
+      expect(names()).to.eql(before);
+    }
+
+    function overwrite(file: string, from: number): void {
+      const bytes = readFileSync(file);
+      writeFileSync(file, bytes.fill(0x55, from));
+    }
+
+    beforeEach(() => unpack('log-quarantined'));
+
+    it('is refused if the quarantined store is corrupt', async () => {
+      overwrite(path('base.damaged-1/data.mdb'), 8192);
+      await expectRefused();
+    });
+
+    it('is refused if the quarantined log is corrupt', async () => {
+      overwrite(path(`log.damaged-1/${readdirSync(path('log.damaged-1'))[0]}`), 0);
+      await expectRefused();
+    });
+
+    it('is refused if the log is not the one that belongs to the store', async () => {
+      rmSync(path('log.damaged-1'), { recursive: true });
+      await expectRefused();
+    });
+
+    it('is refused if the node has stored entries since', async () => {
+      rmSync(path('log'), { recursive: true });
+      execFileSync('tar', ['xzf', join(FIXTURES, 'rows.tar.gz'), '-C', folder, './n1/log']);
+      await expectRefused();
+    });
+
+    it('is refused if a second log was quarantined', async () => {
+      execFileSync('cp', ['-R', path('log'), path('log.damaged-2')]);
+      await expectRefused();
+    });
+
+    it('continues after a crash between any two steps', async () => {
+      const unused = `.unused-${identityOf('n1').starts.at(-1)}`;
+      const steps = [
+        ['base', `base${unused}`],
+        ['base.damaged-1', 'base'],
+        ['log', `log${unused}`],
+        ['log.damaged-1', 'log'],
+      ] as const;
+      for (let done = 1; done <= steps.length; done++) {
+        rmSync(path(''), { recursive: true });
+        unpack('log-quarantined');
+        for (const [from, to] of steps.slice(0, done)) renameSync(path(from), path(to));
+        expect(await reinstated()).to.equal(true);
+        expect(names()).to.eql(['base', `base${unused}`, 'log', `log${unused}`]);
+      }
+    });
+  });
+});
