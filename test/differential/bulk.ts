@@ -28,7 +28,7 @@ const BYTES_MAX = 1.5 * LIMITS.frame_bytes_max;
 const BODY_BYTES = 3000;
 const LIST_ITEMS = 64;
 /** Attempts to find a request that grows the state: for a command that is declared to take space, and for others. */
-const ROUNDS = { grows: 150, other: 5 };
+const ROUNDS = { grows: 250, other: 8 };
 const TRIAL_REPEATS = 8;
 const PROBES = 24;
 
@@ -50,7 +50,7 @@ export class Bulk {
   fill(declared: Declared): Request | undefined {
     const rounds = canGrow(declared) ? ROUNDS.grows : ROUNDS.other;
     for (let round = 0; round < rounds; round++) {
-      for (let i = 0; i < 8; i++) this.#workload.step();
+      for (let i = 0; i < 3; i++) this.#workload.step();
       const request = this.#workload.search(declared);
       if (request === undefined) continue;
       const plan = this.#plan(request);

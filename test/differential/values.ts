@@ -67,6 +67,15 @@ function fits(field: Field<unknown>, value: unknown): boolean {
   }
 }
 
+/** The labels of all numbers in a field. */
+export function numberLabelsOf(field: Field<unknown>): string[] {
+  const shape = shapeOf(field);
+  if (shape.kind === 'integer') return [labelOf(field)];
+  if (shape.kind === 'orNull') return numberLabelsOf(shape.field);
+  if (shape.kind === 'list') return numberLabelsOf(shape.item);
+  return shape.kind === 'tuple' || shape.kind === 'either' ? shape.items.flatMap(numberLabelsOf) : [];
+}
+
 /** Appends a value that fits `field`, and all its parts, to `hints`. */
 export function collectHints(field: Field<unknown>, value: unknown, hints: Hint[]): void {
   const shape = shapeOf(field);

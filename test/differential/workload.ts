@@ -8,7 +8,7 @@ import { Clients, declaredAs, type Exchange, type Request, type Session } from '
 import type { Dice } from './dice.js';
 import { Housekeeper, NODES } from './housekeeping.js';
 import type { ReplicaPair } from './pair.js';
-import { collectHints, type Hint, type Recipe, ValueGenerator } from './values.js';
+import { collectHints, type Hint, numberLabelsOf, type Recipe, ValueGenerator } from './values.js';
 
 /** The mix of one run. Runs differ widely, because a feature that is always used hides the bugs of its absence. */
 export interface Mix {
@@ -115,8 +115,10 @@ export class Workload {
   #relatedTo(declared: Declared): Exchange | undefined {
     const dice = this.#dice;
     const predecessor = this.#predecessors.get(declared);
-    if (predecessor !== undefined && dice.chance(0.5)) return this.#latest.get(predecessor);
+    if (predecessor !== undefined && dice.chance(0.4)) return this.#latest.get(predecessor);
     const candidates = [...this.#latest.values()].filter((one) => one.declared.service === declared.service);
+    const suppliers = candidates.filter((one) => suppliersOf(declared).has(one.declared.operation));
+    if (suppliers.length > 0 && dice.chance(0.6)) return dice.pick(suppliers);
     return candidates.length > 0 && dice.chance(0.8) ? dice.pick(candidates.slice(-dice.pick([2, 8]))) : undefined;
   }
 
@@ -205,6 +207,22 @@ export class Workload {
     pair.restart(dice.chance(0.8));
     if (dice.chance(0.2)) pair.compare();
   }
+}
+
+const SUPPLIERS = new Map<Declared, ReadonlySet<unknown>>();
+
+/** The operations whose results have the most of the named numbers that an operation takes, such as id and delivery. */
+function suppliersOf(declared: Declared): ReadonlySet<unknown> {
+  const known = SUPPLIERS.get(declared);
+  if (known !== undefined) return known;
+  const wanted = numberLabelsOf(declared.operation.argument);
+  const operations = Object.values(declared.service.operations);
+  const scores = operations.map(
+    ({ result }) => new Set(numberLabelsOf(result).filter((one) => wanted.includes(one))).size,
+  );
+  const suppliers = new Set(operations.filter((_, i) => scores[i] === Math.max(1, ...scores)));
+  SUPPLIERS.set(declared, suppliers);
+  return suppliers;
 }
 
 /** True for a result that reports that nothing was found or done. */
