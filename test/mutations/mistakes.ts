@@ -18,6 +18,7 @@ import { CACHE_MISTAKES } from './mistakes/cache.js';
 import { CHECKPOINT_MISTAKES } from './mistakes/checkpoints.js';
 import { CLIENT_MISTAKES } from './mistakes/client.js';
 import { DATE_MISTAKES } from './mistakes/dates.js';
+import { DETERMINISM_MISTAKES } from './mistakes/determinism.js';
 import { ELECTION_MISTAKES } from './mistakes/election.js';
 import { FILE_MISTAKES } from './mistakes/files.js';
 import { LOCK_MISTAKES } from './mistakes/locks.js';
@@ -42,6 +43,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...LOCK_MISTAKES,
   ...CLIENT_MISTAKES,
   ...DATE_MISTAKES,
+  ...DETERMINISM_MISTAKES,
   ...CACHE_MISTAKES.map((mutation) => ({ ...mutation, work: 'caches' as const })),
   ...WORK_MISTAKES.map((mutation) => ({ ...mutation, work: 'workers' as const })),
   ...FILE_MISTAKES.map((mutation) => ({ ...mutation, work: 'files' as const })),

@@ -11,6 +11,8 @@ const HANG_FACTOR = 10;
 const HANG_MS_MIN = 60_000;
 /** Nobody knows yet how long the unmutated program takes, on a machine that may be busy: it hangs after this, ms. */
 const FIRST_MS_MAX = 600_000;
+/** A directed test hangs after this, ms. The differential test takes more than a minute on a busy machine. */
+const TEST_MS_MAX = 300_000;
 /** A mutation may hoard: it is to fail, not to take the machine with it. */
 const CHILD_HEAP_MB = 1024;
 /** Kept of what a child prints, characters. */
@@ -85,7 +87,7 @@ export async function playTest(root: string, compiled: string, { title }: Direct
   const began = performance.now();
   const options = ['--no-config', '--exit', '--fail-zero', '--reporter', 'json', '--fgrep', title, compiled];
   const mocha = join(root, 'node_modules', 'mocha', 'bin', 'mocha.js');
-  const { code, how, output } = await run(mocha, options, HANG_MS_MIN);
+  const { code, how, output } = await run(mocha, options, TEST_MS_MAX);
   const [failed] = testsIn(output)?.failures ?? [];
   const caught = failed === undefined ? (code === 0 ? '' : how) : oneLine(failed.err.message);
   return { caught, seeds: 0, empty: 0, ms: performance.now() - began };

@@ -127,8 +127,11 @@ describe('a schedule with a priority above 9', () => {
 });
 
 describe('a key whose version exceeds 2^53 - 1', () => {
-  for (const value of [BODY, null])
-    it(`loads, and counts its versions again after the switch (${value === null ? 'deleted' : 'present'})`, () => {
+  for (const [value, title] of [
+    [BODY, 'loads if the key has a value, and counts its versions again after the switch'],
+    [null, 'loads if the key was deleted, and counts its versions again after the switch'],
+  ] as const)
+    it(title, () => {
       const shard = new Group(RULES_V3);
       const [grant] = shard.run(1, 'line.take', [3, 0]) as [number];
       shard.run(1, 'line.give', [['a', grant, 0, 0, [BODY, MAX_SAFE_INTEGER, 0, []]]]);

@@ -42,8 +42,8 @@ export const READ_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: 'node/replicas/replica.ts',
-        before: 'else if (index <= this.#applied && !this.#suspended)',
-        after: 'else if (!this.#suspended)',
+        before: 'else if (index <= this.#applied && !this.suspended)',
+        after: 'else if (!this.suspended)',
       },
     ],
   },

@@ -63,9 +63,9 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: KEEPER,
-        before: 'this.#groups.empty(replica);',
+        before: 'this.#groups.empty(replica);\n    this.checkpoints.installed(',
         after:
-          'if (!this.#installed.has(group)) this.#groups.empty(replica);\n    else replica.suspend(replica.machine);',
+          'if (!this.#installed.has(group)) this.#groups.empty(replica);\n    else replica.suspend(replica.machine);\n    this.checkpoints.installed(',
       },
     ],
   },
@@ -100,8 +100,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS,
-        before: '!this.#locked.has(group) && this.#waiting?.group !== group && !replica.suspended',
-        after: 'this.#waiting?.group !== group',
+        before: '!this.isChanging(group) && !replica.suspended',
+        after: '!this.#writings.has(group)',
       },
     ],
   },

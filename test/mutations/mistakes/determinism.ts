@@ -1,0 +1,83 @@
+/** Mistakes that make replicas differ, crash every replica, or write rows that cannot be read back. */
+import type { DirectedTest, Mutation } from '../mutation.js';
+
+const DIFFERENTIAL = 'test/differential/differential.test.ts';
+const SEQUENCES: DirectedTest = {
+  file: DIFFERENTIAL,
+  title: 'equals one that replays random sequences, in which every declared operation succeeds',
+};
+const BULK: DirectedTest = {
+  file: DIFFERENTIAL,
+  title: 'equals one that replays, and responds within the limits, if the state exceeds one response',
+};
+const regression = (title: string): DirectedTest => ({ file: 'test/unit/replica-equality.test.ts', title });
+
+const source = 'release 0.2.0';
+
+export const DETERMINISM_MISTAKES: readonly Mutation[] = [
+  {
+    name: 'rate-limit-by-unstored-clock',
+    mistake: 'The rate limiter reads a clock that is in no row, so a restarted replica delivers other jobs.',
+    source,
+    test: SEQUENCES,
+    edits: [
+      {
+        file: 'node/services/queues/stock.ts',
+        before: 'return rules >= RULES_V4 ? time : this.messages.time;',
+        after: 'return this.messages.time;',
+      },
+    ],
+  },
+  {
+    name: 'rate-timer-only-after-restart',
+    mistake: 'A restarted replica has rate timers that the others have already fired, so only it serves those queues.',
+    source,
+    test: regression('has nothing due after a restart for a queue that is below its rate'),
+    edits: [{ file: 'node/services/queues/rates.ts', before: 'if (opens(next) > time) this', after: 'this' }],
+  },
+  {
+    name: 'listen-without-limit',
+    mistake: 'A queue.listen returns as many events as it asks for, and encoding them throws on every replica.',
+    source,
+    test: BULK,
+    edits: [
+      {
+        file: 'node/services/queues/events.ts',
+        before: 'rows = pageOf(rowsUpTo(Math.min(most, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;',
+        after: 'rows = [...rowsUpTo(most)];',
+      },
+    ],
+  },
+  {
+    name: 'priority-above-nine-unreadable',
+    mistake: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
+    source,
+    test: SEQUENCES,
+    edits: [
+      {
+        file: 'node/services/messages/message-queue.ts',
+        before: 'priority >>> 0 !== priority',
+        after: 'priority > PRIORITY.highest',
+      },
+    ],
+  },
+  {
+    name: 'huge-ttl-unreadable',
+    mistake: 'The expiry time of a user with a huge TTL is stored in a row that no node can load.',
+    source,
+    test: SEQUENCES,
+    edits: [
+      { file: 'node/services/users/users.ts', before: 'saturate(at.time + ttl_ms)', after: 'at.time + ttl_ms' },
+      { file: 'node/services/users/users.ts', before: 'saturate(ends)', after: 'u53.check(ends)' },
+    ],
+  },
+  {
+    name: 'huge-key-version-unreadable',
+    mistake: 'A write to a key with the highest version is stored in a row that no node can load.',
+    source,
+    test: regression('loads if the key has a value, and counts its versions again after the switch'),
+    edits: [
+      { file: 'node/services/cache/rows.ts', before: 'Number.isInteger(value)', after: 'Number.isSafeInteger(value)' },
+    ],
+  },
+];
