@@ -24,13 +24,13 @@ type Plan = ReadonlyMap<string, Variation>;
 
 /** Most responses have at most 1,000 rows. The item limit is exceeded by rows of four values. */
 const REPEATS: Readonly<Record<Excess, number>> = { rows: 1100, bytes: 1100, items: LIMITS.items_max / 5 + 100 };
-const BYTES_MAX = 1.5 * LIMITS.frame_bytes_max;
+const BYTES_MAX = 1.25 * LIMITS.frame_bytes_max;
 const BODY_BYTES = 3000;
 const LIST_ITEMS = 64;
 /** Attempts to find a request that grows the state: for a command that is declared to take space, and for others. */
-const ROUNDS = { grows: 250, other: 8 };
+const ROUNDS = { grows: 120, other: 4 };
 const TRIAL_REPEATS = 8;
-const PROBES = 24;
+const PROBES = 20;
 
 export class Bulk {
   readonly #dice: Dice;

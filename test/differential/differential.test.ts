@@ -1,25 +1,38 @@
 import { expect } from 'chai';
-import { COMMANDS, DECLARED, Finding, runBulk, runSequence } from './run.js';
+import { COMMANDS, DECLARED, Finding, focusOf, runBulk, runSequence } from './run.js';
 
-/** Each command is the focus of one seed. Further seeds run only while an operation has not succeeded. */
-const SEEDS = { min: COMMANDS.length, max: 10 * COMMANDS.length };
+/** Each round has one seed that focuses on each command. After the first round only seeds for missing operations run. */
+const ROUNDS_MAX = 30;
 
 /** Adds the trace to the message of a finding. */
 function reported<T>(run: () => T): T {
   try {
     return run();
   } catch (error) {
-    throw error instanceof Finding ? new Error(`${error.message}\n\n${error.report}`) : error;
+    throw error instanceof Finding ? new Error([error.message, ...error.trace].join('\n')) : error;
   }
 }
 
 describe('a replica that is rebuilt from its rows', function () {
   this.timeout(300_000);
 
+  // Rejected values throw by the thousand, and mapping their stacks is slow. The command in a finding shows its stack.
+  const { stackTraceLimit } = Error;
+  before(() => {
+    Error.stackTraceLimit = 0;
+  });
+  after(() => {
+    Error.stackTraceLimit = stackTraceLimit;
+  });
+
   it('equals one that replays random sequences, in which every declared operation succeeds', () => {
     const missing = new Set<string>(DECLARED.map(({ name }) => name));
-    for (let seed = 1; seed <= (missing.size === 0 ? SEEDS.min : SEEDS.max); seed++)
+    for (let seed = 0; seed < ROUNDS_MAX * COMMANDS.length; seed++) {
+      const { name: focus, service } = focusOf(seed);
+      const isWanted = (name: string) => name === focus || service.operations[name]?.form === 'read';
+      if (seed >= COMMANDS.length && ![...missing].some(isWanted)) continue;
       for (const name of reported(() => runSequence(seed))) missing.delete(name);
+    }
     expect([...missing], 'operations that never succeeded').to.eql([]);
   });
 

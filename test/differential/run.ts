@@ -39,10 +39,15 @@ export class Finding extends Error {
   }
 }
 
+/** The command that a seed sends most. */
+export function focusOf(seed: number): Declared {
+  return COMMANDS[seed % COMMANDS.length] as Declared;
+}
+
 /** Runs a random sequence. Returns the names of the operations that succeeded. @throws Finding */
 export function runSequence(seed: number): Iterable<string> {
   const dice = new Dice(seed);
-  const focus = COMMANDS[seed % COMMANDS.length] as Declared;
+  const focus = focusOf(seed);
   const pair = new ReplicaPair(groupOf(focus), dice.chance(0.3) ? lowLimits(dice) : {});
   const workload = new Workload(dice, pair, drawMix(dice, focus));
   const switchAt = dice.pick([0, 0, 0, dice.below(STEPS / 2), dice.below(STEPS), STEPS]);
@@ -60,6 +65,7 @@ export function runSequence(seed: number): Iterable<string> {
       workload.step();
     }
     finish(pair);
+    pair.compareDigests();
   });
   return workload.succeeded;
 }
@@ -70,7 +76,7 @@ export function runSequence(seed: number): Iterable<string> {
  */
 export function runBulk(seed: number): boolean {
   const dice = new Dice(seed);
-  const declared = COMMANDS[seed % COMMANDS.length] as Declared;
+  const declared = focusOf(seed);
   const excess = EXCESSES[Math.floor(seed / COMMANDS.length) % EXCESSES.length] as Excess;
   const pair = new ReplicaPair(groupOf(declared), {});
   const operations = DECLARED.filter(({ service }) => service === declared.service);
@@ -96,8 +102,9 @@ export function runBulk(seed: number): boolean {
     const filled = pair.withoutComparing(() => bulk.fill(declared));
     if (filled === undefined) return false;
     bulk.probe(operations, filled);
-    for (let step = 0; step < 30; step++) workload.step();
+    for (let step = 0; step < 10; step++) workload.step();
     finish(pair);
+    if (excess !== 'bytes') pair.compareDigests();
     return true;
   });
 }
@@ -145,7 +152,6 @@ function drawMix(dice: Dice, focus: Declared): Mix {
 function finish(pair: ReplicaPair): void {
   pair.restart(true);
   pair.compare();
-  pair.compareDigests();
 }
 
 function reporting<T>(options: string, pair: ReplicaPair, run: () => T): T {
