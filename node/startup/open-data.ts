@@ -119,9 +119,11 @@ class Opener {
 
   #logOf(checkpoints: Opened['heads'], done: Done<OpenedLog<FoundRun> | null>): void {
     const { files, scheduler } = this.#world;
-    const { data, segment_bytes, fatal } = this.#options;
+    const { data, segment_bytes, event, fatal } = this.#options;
+    const folder = `${data}/log`;
+    const onWaitForSpace = () => event('disk full', { waiting: 'log recovery' });
     openLog(
-      { files, scheduler, folder: `${data}/log`, segment_bytes, checkpoints, describe: describeRun, fatal },
+      { files, scheduler, folder, segment_bytes, checkpoints, describe: describeRun, fatal, onWaitForSpace },
       done,
     );
   }
