@@ -87,11 +87,11 @@ export function runBulk(seed: number): boolean {
     boundary: 0,
     variety: 0.1,
     fence: 0,
-    contention: 0.2,
+    contention: 0.05,
     sessionEnd: 0.03,
-    clockStep: 0,
+    clockStep: 0.3,
     restart: 0,
-    clockSteps_ms: [],
+    clockSteps_ms: [10, 1000],
   });
   const bulk = new Bulk(dice, pair, workload, excess);
   return reporting(`--seed ${seed} --bulk`, pair, () => {
