@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { COMMANDS, DECLARED, Finding, focusOf, runBulk, runSequence } from './run.js';
+import { canGrow } from './bulk.js';
+import { COMMANDS, DECLARED, Finding, focusOf, runBoundaries, runBulk, runSequence } from './run.js';
 
 /** Each round has one seed that focuses on each command. After the first round only seeds for missing operations run. */
 const ROUNDS_MAX = 30;
@@ -36,7 +37,13 @@ describe('a replica that is rebuilt from its rows', function () {
     expect([...missing], 'operations that never succeeded').to.eql([]);
   });
 
+  it('can be loaded after any command with a number at a boundary', () => {
+    for (let seed = 0; seed < 3 * COMMANDS.length; seed++) reported(() => runBoundaries(seed));
+  });
+
   it('equals one that replays, and responds within the limits, if the state exceeds one response', () => {
-    for (let seed = 0; seed < 2 * COMMANDS.length; seed++) reported(() => runBulk(seed));
+    // The row limit for all commands, and the byte limit for those that store data. Long runs do the other cases.
+    for (let seed = 0; seed < 2 * COMMANDS.length; seed++)
+      if (seed < COMMANDS.length || canGrow(focusOf(seed))) reported(() => runBulk(seed));
   });
 });

@@ -1,15 +1,19 @@
 /** `npm run differential`: runs seeds of the differential test for a given time, or reproduces one seed. */
-import { Command, InvalidArgumentError } from 'commander';
-import { Finding, runBulk, runSequence } from './run.js';
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { Finding, runBoundaries, runBulk, runSequence } from './run.js';
 
-/** A bulk run takes as long as many sequences, so only every n-th seed has one. */
-const BULK_EVERY = 10;
+/** How each mode is run, and for which seeds if no mode is chosen: a bulk run takes as long as many sequences. */
+const MODES = {
+  sequence: { run: runSequence, every: 1 },
+  boundaries: { run: runBoundaries, every: 2 },
+  bulk: { run: runBulk, every: 10 },
+} as const;
 
 interface Options {
   readonly minutes: number;
   readonly first: number;
   readonly seed?: number;
-  readonly bulk: boolean;
+  readonly mode?: keyof typeof MODES;
   readonly keepGoing: boolean;
 }
 
@@ -24,7 +28,7 @@ const options = new Command('differential')
   .option('--minutes <n>', 'run for this long', parseNumber, 1)
   .option('--first <seed>', 'start with this seed', parseNumber, 1)
   .option('--seed <seed>', 'run only this seed', parseNumber)
-  .option('--bulk', 'run only bulk mode', false)
+  .addOption(new Option('--mode <mode>', 'run only this mode').choices(Object.keys(MODES)))
   .option('--keep-going', 'continue after a finding, and report each kind of finding once', false)
   .parse()
   .opts<Options>();
@@ -47,8 +51,8 @@ const end = performance.now() + options.minutes * 60_000;
 const first = options.seed ?? options.first;
 let seed = first;
 do {
-  attempt(options.bulk ? runBulk : runSequence, seed);
-  if (!options.bulk && options.seed === undefined && seed % BULK_EVERY === 0) attempt(runBulk, seed / BULK_EVERY);
+  if (options.mode !== undefined) attempt(MODES[options.mode].run, seed);
+  else for (const { run, every } of Object.values(MODES)) if (seed % every === 0) attempt(run, seed / every);
   seed++;
 } while (options.seed === undefined && performance.now() < end && (kinds.size === 0 || options.keepGoing));
 console.log(`seeds ${first} to ${seed - 1}: ${kinds.size === 0 ? 'no findings' : `${kinds.size} kinds of findings`}`);

@@ -3,6 +3,7 @@ import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import { type Declared, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { sendBoundaries } from './boundaries.js';
 import { Bulk, canGrow, type Excess } from './bulk.js';
 import { declaredAs } from './clients.js';
 import { Dice } from './dice.js';
@@ -52,7 +53,7 @@ export function runSequence(seed: number): Iterable<string> {
   const workload = new Workload(dice, pair, drawMix(dice, focus));
   const switchAt = dice.pick([0, 0, 0, dice.below(STEPS / 2), dice.below(STEPS), STEPS]);
   const restoreAt = dice.chance(0.1) ? dice.below(STEPS) : -1;
-  reporting(`--seed ${seed}`, pair, () => {
+  reporting(`--seed ${seed} --mode sequence`, pair, () => {
     pair.version = switchAt === 0 ? ENTRIES_VERSION : RULES_V3;
     if (dice.chance(0.9)) workload.housekeep('found');
     if (dice.chance(0.8)) workload.housekeep('date');
@@ -70,6 +71,22 @@ export function runSequence(seed: number): Iterable<string> {
   return workload.succeeded;
 }
 
+/** Sends the seed's command with all its boundary values, before and after the switch. @throws Finding */
+export function runBoundaries(seed: number): void {
+  const declared = focusOf(seed);
+  const pair = new ReplicaPair(groupOf(declared), {});
+  const workload = new Workload(new Dice(seed), pair, plainMix(declared));
+  reporting(`--seed ${seed} --mode boundaries`, pair, () => {
+    workload.housekeep('found');
+    workload.housekeep('date');
+    for (const version of [RULES_V3, ENTRIES_VERSION]) {
+      pair.version = version;
+      for (let step = 0; step < 10; step++) workload.step();
+      sendBoundaries(declared, pair, workload);
+    }
+  });
+}
+
 /**
  * Runs bulk mode. Consecutive seeds repeat each command in turn: first beyond the row limit, then beyond the byte limit,
  * then beyond the item limit. Returns true if the command grew the state. @throws Finding
@@ -80,21 +97,9 @@ export function runBulk(seed: number): boolean {
   const excess = EXCESSES[Math.floor(seed / COMMANDS.length) % EXCESSES.length] as Excess;
   const pair = new ReplicaPair(groupOf(declared), {});
   const operations = DECLARED.filter(({ service }) => service === declared.service);
-  const workload = new Workload(dice, pair, {
-    operations: [...commandsOf(declared), ...operations.filter(canGrow)],
-    names: ['a'],
-    sessions: 2,
-    boundary: 0,
-    variety: 0.1,
-    fence: 0,
-    contention: 0.05,
-    sessionEnd: 0.03,
-    clockStep: 0.3,
-    restart: 0,
-    clockSteps_ms: [10, 1000],
-  });
+  const workload = new Workload(dice, pair, plainMix(declared));
   const bulk = new Bulk(dice, pair, workload, excess);
-  return reporting(`--seed ${seed} --bulk`, pair, () => {
+  return reporting(`--seed ${seed} --mode bulk`, pair, () => {
     // Results before the switch may have more rows than declared.
     pair.version = excess === 'rows' ? ENTRIES_VERSION : dice.pick([RULES_V3, ENTRIES_VERSION]);
     workload.housekeep('found');
@@ -146,6 +151,23 @@ function drawMix(dice: Dice, focus: Declared): Mix {
       [1, 100, 1000, 30_000],
       [1, 1000, 600_000, 86_400_000],
     ]),
+  };
+}
+
+/** Only commands of the service of `focus`, with ordinary arguments and one name. */
+function plainMix(focus: Declared): Mix {
+  return {
+    operations: [...commandsOf(focus), ...commandsOf(focus).filter(canGrow)],
+    names: ['a'],
+    sessions: 2,
+    boundary: 0,
+    variety: 0.1,
+    fence: 0,
+    contention: 0.05,
+    sessionEnd: 0.03,
+    clockStep: 0.3,
+    restart: 0,
+    clockSteps_ms: [10, 1000],
   };
 }
 

@@ -79,16 +79,16 @@ export class Workload {
 
   /**
    * Sends variants of a request until one is accepted, and returns that one. A variant that gets a new refusal has
-   * probably passed one more check, so the search continues from it.
+   * probably passed one more check, so the search continues from it. `adjust` is applied to every argument.
    */
-  search(declared: Declared, attempts = ATTEMPTS_MAX): Request | undefined {
+  search(declared: Declared, attempts = ATTEMPTS_MAX, adjust = (argument: unknown) => argument): Request | undefined {
     const related = this.#relatedTo(declared);
     const recipe = this.recipe(related);
     const refusals = new Set<string>();
     let best = this.#request(declared, related, recipe);
     for (let attempt = 0; attempt < attempts; attempt++) {
       const variant = () => this.values.mutate(declared.operation.argument, best.argument, { ...recipe, variety: 0.6 });
-      const request = attempt === 0 ? best : { ...best, argument: variant() };
+      const request = { ...best, argument: adjust(attempt === 0 ? best.argument : variant()) };
       const before = this.#latest.get(declared);
       const outcome = this.clients.send(request, this.#dice.chance(0.7));
       if (outcome?.form === 'pending' || (outcome?.form === 'result' && outcome.lent)) this.#contended.push(request);

@@ -6,6 +6,10 @@ const SEQUENCES: DirectedTest = {
   file: DIFFERENTIAL,
   title: 'equals one that replays random sequences, in which every declared operation succeeds',
 };
+const BOUNDARIES: DirectedTest = {
+  file: DIFFERENTIAL,
+  title: 'can be loaded after any command with a number at a boundary',
+};
 const BULK: DirectedTest = {
   file: DIFFERENTIAL,
   title: 'equals one that replays, and responds within the limits, if the state exceeds one response',
@@ -52,7 +56,7 @@ export const DETERMINISM_MISTAKES: readonly Mutation[] = [
     name: 'priority-above-nine-unreadable',
     mistake: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
     source,
-    test: SEQUENCES,
+    test: BOUNDARIES,
     edits: [
       {
         file: 'node/services/messages/message-queue.ts',
@@ -65,7 +69,7 @@ export const DETERMINISM_MISTAKES: readonly Mutation[] = [
     name: 'huge-ttl-unreadable',
     mistake: 'The expiry time of a user with a huge TTL is stored in a row that no node can load.',
     source,
-    test: SEQUENCES,
+    test: BOUNDARIES,
     edits: [
       { file: 'node/services/users/users.ts', before: 'saturate(at.time + ttl_ms)', after: 'at.time + ttl_ms' },
       { file: 'node/services/users/users.ts', before: 'saturate(ends)', after: 'u53.check(ends)' },
