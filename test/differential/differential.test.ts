@@ -1,0 +1,49 @@
+import { expect } from 'chai';
+import { canGrow } from './bulk.js';
+import { COMMANDS, DECLARED, Finding, focusOf, runBoundaries, runBulk, runSequence } from './run.js';
+
+/** Each round has one seed that focuses on each command. After the first round only seeds for missing operations run. */
+const ROUNDS_MAX = 30;
+
+/** Adds the trace to the message of a finding. */
+function reported<T>(run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    throw error instanceof Finding ? new Error([error.message, ...error.trace].join('\n')) : error;
+  }
+}
+
+describe('a replica that is rebuilt from its rows', function () {
+  this.timeout(300_000);
+
+  // Rejected values throw by the thousand, and mapping their stacks is slow. The command in a finding shows its stack.
+  const { stackTraceLimit } = Error;
+  before(() => {
+    Error.stackTraceLimit = 0;
+  });
+  after(() => {
+    Error.stackTraceLimit = stackTraceLimit;
+  });
+
+  it('equals one that replays random sequences, in which every declared operation succeeds', () => {
+    const missing = new Set<string>(DECLARED.map(({ name }) => name));
+    for (let seed = 0; seed < ROUNDS_MAX * COMMANDS.length; seed++) {
+      const { name: focus, service } = focusOf(seed);
+      const isWanted = (name: string) => name === focus || service.operations[name]?.form === 'read';
+      if (seed >= COMMANDS.length && ![...missing].some(isWanted)) continue;
+      for (const name of reported(() => runSequence(seed))) missing.delete(name);
+    }
+    expect([...missing], 'operations that never succeeded').to.eql([]);
+  });
+
+  it('can be loaded after any command with a number at a boundary', () => {
+    for (let seed = 0; seed < 3 * COMMANDS.length; seed++) reported(() => runBoundaries(seed));
+  });
+
+  it('equals one that replays, and responds within the limits, if the state exceeds one response', () => {
+    // The row limit for all commands, and the byte limit for those that store data. Long runs do the other cases.
+    for (let seed = 0; seed < 2 * COMMANDS.length; seed++)
+      if (seed < COMMANDS.length || canGrow(focusOf(seed))) reported(() => runBulk(seed));
+  });
+});
