@@ -187,4 +187,6 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     seed: 910_069,
     found: 'a node that had missed its removal from a shard waited for ever to catch up there, and served no files',
   },
+  { seed: 16, work: 'users', found: 'a restarted node enforced the permissions in its checkpoint until it caught up' },
+  { seed: 25, work: 'users', found: 'as 16' },
 ];

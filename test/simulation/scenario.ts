@@ -144,10 +144,15 @@ export async function explore(
   const cluster = new SimulatedCluster(seed, swarm);
   if (swarm.skew_ms !== undefined) cluster.machine(swarm.astray).wrong_ms = swarm.skew_ms;
   look(cluster);
+  const { stackTraceLimit } = Error;
+  // Workers send the stack traces of failed jobs. Those depend on the caller and on file paths, which a seed must not.
+  if (swarm.workload === 'jobs' || swarm.workload === 'workers') Error.stackTraceLimit = 0;
   try {
     return await new Story(seed, cluster, swarm).play();
   } catch (error) {
     throw new Broken(seed, cluster.trace, { cause: error });
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
   }
 }
 

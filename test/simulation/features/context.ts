@@ -65,8 +65,10 @@ export class FeatureContext {
     return { code, isRejected, value };
   }
 
-  pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.cluster.time.add(ms, resolve, this.cluster.tester));
+  /** With `client`, the pause lasts as long as that client's process is stalled, and never ends if it is killed. */
+  pause(ms: number, client?: Cluster): Promise<void> {
+    const process = client === undefined ? this.cluster.tester : this.cluster.processOf(client.clientId);
+    return new Promise((resolve) => process.after(ms, resolve));
   }
 
   /** The shard of a queue or key. */

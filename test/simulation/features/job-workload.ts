@@ -166,7 +166,7 @@ export class JobWork implements Work {
     const call = (what: string, run: (options: { readonly timeout_ms: number }) => Promise<unknown>) =>
       context.call(client, `${what} ${message.id} of ${queue.name} with ${value}`, run, STALE);
     queue.lastId = message.id;
-    await context.pause(dice.between(0, 400));
+    await context.pause(dice.between(0, 400), client);
     const choice = dice.chance();
     // In the remaining cases the visibility timeout passes.
     if (choice < 0.7) await call('ack', (options) => message.ack({ ...options, result: value }));
@@ -181,7 +181,7 @@ export class JobWork implements Work {
     const handler = async (_: unknown, task: Task) => {
       queue.lastId = task.id;
       if (dice.happens(0.5)) await task.progress(this.#unique());
-      await context.pause(dice.between(0, 400));
+      await context.pause(dice.between(0, 400), client);
       const value = this.#unique();
       if (dice.happens(0.1)) throw new Error(value);
       queue.returned.push([task.id, task.deliveries, value]);
