@@ -71,7 +71,9 @@ describe('a node whose data was damaged', () => {
   async function waitsAndSaysSo(id: string, ...damaged: readonly Damage[]): Promise<void> {
     await cluster.kill('n2');
     await cluster.node(id).start();
-    await until(`${id} waits for n2`, async () => (await state(id)).repair?.unheard.join() === 'n2');
+    // A node that finds the damage after its start closes its connections and restarts within the process.
+    const unheard = async () => (await state(id).catch(() => undefined))?.repair?.unheard.join();
+    await until(`${id} waits for n2`, async () => (await unheard()) === 'n2');
     const { repair, groups } = await state(id);
     expect(repair?.damaged).to.deep.equal(damaged);
     for (const group of Object.values(groups))
