@@ -45,12 +45,15 @@ describe('a leader that knows what time it is', () => {
     expect([propose(), propose()], 'too late is as wrong').to.deep.equal([2, 1]);
   });
 
-  it('writes nothing while nobody does', () => {
+  it('writes nothing in an idle group, unless the clocks jump forward', () => {
     propose();
     const { last } = s0().raft.log;
-    set = 30_000;
-    world.pass(60_000);
-    expect(s0().raft.log.last).to.equal(last);
+    const entriesAfter = (offset_ms: number) => {
+      set = offset_ms;
+      world.pass(60_000);
+      return s0().raft.log.last - last;
+    };
+    expect([500, -30_000, 30_000].map(entriesAfter)).to.deep.equal([0, 0, 1]);
   });
 
   it('says it again in its next term, and so bridges the time without a leader', () => {

@@ -418,6 +418,7 @@ const DEEDS: Record<string, Deed> = {
     grows: ['repairing', 'damage_found_total'],
   },
   'an operation throws on one replica': {
+    options: { injectsBugs: true },
     happens: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       faults.throwIn('queue.produce', 'n3');
@@ -427,6 +428,7 @@ const DEEDS: Record<string, Deed> = {
     grows: ['replica_stopped'],
   },
   'a read throws': {
+    options: { injectsBugs: true },
     happens: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       faults.throwIn('queue.size', ...cluster.ids);
@@ -435,6 +437,7 @@ const DEEDS: Record<string, Deed> = {
     grows: ['internal_errors_total'],
   },
   'a row of one replica is altered': {
+    options: { injectsBugs: true },
     happens: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       await cluster.result(faults.client.queue().enqueue(20));

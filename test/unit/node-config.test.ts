@@ -81,6 +81,7 @@ describe("a node's configuration", () => {
       copies: 3,
       from: '',
       replace_ms: 300_000,
+      compare_ms: 900_000,
       election_ms: 1000,
       heartbeat_ms: 100,
       segment_bytes: 16 << 20,

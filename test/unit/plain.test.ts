@@ -161,7 +161,7 @@ describe('a reply as text', () => {
 
   it('says what failed and what to do, on one line', () => {
     const reply = failed('x', new ConcordError('NO_LEADER', 'c has no leader.'), null);
-    expect(renderText(reply, null)).to.match(/^error NO_LEADER: c has no leader\. Try again/);
+    expect(renderText(reply, null)).to.match(/^error NO_LEADER: c has no leader\. Retry shortly/);
     const asked = failed('sise', new ConcordError('UNKNOWN_WORD', 'did you mean size?'), null);
     expect(renderText(asked, null)).to.match(/^error UNKNOWN_WORD: did you mean size\? Type/);
   });

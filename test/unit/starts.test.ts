@@ -18,7 +18,7 @@ describe('the starts of a node', () => {
   it('are numbered, and the last ones are remembered', () => {
     const many = started(STARTS_MAX + 5);
     expect(many).to.have.length(STARTS_MAX);
-    expect(many[0]).to.match(/^6-[0-9a-f]{8}-3$/);
+    expect(many[0]).to.match(/^6-[0-9a-f]{8}-4$/);
   });
 
   it('tell nothing against the newest copy, whoever was away for how many starts', () => {
@@ -39,7 +39,7 @@ describe('the starts of a node', () => {
   });
 
   it('say which entries the node understands, unless its release said nothing of that', () => {
-    expect([met, '7-12345678'].map(versionOfStart)).to.deep.equal([3, 2]);
+    expect([met, '7-12345678'].map(versionOfStart)).to.deep.equal([4, 2]);
   });
 
   it('begin anew where a release that counted none has used the folder', () => {
