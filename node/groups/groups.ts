@@ -116,6 +116,8 @@ interface Hosted {
   roomUntil: number;
   /** The applied index at which its changed rows were last counted. */
   countedAt: number;
+  /** Bytes of its changed rows at their last count. */
+  dirty: number;
   /** The watchers do not run before this monotonic time, ms. */
   watchFrom: number;
 }
@@ -359,6 +361,10 @@ export class Groups {
     return more;
   }
 
+  #dirtyTotal(): number {
+    return this.#hosted.reduce((sum, { dirty }) => sum + dirty, 0);
+  }
+
   #hasTooMuch(one: Hosted): boolean {
     const { applied, appliedBytes, machine } = one.replica;
     if (appliedBytes < one.roomUntil && applied < one.countedAt + LOOK_ENTRIES) return false;
@@ -366,9 +372,11 @@ export class Groups {
     if (dirty > this.#unwritten_max) return true;
     const total_max = Math.max(this.#unwritten_max, UNWRITTEN_TOTAL_MIN);
     // A group within its equal share does not wait for the others, so busy shards cannot stop `c` or quiet shards.
-    if (dirty > total_max / this.#hosted.length) {
-      const total = this.#hosted.reduce((sum, { replica }) => sum + replica.machine.dirty, 0);
-      if (total > total_max) return true;
+    one.dirty = dirty;
+    if (dirty > total_max / this.#hosted.length && this.#dirtyTotal() > total_max) {
+      // The other groups may have written checkpoints since they were counted.
+      for (const other of this.#hosted) other.dirty = other.replica.machine.dirty;
+      if (this.#dirtyTotal() > total_max) return true;
     }
     one.countedAt = applied;
     one.roomUntil = appliedBytes + this.#unwritten_max * LOOK_SHARE;
@@ -502,6 +510,7 @@ export class Groups {
       dueAt: 0,
       roomUntil: 0,
       countedAt: 0,
+      dirty: 0,
       watchFrom: 0,
     };
     this.#hosted.push(hosted);
