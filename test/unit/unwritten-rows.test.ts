@@ -1,6 +1,9 @@
 /** Rows that no checkpoint has written yet take memory, and a group may have only so many. */
 import { expect } from 'chai';
+import { proposalOf } from '../../node/replicas/replica.js';
+import { firstCommandEntry } from '../../node/services/entry.js';
 import { GroupsWorld } from './groups-world.js';
+import { envelopeOf } from './replica.js';
 
 const MEMORY_BUDGET = 16 << 10;
 
@@ -15,5 +18,26 @@ describe('a group of which no checkpoint is written', () => {
     const { machine, applied, raft } = world.replica('n1', 'c');
     expect(applied).to.be.below(raft.commit);
     expect(machine.dirty).to.be.within(MEMORY_BUDGET / 2, MEMORY_BUDGET / 2 + 256);
+  });
+});
+
+describe('several groups of which no checkpoint is written', () => {
+  it('share that limit, but do not stop a group that has few changed rows', () => {
+    const MIB = 1 << 20;
+    const shards = ['s0', 's1', 's2'];
+    const world = new GroupsWorld(['n1'], {}, shards.length, 128 * MIB);
+    for (const group of ['c', ...shards]) world.lead('n1', group);
+    const session = world.open('n1', 600_000);
+    const enqueue = (group: string, lane: number) => {
+      const envelope = envelopeOf(group, session, lane, 'queue.enqueue', [Buffer.alloc(60_000)], { name: 'q' });
+      world.replica('n1', group).propose(proposalOf(firstCommandEntry(session, envelope)), null);
+      world.turn();
+    };
+    // Each of two shards gets 42 MB, which is below the limit of 64 MiB for one group.
+    for (let lane = 1; lane <= 700; lane++) for (const group of ['s0', 's1']) enqueue(group, lane);
+    enqueue('s2', 1);
+    const replicas = shards.map((group) => world.replica('n1', group));
+    expect(replicas.map(({ applied, raft }) => applied < raft.commit)).to.deep.equal([true, true, false]);
+    expect(replicas.reduce((sum, { machine }) => sum + machine.dirty, 0)).to.be.within(64 * MIB, 65 * MIB);
   });
 });
