@@ -52,7 +52,7 @@ const BRIEF_ENTRIES = 100;
 /** If changed rows take more than this share of the memory budget, their groups wait for a checkpoint. */
 const UNWRITTEN_SHARE_MAX = 1 / 2;
 /** All groups together may always have this many bytes: each checkpoint writes one group, and small ones are slow. */
-const UNWRITTEN_TOTAL_MIN = 64 << 20;
+const UNWRITTEN_TOTAL_MIN = 16 << 20;
 /** The share of the memory budget for rows that paged tables have read from the state store. */
 const READ_SHARE = 1 / 16;
 /**
@@ -116,8 +116,9 @@ interface Hosted {
   roomUntil: number;
   /** The applied index at which its changed rows were last counted. */
   countedAt: number;
-  /** Bytes of its changed rows at their last count. */
+  /** Bytes of its changed rows as of the applied index `dirtyAt`. */
   dirty: number;
+  dirtyAt: number;
   /** The watchers do not run before this monotonic time, ms. */
   watchFrom: number;
 }
@@ -361,8 +362,16 @@ export class Groups {
     return more;
   }
 
-  #dirtyTotal(): number {
-    return this.#hosted.reduce((sum, { dirty }) => sum + dirty, 0);
+  /** Counting is slow, so a group that has applied nothing keeps its last count, unless `isExact`. */
+  #dirtyTotal(isExact: boolean): number {
+    let total = 0;
+    for (const one of this.#hosted) {
+      const { applied, machine } = one.replica;
+      if (isExact || one.dirtyAt !== applied) one.dirty = machine.dirty;
+      one.dirtyAt = applied;
+      total += one.dirty;
+    }
+    return total;
   }
 
   #hasTooMuch(one: Hosted): boolean {
@@ -372,12 +381,11 @@ export class Groups {
     if (dirty > this.#unwritten_max) return true;
     const total_max = Math.max(this.#unwritten_max, UNWRITTEN_TOTAL_MIN);
     // A group within its equal share does not wait for the others, so busy shards cannot stop `c` or quiet shards.
+    const isLarge = dirty > total_max / this.#hosted.length;
     one.dirty = dirty;
-    if (dirty > total_max / this.#hosted.length && this.#dirtyTotal() > total_max) {
-      // The other groups may have written checkpoints since they were counted.
-      for (const other of this.#hosted) other.dirty = other.replica.machine.dirty;
-      if (this.#dirtyTotal() > total_max) return true;
-    }
+    one.dirtyAt = applied;
+    // A last count is too high if that group has written a checkpoint since.
+    if (isLarge && this.#dirtyTotal(false) > total_max && this.#dirtyTotal(true) > total_max) return true;
     one.countedAt = applied;
     one.roomUntil = appliedBytes + this.#unwritten_max * LOOK_SHARE;
     return false;
@@ -511,6 +519,7 @@ export class Groups {
       roomUntil: 0,
       countedAt: 0,
       dirty: 0,
+      dirtyAt: 0,
       watchFrom: 0,
     };
     this.#hosted.push(hosted);
