@@ -1,5 +1,5 @@
 /** Reads the complete lists of users and members page by page, also from nodes of release 0.2.0. */
-import { ConcordError } from '../errors.js';
+import { ConcordError, isUnknownCommand } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import type { ResultOf } from '../operations.js';
 import { USERS } from '../services/users.js';
@@ -22,7 +22,7 @@ export function listUsers(cluster: Reader, after = '', options?: CallOptions): P
     try {
       return await cluster.read('user.page', [last, USERS.limits.user_rows_max.value], options);
     } catch (error) {
-      if (!(error instanceof ConcordError) || error.code !== 'UNKNOWN_COMMAND') throw error;
+      if (!isUnknownCommand(error)) throw error;
       const receipt = await cluster.read('user.list', [last, OLD_USER_ROWS], options);
       return { ...receipt, value: [receipt.value, (receipt.value as unknown[]).length === OLD_USER_ROWS] };
     }
