@@ -1,5 +1,6 @@
 /** Clients that write to every shard and take backups during faults. At the end, backups are restored and compared. */
 import { BackupWriter, KIND } from '../../../protocol/backup.js';
+import { listUsers } from '../../../protocol/client/listings.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
@@ -181,12 +182,13 @@ export class BackupWork implements Work {
   }
 }
 
-/** Checks that what `prepare` created is restored. @throws BrokenPromise */
+/** Checks that what `prepare` created is restored, on a cluster of one member. @throws BrokenPromise */
 async function checkConfiguration(client: Cluster): Promise<void> {
   const { rate, keep_ms, concurrency } = await client.queue('configured').settings();
   const schedules = (await client.queue('configured').schedules()).map(({ name }) => name);
-  const users = ((await client.read('user.list', ['', 10])).value as [string][]).map(([name]) => name);
-  const found = JSON.stringify([{ rate, keep_ms, concurrency }, schedules, users]);
-  const expected = JSON.stringify([SETTINGS, ['nightly'], ['ann']]);
+  const users = (await listUsers(client)).rows.map(([name]) => name);
+  const [members] = (await client.read('member.page', ['', 100])).value as [unknown[], boolean];
+  const found = JSON.stringify([{ rate, keep_ms, concurrency }, schedules, users, members.length]);
+  const expected = JSON.stringify([SETTINGS, ['nightly'], ['ann'], 1]);
   if (found !== expected) throw new BrokenPromise(`Backup: the restored cluster has ${found}, expected ${expected}`);
 }
