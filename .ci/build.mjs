@@ -57,8 +57,10 @@ const { status } = spawnSync(process.execPath, ['node_modules/typescript/bin/tsc
 if (status !== 0) process.exit(status ?? 1);
 // The thread beside a program is brought there as text. A bundler would change what functions look like, so the module has that text itself.
 const { programOfThread } = await import('../dist/protocol/client/session/deputy/in-thread.js');
-writeFileSync('dist/protocol/client/session/deputy/text.js', `export const PROGRAM = ${JSON.stringify(programOfThread())};\n`);
+const programLines = JSON.stringify(programOfThread().split('\n'), null, 2);
+writeFileSync('dist/protocol/client/session/deputy/text.js', `export const PROGRAM = ${programLines}.join('\\n');\n`);
 const { written } = await import('./bundle.mjs');
+await import('./commonjs.mjs');
 for (const path of bundled) if (!written.includes(path)) rmSync(path, { force: true });
 for (const program of ['tui', 'node']) chmodSync(`dist/${program}/main.js`, 0o755);
 writeFileSync(BUILT_WITH, runtime);

@@ -4,8 +4,9 @@
  * of which V8 keeps what it has compiled (node/compiled.ts). The other modules stay as the compiler wrote them, for the library and the tests.
  */
 import { spawnSync } from 'node:child_process';
-import { readFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
+import { noticesOf } from './notices.mjs';
 
 const PROGRAMS = [
   'tui/main.ts',
@@ -51,8 +52,12 @@ const { build } = await import('esbuild').catch((error) => {
   process.exit();
 });
 
+/** The paths of all modules that were bundled. */
+const inputs = [];
+
 /** The files that were written: besides the programs those that they share. */
 export const written = (await Promise.all([...PROGRAMS.map(bundle), bundleNode()])).flat();
+await writeFile('dist/THIRD-PARTY-NOTICES.txt', noticesOf(inputs));
 
 // No message: without it a node starts a little later.
 spawnSync(process.execPath, [...NODE.options, '.ci/keep-compiled.mjs', resolve(NODE.bundle)], { stdio: 'ignore' });
@@ -100,6 +105,7 @@ async function bundled(program, options) {
     metafile: true,
     ...options,
   });
+  inputs.push(...Object.keys(metafile.inputs));
   return Object.keys(metafile.outputs);
 }
 

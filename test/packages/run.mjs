@@ -1,0 +1,132 @@
+// Installs both packages from their tarballs into an empty project and uses them with each common tool in its default
+// configuration. It needs the npm registry, so it is not part of `npm test`.
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+const TOOLS = [
+  'jest@30.5.2',
+  'jest29@npm:jest@29.7.0',
+  'vitest@3.2.7',
+  'typescript@5.9.3',
+  'typescript7@npm:typescript@7.0.2',
+  '@types/node@20.19.43',
+];
+const PACKAGES = ['concord', 'concord-client'];
+const TIMEOUT_MS = 600_000;
+
+/** Runs a job, a lock, a key and a file, and fails unless each result is right. It is valid JavaScript and TypeScript. */
+const USE = `
+async function use() {
+  const nodes = await startTestCluster({ nodes: 1 });
+  try {
+    const cluster = await connect({ nodes: nodes.addresses, timeout_ms: 30000 });
+    const jobs = cluster.queue('jobs');
+    await jobs.settings({ keep_ms: 60000 });
+    const stop = new AbortController();
+    const working = jobs.work((job) => job, { signal: stop.signal, signals: false });
+    const body = { at: new Date(5), list: [1, { bytes: Buffer.from('a') }] };
+    const end = await jobs.result((await jobs.produce(body)).id, { wait_ms: 30000 });
+    assert.deepStrictEqual(end && end.kind === 'completed' && end.value, body);
+    stop.abort();
+    await working;
+    await cluster.withLock('deploy', () => cluster.cache().set('key', body));
+    assert.deepStrictEqual(await cluster.cache().get('key'), body);
+    assert.strictEqual((await cluster.files.put('a.txt', Buffer.from('text'))).size, 4);
+    for (const client of [cluster, await nodes.connect()])
+      await assert.rejects(client.files.remove('missing.txt'), (error) => error instanceof ConcordError);
+    await cluster.close();
+  } finally {
+    await nodes.close();
+  }
+}`;
+const requiring = (name) => `const assert = require('node:assert');
+const { connect, ConcordError } = require('${name}');
+const { startTestCluster } = require('concord/testing');${USE}`;
+const importing = (name) => `import { strict as assert } from 'node:assert';
+import { connect, ConcordError } from '${name}';
+import { startTestCluster } from 'concord/testing';${USE}`;
+const AS_PROGRAM = '\nvoid use();\n';
+const AS_TEST = "\ntest('uses a cluster', use, 90000);\n";
+/** Fails to compile if the types are missing, and so `any`. */
+const TYPED = "// @ts-expect-error\nexport const wrong = () => connect({ nodes: 'one' });\n";
+
+const tsc = (version, ...flags) => [`../node_modules/${version}/bin/tsc`, '--strict', '--types', 'node', ...flags];
+const compiled = (version, file, flags) => ({
+  file,
+  text: (name) => importing(name) + AS_PROGRAM + TYPED,
+  commands: [tsc(version, ...flags, file), [file.replace(/ts$/, 'js')]],
+});
+const jest = (directory) => ({
+  file: 'use.test.js',
+  text: (name) => requiring(name) + AS_TEST,
+  commands: [[`../node_modules/${directory}/bin/jest.js`]],
+});
+const BUNDLER = ['--module', 'esnext', '--moduleResolution', 'bundler', '--target', 'es2022'];
+
+/** Each case is a project with one source file, and the Node.js commands that must succeed in it. */
+const CASES = {
+  import: { file: 'use.mjs', text: (name) => importing(name) + AS_PROGRAM, commands: [['use.mjs']] },
+  require: {
+    file: 'use.js',
+    text: (name) => requiring(name) + AS_PROGRAM,
+    commands: [['use.js'], ['--no-experimental-require-module', 'use.js']],
+  },
+  'Jest 29': jest('jest29'),
+  'Jest 30': jest('jest'),
+  vitest: {
+    file: 'use.test.js',
+    text: (name) => `import { test } from 'vitest';\n${importing(name)}${AS_TEST}`,
+    commands: [['../node_modules/vitest/vitest.mjs', 'run']],
+  },
+  'TypeScript 5, commonjs': compiled('typescript', 'use.ts', ['--module', 'commonjs']),
+  'TypeScript 5, node16, CommonJS': compiled('typescript', 'use.cts', ['--module', 'node16']),
+  'TypeScript 5, node16, ES module': compiled('typescript', 'use.mts', ['--module', 'node16']),
+  'TypeScript 5, bundler': compiled('typescript', 'use.mts', BUNDLER),
+  'TypeScript 7, commonjs': compiled('typescript7', 'use.ts', ['--module', 'commonjs']),
+  'TypeScript 7, node16, CommonJS': compiled('typescript7', 'use.cts', ['--module', 'node16']),
+  'TypeScript 7, bundler': compiled('typescript7', 'use.mts', BUNDLER),
+};
+
+/** Returns the output of a command that failed, and undefined if it succeeded. */
+function failureOf(program, words, cwd) {
+  const { status, stdout, stderr } = spawnSync(program, words, { cwd, encoding: 'utf8', timeout: TIMEOUT_MS });
+  return status === 0 ? undefined : `${[program, ...words].join(' ')}\n${stdout}${stderr}`;
+}
+
+function mustRun(program, words, cwd) {
+  const failure = failureOf(program, words, cwd);
+  if (failure !== undefined) throw new Error(failure);
+}
+
+function install(root) {
+  const client = join(root, 'client');
+  mustRun(process.execPath, ['.ci/packages.mjs', client], '.');
+  mustRun('npm', ['pack', '--ignore-scripts', '--pack-destination', root, '.', client], '.');
+  const tarballs = readdirSync(root).filter((file) => file.endsWith('.tgz'));
+  writeFileSync(join(root, 'package.json'), '{ "private": true }\n');
+  mustRun('npm', ['install', '--ignore-scripts', ...tarballs.map((file) => `./${file}`), ...TOOLS], root);
+}
+
+function runCase(root, name, { file, text, commands }) {
+  const project = join(root, 'project');
+  rmSync(project, { recursive: true, force: true });
+  mkdirSync(project);
+  writeFileSync(join(project, 'package.json'), '{ "private": true }\n');
+  writeFileSync(join(project, file), text(name));
+  return commands.reduce((failure, words) => failure ?? failureOf(process.execPath, words, project), undefined);
+}
+
+const root = mkdtempSync(join(tmpdir(), 'concord-packages-'));
+try {
+  install(root);
+  for (const name of PACKAGES)
+    for (const [title, testCase] of Object.entries(CASES)) {
+      const failure = runCase(root, name, testCase);
+      process.stdout.write(`${failure === undefined ? 'ok    ' : 'FAILED'} ${name}: ${title}\n${failure ?? ''}`);
+      if (failure !== undefined) process.exitCode = 1;
+    }
+} finally {
+  rmSync(root, { recursive: true, force: true });
+}
