@@ -5,7 +5,7 @@ interface Code {
   readonly definite: boolean;
   /** One sentence for documents and `help`. */
   readonly meaning: string;
-  /** What a person can do next. */
+  /** The next step for an application. It names no CLI command or flag: the CLI has its own hints. */
   readonly hint: string;
 }
 
@@ -68,24 +68,20 @@ export const CODES = {
   TLS_NEEDED: code(
     true,
     'The node takes encrypted connections only.',
-    'Connect with a secret, which an operator makes with `user`; nodes need the cert, key and ca of their cluster.',
+    'Pass the `secret` option to connect(). An operator creates a secret for each user.',
   ),
   LOGIN_FAILED: code(
     true,
     'There is no such secret, or none was shown.',
-    'Give the whole secret, by --secret-file or CONCORD_SECRET; an operator makes a new one with `user`.',
+    'Pass the complete secret in the `secret` option of connect(), or ask an operator for a new one.',
   ),
   FORBIDDEN: code(
     true,
     'This user may not do that.',
-    'An operator allows it with `user`, by the names of queues, locks, semaphores, keys or files.',
+    'Ask an operator to grant this user a permission for that queue, lock, semaphore, key or file.',
   ),
-  NO_SUCH_USER: code(
-    true,
-    'There is no such user.',
-    'Look with `users`; to make one, say what it may do: `user name read all`.',
-  ),
-  USER_LIMIT: code(true, 'There are as many users as there may be.', 'Remove some with `user name remove`.'),
+  NO_SUCH_USER: code(true, 'There is no such user.', 'Check the name of the user, or create the user first.'),
+  USER_LIMIT: code(true, 'There are as many users as there may be.', 'Remove a user that is no longer needed.'),
   SILENT: code(
     true,
     'Nothing came over the connection for too long.',
@@ -98,14 +94,14 @@ export const CODES = {
   NO_LEADER: code(
     true,
     'The group has no leader at the moment.',
-    'Retry shortly. If the error persists, run `concord health`.',
+    'Retry shortly. If the error persists, check that a majority of the nodes is running.',
   ),
   MOVED: code(
     true,
     'This node has no replica of the group.',
     'Send it to the node that the reply names, or to another one.',
   ),
-  NO_SUCH_GROUP: code(true, 'There is no group of that name.', 'Look at `groups` for those that there are.'),
+  NO_SUCH_GROUP: code(true, 'There is no group of that name.', 'Use a name from cluster.groups.'),
   STOPPING: code(true, 'The node is stopping.', 'Use another node.'),
   OVERLOADED: code(true, 'The node has as much work waiting as it allows.', 'Slow down and try again.'),
   NO_SPACE: code(true, 'The disk of the node is nearly full.', 'Make room; commands that free space still work.'),
@@ -119,7 +115,7 @@ export const CODES = {
   DEADLINE: code(
     true,
     'The deadline passed before the command was started.',
-    'Allow more time with --timeout, or look at `health`.',
+    'Retry, with a larger `timeout_ms` if necessary. If the error persists, check the health of the cluster.',
   ),
   TIMEOUT: code(
     false,
@@ -162,7 +158,11 @@ export const CODES = {
   ),
 
   // Commands.
-  INVALID: code(true, 'The command has a wrong argument.', 'Look at `help` for the word.'),
+  INVALID: code(
+    true,
+    'The command has a wrong argument.',
+    'Correct the argument that the message names. A retry with the same argument fails again.',
+  ),
   UNKNOWN_COMMAND: code(
     true,
     'The node does not know this command, or a member does not.',
@@ -176,7 +176,7 @@ export const CODES = {
   QUEUE_FULL: code(
     true,
     'The queue has as many messages as it allows.',
-    'Take messages out first, or purge them. Of dedup ids it has fewer with a shorter dedup-window.',
+    'Retry after workers have consumed messages, or purge the queue. If deduplication ids fill the queue, lower `dedup_window_ms`.',
   ),
   QUEUE_LIMIT: code(
     true,
@@ -189,17 +189,21 @@ export const CODES = {
     'The message was given to another worker since.',
     'Drop what was done for it, or let it be done twice: extend what takes longer.',
   ),
-  NOT_FOUND: code(true, 'There is no such message.', 'Look at those that there are with `peek`.'),
+  NOT_FOUND: code(
+    true,
+    'There is no such message.',
+    'The message may have been acknowledged or removed. queue.peek() lists the remaining messages.',
+  ),
   // Locks.
   WOULD_BLOCK: code(
     true,
     'It is held by others, or others wait for it already.',
-    'Wait for it with --wait, or look at its holders with `lock`; at a semaphore with `sem`.',
+    'Retry later, or set `wait_ms` to wait for the current holders.',
   ),
   LOCK_TIMEOUT: code(
     true,
     'It was not free in time.',
-    'Allow more with --wait. A lock: look at its holders with `lock`, or take it from them with `revoke`. A semaphore: look at it with `sem`.',
+    'Retry, or set a larger `wait_ms`. Holders can limit how long they keep a lock with `hold_ms`.',
   ),
   DEADLOCK: code(
     true,
@@ -209,7 +213,7 @@ export const CODES = {
   NOT_HOLDER: code(
     true,
     'This owner does not hold it.',
-    'Look at its holders with `lock`, at a semaphore with `sem`; what was held may have run out.',
+    'The hold may have expired or been revoked. Acquire it again before you continue.',
   ),
   STALE_TOKEN: code(true, 'The lock was given anew since that token.', 'Acquire it again; the old hold is gone.'),
   FENCED: code(
@@ -224,7 +228,11 @@ export const CODES = {
     'The lock is no longer ours, or nobody can be sure that it is.',
     'Stop what it guarded; acquire it again, and use fencing tokens for what others guard by it.',
   ),
-  NO_SUCH_SEMAPHORE: code(true, 'There is no semaphore of that name.', 'Make it with `sem name set n`.'),
+  NO_SUCH_SEMAPHORE: code(
+    true,
+    'There is no semaphore of that name.',
+    "Create it first: cluster.command('sem.set', [name, permits]).",
+  ),
   // Keys.
   CONFLICT: code(true, 'The value is not the one that the command expects.', 'Read it, and decide anew.'),
   KEY_LIMIT: code(true, 'There are as many keys as there may be.', 'Delete some, or let them expire.'),
@@ -232,7 +240,7 @@ export const CODES = {
   NO_SUCH_FILE: code(
     true,
     'There is no such file, or not that version of it.',
-    'Look with `ls` and `versions`; a key of the cache is read with `read`.',
+    'Check the path with files.list(), and the version with files.versions().',
   ),
   BAD_PATH: code(
     true,
@@ -248,7 +256,7 @@ export const CODES = {
   TOO_FEW_COPIES: code(
     true,
     'Too few nodes could take the bytes of the file.',
-    'Look at `nodes`: a majority has to be up, and to have room on its disks.',
+    'Retry when a majority of the nodes is running and has free disk space.',
   ),
   NO_COPY: code(
     true,
@@ -284,25 +292,25 @@ export const CODES = {
   TRANSFER_FAILED: code(
     true,
     'The leadership was not handed over.',
-    'Look at `nodes`: the target has to be up and caught up.',
+    'Retry when the target node is running and has caught up.',
   ),
   FAULTS_OFF: code(
     true,
     'This node takes no faults: it was started without --faults.',
-    'Start the nodes with --faults: `concord --temp`, or `concord down` and then `concord up --faults`.',
+    'Enable fault injection on the nodes, for example with startTestCluster({ faults: true }).',
   ),
 
   // The terminal.
   USAGE: code(true, 'The command line could not be understood.', 'Look at `help`.'),
   UNKNOWN_WORD: code(true, 'There is no such word.', 'Type `help` for the list.'),
-  UNKNOWN_NODE: code(true, 'There is no node of that name.', 'Type `nodes` for the list.'),
+  UNKNOWN_NODE: code(true, 'There is no node of that name.', 'Use the id of a node from cluster.members.'),
   NO_KEEPER: code(
     true,
     'The nodes of this cluster were not started from here.',
     'Start and stop them where they were started.',
   ),
   ALREADY: code(true, 'It is so already.', 'Nothing to do.'),
-  NOT_RUNNING: code(true, 'The node is not running.', 'Start it with `start`.'),
+  NOT_RUNNING: code(true, 'The node is not running.', 'Start the node first.'),
   PORT_TAKEN: code(true, 'A port is in use by another program.', 'Free it, or name another one in the configuration.'),
   START_FAILED: code(true, 'A node did not start.', 'Mend that, then start it again.'),
   BAD_CONFIG: code(true, 'The configuration has a mistake.', 'Mend that, then try again.'),
@@ -327,6 +335,9 @@ export function detailsIn(value: unknown): ErrorDetails {
   return isMap ? (value as ErrorDetails) : {};
 }
 
+/** Marks the errors of every copy of the library in a process. */
+const BRAND = Symbol.for('concord.error');
+
 /** An error of the catalogue with what happened to what. */
 export class ConcordError extends Error {
   override readonly name = 'ConcordError';
@@ -343,7 +354,7 @@ export class ConcordError extends Error {
     this.details = options.details ?? {};
   }
 
-  /** What a person can do next. */
+  /** The next step for the application. */
   get hint(): string {
     // The catalogue speaks of a command that may have taken effect. A retry would only hit a bug again.
     if (this.definite && !CODES[this.code].definite && this.code !== 'INTERNAL')
@@ -351,6 +362,16 @@ export class ConcordError extends Error {
     return CODES[this.code].hint;
   }
 }
+
+// A process can load several copies of this class, for example from `concord-client` and from `concord/testing`.
+// `instanceof` accepts the errors of all of them.
+Object.defineProperty(ConcordError.prototype, BRAND, { value: true });
+Object.defineProperty(ConcordError, Symbol.hasInstance, {
+  value(this: unknown, value: unknown): boolean {
+    if (this !== ConcordError) return Function.prototype[Symbol.hasInstance].call(this, value);
+    return typeof value === 'object' && value !== null && BRAND in value;
+  },
+});
 
 /** True when a node refuses an operation because its release does not know it. */
 export function isUnknownCommand(error: unknown): boolean {

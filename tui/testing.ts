@@ -4,6 +4,7 @@
  */
 import { dirname } from 'node:path';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
+import { type KeysOf, OptionNames } from '../protocol/client/session/option-names.js';
 import { attachKeeper } from './cluster/attach.js';
 import { LOCAL_NODES_MAX, type NodeVerb } from './cluster/types.js';
 
@@ -37,8 +38,11 @@ export interface TestCluster extends AsyncDisposable {
   close(): Promise<void>;
 }
 
+const OPTIONS = new OptionNames('startTestCluster', { nodes: true, faults: true } satisfies KeysOf<TestClusterOptions>);
+
 /** Starts a cluster. Resolves when all of its nodes serve. @throws ConcordError START_FAILED */
-export async function startTestCluster({ nodes = 3, faults = false }: TestClusterOptions = {}): Promise<TestCluster> {
+export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
+  const { nodes = 3, faults = false } = OPTIONS.check(options);
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > LOCAL_NODES_MAX)
     throw new RangeError(`a test cluster has 1 to ${LOCAL_NODES_MAX} nodes, not ${nodes}`);
   const keeper = await attachKeeper({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
@@ -51,8 +55,8 @@ export async function startTestCluster({ nodes = 3, faults = false }: TestCluste
     folder: dirname(keeper.nodes[0]?.data ?? ''),
     nodes: keeper.nodes.map(({ id }) => id),
     addresses,
-    async connect(options = {}) {
-      const client = await connect({ ...options, nodes: addresses });
+    async connect(connectOptions = {}) {
+      const client = await connect({ ...connectOptions, nodes: addresses });
       clients.push(client);
       return client;
     },

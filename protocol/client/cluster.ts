@@ -9,9 +9,10 @@ import { Caches } from './cache/caches.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
 import { RemoteFiles } from './files/files.js';
 import type { Files } from './files/types.js';
-import type { Member } from './links/links.js';
+import type { Member } from './links/member.js';
 import { Locks } from './locks/locks.js';
 import type { AcquireOptions, Lock, LockContext, LockNews, NamedLock, Semaphore } from './locks/types.js';
+import { CLUSTER_OPTIONS } from './options.js';
 import { Queues } from './queues/queue.js';
 import type { Queue } from './queues/types.js';
 import { invalid, nameOf, needFunction, promised, shown } from './session/arguments.js';
@@ -71,6 +72,7 @@ export class Client implements Cluster {
     if (name === 'session.open' || name === 'lane.void' || name === 'lane.confirm')
       return Promise.reject(new ConcordError('INVALID', `${name} is for the client library alone`));
     return promised(() => {
+      CLUSTER_OPTIONS.command.check(options);
       const place = this.#serving(name, options?.key ?? options?.queue);
       if (name === 'queue.dequeue') return this.#queues.dequeue(place, argument as [number], options, same);
       return this.#connection.runAt(place, name, argument, options, same);
@@ -79,7 +81,7 @@ export class Client implements Cluster {
 
   read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<Receipt> {
     return promised(() => {
-      const { key, queue, group } = options ?? {};
+      const { key, queue, group } = CLUSTER_OPTIONS.read.check(options) ?? {};
       if (group !== undefined && !this.groups.includes(group)) invalid(`there is no group ${shown(group)}`);
       const place = group === undefined ? this.#serving(name, key ?? queue) : { group, name: '' };
       return this.#connection.askAt(place, name, argument, options, same);
@@ -94,7 +96,7 @@ export class Client implements Cluster {
 
   admin(word: string, argument: unknown, options?: CallOptions): Promise<Receipt> {
     return promised(() => {
-      const terms = this.#connection.check(options);
+      const terms = this.#connection.check(CLUSTER_OPTIONS.admin.check(options));
       if (terms.fence !== '') invalid(`${word} asks a node, not a group: nobody there could check a fence`);
       const message = (correlation: number, deadline_ms: number) =>
         ({ kind: 'admin', correlation, deadline_ms, word, argument: sent }) as const;
@@ -147,7 +149,7 @@ export class Client implements Cluster {
 
   observe(listener: (news: Observation) => void, options?: { readonly interval_ms?: number }): () => void {
     needFunction('a listener', listener);
-    return this.#observers.add(listener, intervalOf(options?.interval_ms));
+    return this.#observers.add(listener, intervalOf(CLUSTER_OPTIONS.observe.check(options)?.interval_ms));
   }
 
   close(): Promise<void> {

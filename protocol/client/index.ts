@@ -4,6 +4,7 @@ import { LIMITS } from '../limits.js';
 import { realEnv } from '../tcp.js';
 import { SecretNetwork } from '../tls/secret-network.js';
 import { Client } from './cluster.js';
+import { CLUSTER_OPTIONS } from './options.js';
 import { invalid, nameOf, shown, timeoutOf } from './session/arguments.js';
 import type { Settings } from './session/connection.js';
 import { deputyOfProcess } from './session/deputy/thread.js';
@@ -12,7 +13,7 @@ import type { Cluster, ConnectOptions } from './types.js';
 export { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
 export type * from '../node-state.js';
 export type { ArgumentOf, OperationName } from '../operations.js';
-export { WAIT_MS } from './locks/lock-context.js';
+export { WAIT_MS } from './locks/defaults.js';
 export type * from './types.js';
 
 const TTL_MS = 10_000;
@@ -25,6 +26,7 @@ const TIMEOUT_MS = 5000;
 export async function connect(options: ConnectOptions): Promise<Cluster> {
   if (typeof options !== 'object' || options === null)
     invalid(`connect takes options, { nodes: ['127.0.0.1:7101'] } at least, not ${shown(options)}`);
+  CLUSTER_OPTIONS.connect.check(options);
   const env = options.env ?? envOf(options);
   const settings: Settings = {
     nodes: nodesOf(options.nodes),

@@ -3,7 +3,7 @@ import type { Env } from '../env.js';
 import type { ArgumentOf, OperationName } from '../operations.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
 import type { Files } from './files/types.js';
-import type { Member } from './links/links.js';
+import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockNews, NamedLock, Semaphore } from './locks/types.js';
 import type { Queue } from './queues/types.js';
 import type { Deputy } from './session/deputy/deputy.js';
@@ -12,7 +12,7 @@ import type { CallOptions, Observation, OperationOptions, Receipt, SessionInfo, 
 export type { LockMode } from '../services/locks.js';
 export type * from './cache/types.js';
 export type * from './files/types.js';
-export type { Member } from './links/links.js';
+export type { Member } from './links/member.js';
 export type * from './locks/types.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';

@@ -5,6 +5,7 @@ import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { LocalNode, ProcessState } from '../../tui/cluster/types.js';
 import type { Grammar } from '../../tui/editor/grammar-port.js';
 import { type Candidate, parse } from '../../tui/grammar/index.js';
+import { cliHint } from '../../tui/session/hints.js';
 import type { Reply } from '../../tui/session/reply.js';
 
 const IDS = ['n1', 'n2', 'n3'];
@@ -111,7 +112,8 @@ export function understood(line: string): Pick<Reply, 'parsed'> {
 
 /** A reply that is an error of the catalogue. */
 export function failure(command: string, code: ErrorCode, message?: string): Reply {
-  const { definite, hint, meaning } = CODES[code];
+  const { definite, meaning } = CODES[code];
+  const hint = cliHint({ code, ...CODES[code] });
   const error = { code, message: message ?? meaning, definite, hint, details: {} };
   const proof = { node: null, group: null, term: null, index: null, ms: null };
   return { command, ok: false, result: null, error, ...proof, ...understood(command) };

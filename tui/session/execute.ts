@@ -7,6 +7,7 @@ import { parse } from '../grammar/parse.js';
 import type { Word } from '../grammar/word.js';
 import { type ParsedCommand, wordName, wordOf } from '../grammar/words.js';
 import { type Answer, Call, type Context } from './call.js';
+import { cliHint } from './hints.js';
 import type { Reply } from './reply.js';
 import { withStoredNames } from './stored-names.js';
 import { valuesOf } from './values.js';
@@ -58,7 +59,7 @@ function replyTo(command: ParsedCommand, reply: Reply): Reply {
 export function failed(line: string, error: unknown, ms: number | null): Reply {
   const failure = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
   const { code, message, definite, details } = failure;
-  const hint = code === 'NOT_ALLOWED' ? READONLY_HINT : code === 'USAGE' ? usageHint(line) : failure.hint;
+  const hint = code === 'NOT_ALLOWED' ? READONLY_HINT : code === 'USAGE' ? usageHint(line) : cliHint(failure);
   return {
     command: line,
     ok: false,

@@ -12,6 +12,7 @@ import { EXIT } from '../plain/exit-code.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { Call } from '../session/call.js';
+import { cliHint } from '../session/hints.js';
 import { type Survey, survey } from '../session/survey.js';
 import { metricsOf } from '../words/metrics.js';
 import { answered } from './answered.js';
@@ -84,7 +85,7 @@ async function askCluster(options: ShellOptions, start?: string): Promise<Asked>
     return { findings: clusterFindings(found, await syncsOf(call)), running: runningIn(found) };
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
-    const mend = thrown.code === 'UNREACHABLE' ? (start ?? thrown.hint) : thrown.hint;
+    const mend = (thrown.code === 'UNREACHABLE' ? start : undefined) ?? cliHint(thrown);
     return { findings: [error(thrown.message, mend)], running: new Map() };
   } finally {
     await terminal.leave();

@@ -1,4 +1,5 @@
 /** The links to every known member, and the ways to choose one: by name, by leadership, or the nearest. */
+
 import type { Alarms } from '../../alarms.js';
 import type { CloseReason } from '../../connection.js';
 import type { Env, Identity } from '../../env.js';
@@ -7,20 +8,13 @@ import { LIMITS } from '../../limits.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../messages.js';
 import { Leaders } from './leaders.js';
 import { Link, type LinkOwner, type News } from './link.js';
+import type { Member } from './member.js';
 
 /** Links of one client: at worst there are two addresses for each member. */
 const LINKS_MAX = 2 * LIMITS.members_max;
 const NONE_TRIED: ReadonlySet<Link> = new Set();
 const NONE: readonly string[] = [];
 const NO_SECRET = Buffer.alloc(0);
-
-/** A member as this client knows it. */
-export interface Member {
-  readonly id: string;
-  readonly address: string;
-  /** This client has a connection to it. */
-  readonly connected: boolean;
-}
 
 /** What the links tell whoever watches them. Each watcher has the methods that it needs. */
 export interface LinksWatcher {

@@ -1,4 +1,5 @@
 /** An owner of locks: its requests, what it holds, and what follows from news about that. */
+
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf } from '../../operations.js';
@@ -7,11 +8,10 @@ import { LOCK_MODES, lockModeName } from '../../services/locks.js';
 import { invalid, nameOf, optionsOf, shown, spanOf, waitOf } from '../session/arguments.js';
 import type { CallOptions, Receipt } from '../session/types.js';
 import type { Claims } from './claims.js';
+import { WAIT_MS } from './defaults.js';
 import { Handle, type HandleOwner, type Hold } from './lock.js';
+import { LOCK_OPTIONS } from './options.js';
 import type { AcquireOptions, Lock, LockContext } from './types.js';
-
-/** Default of `wait_ms` for locks and permits. */
-export const WAIT_MS = 30_000;
 
 /** Longest time that messages can carry, ms. */
 const SPAN_MS_MAX = 2 ** 32 - 1;
@@ -58,7 +58,7 @@ export class Context implements LockContext, HandleOwner {
     locks: string | readonly (string | readonly [string, LockMode])[],
     given?: AcquireOptions,
   ): Promise<Lock[]> {
-    const options = optionsOf(given);
+    const options = optionsOf(LOCK_OPTIONS.acquire.check(given));
     const asked = askedOf(locks, options.mode ?? 'x');
     const wait_ms = waitOf(options.wait_ms, WAIT_MS);
     const hold_ms = spanOf('hold_ms', options.hold_ms, SPAN_MS_MAX);

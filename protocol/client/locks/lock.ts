@@ -1,10 +1,11 @@
 /** The handle with which a program uses a lock that it holds. */
 import { fenceText } from '../../fence.js';
 import type { LockMode } from '../../services/locks.js';
-import { optionsOf } from '../session/arguments.js';
+import { optionsOf, promised } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { Claim } from './claims.js';
 import { Life } from './life.js';
+import { LOCK_OPTIONS } from './options.js';
 import type { Lock } from './types.js';
 
 /** How an owner holds one lock, as far as the cluster has told. All handles that the owner has of this lock share it. */
@@ -72,12 +73,12 @@ export class Handle implements Lock, Claim {
 
   release(options?: CallOptions): Promise<void> {
     if (this.state === 'released' && this.#released !== undefined) return this.#released;
-    this.#released = this.#owner.release(this, options);
+    this.#released = promised(() => this.#owner.release(this, LOCK_OPTIONS.release.check(options)));
     return this.#released;
   }
 
   convert(mode: LockMode, options?: CallOptions & { readonly wait_ms?: number }): Promise<void> {
-    return this.#owner.convert(this, mode, optionsOf(options));
+    return promised(() => this.#owner.convert(this, mode, optionsOf(LOCK_OPTIONS.convert.check(options))));
   }
 
   keep(): void {

@@ -1,9 +1,10 @@
 /** Semaphores: permits that are taken together, held and given back. */
-import { invalid, nameOf, optionsOf, shown, waitOf } from '../session/arguments.js';
+import { invalid, nameOf, optionsOf, promised, shown, waitOf } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { Claim, Claims } from './claims.js';
+import { WAIT_MS } from './defaults.js';
 import { Life } from './life.js';
-import { WAIT_MS } from './lock-context.js';
+import { LOCK_OPTIONS } from './options.js';
 import type { Permits, Semaphore } from './types.js';
 
 /** Greatest number of permits that messages can carry. */
@@ -13,7 +14,7 @@ const PERMITS_MAX = 2 ** 32 - 1;
 export function semaphoreOf(name: string, claims: Claims, owner: () => number): Semaphore {
   return {
     async acquire(count, given) {
-      const options = optionsOf(given);
+      const options = optionsOf(LOCK_OPTIONS.acquirePermits.check(given));
       const permits = count ?? 1;
       nameOf('a semaphore', name);
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
@@ -68,7 +69,9 @@ class Taken implements Permits, Claim {
 
   release(options?: CallOptions): Promise<void> {
     if (this.state === 'released' && this.#released !== undefined) return this.#released;
-    this.#released = this.#claims.release(this, 'sem.release', this.#argument, options);
+    this.#released = promised(() =>
+      this.#claims.release(this, 'sem.release', this.#argument, LOCK_OPTIONS.release.check(options)),
+    );
     return this.#released;
   }
 

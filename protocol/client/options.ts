@@ -1,0 +1,35 @@
+/** The option names of `connect` and of the calls of the cluster handle itself. */
+import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from './session/option-names.js';
+import type { ConnectOptions, OperationOptions } from './types.js';
+
+const CONNECT_KEYS: KeysOf<ConnectOptions> = {
+  nodes: true,
+  cluster: true,
+  clientId: true,
+  follow: true,
+  secret: true,
+  ca: true,
+  ttl_ms: true,
+  timeout_ms: true,
+  env: true,
+};
+const CONNECT_ALIASES = {
+  host: 'nodes',
+  hosts: 'nodes',
+  port: 'nodes',
+  url: 'nodes',
+  connection: 'nodes',
+  node: 'nodes',
+  password: 'secret',
+  connectionName: 'clientId',
+  connectTimeout: 'timeout_ms',
+};
+const OPERATION_KEYS: KeysOf<OperationOptions> = { queue: true, key: true, group: true, ...CALL_KEYS };
+
+export const CLUSTER_OPTIONS = {
+  connect: new OptionNames('connect', CONNECT_KEYS, CONNECT_ALIASES),
+  command: new OptionNames('cluster.command', OPERATION_KEYS),
+  read: new OptionNames('cluster.read', OPERATION_KEYS),
+  admin: callOptionNames('cluster.admin'),
+  observe: new OptionNames('cluster.observe', { interval_ms: true }),
+};

@@ -1,0 +1,108 @@
+/**
+ * Checks the keys of an options object. A key that the caller evidently meant as one of the call's options is rejected,
+ * because the call would otherwise do something else than intended. Any other unknown key only causes a warning, so that
+ * applications that pass a larger object keep running.
+ */
+import { editDistance } from '../../edit-distance.js';
+import { invalid, optionsOf, shown } from './arguments.js';
+import type { CallOptions } from './types.js';
+
+/** Lists every key of an options type, so that the compiler reports an option that the list lacks. */
+export type KeysOf<T> = Readonly<Record<keyof T, true>>;
+
+/** The options that every request to the cluster accepts. */
+export const CALL_KEYS: KeysOf<CallOptions> = {
+  timeout_ms: true,
+  signal: true,
+  node: true,
+  fence: true,
+  onReceipt: true,
+  trace: true,
+};
+
+/** Names that other libraries use for the options in `CALL_KEYS`. */
+const CALL_ALIASES = { abortSignal: 'signal', commandTimeout: 'timeout_ms' };
+
+/** Bounds the memory for warnings if an application passes objects with ever new keys. */
+const WARNED_KEYS_MAX = 100;
+/** A longer key is not a misspelling of an option. */
+const KEY_LENGTH_MAX = 32;
+/** Every key that some call accepts. Applications share option objects between calls, so these are no misspellings. */
+const keysOfAllCalls = new Set<string>();
+
+/** The option names of one call of the library. */
+export class OptionNames {
+  readonly #call: string;
+  readonly #keys: ReadonlySet<string>;
+  /** The advice for a name of another library, by its normalized form. */
+  readonly #aliases = new Map<string, string>();
+  readonly #warned = new Set<string>();
+
+  /**
+   * `aliases` maps a name that other libraries use to the option of this call. If this call has no such option, it maps
+   * the name to what the caller can use instead, for example `settings({ rate })`.
+   */
+  constructor(call: string, keys: Readonly<Record<string, true>>, aliases: Readonly<Record<string, string>> = {}) {
+    this.#call = call;
+    this.#keys = new Set(Object.keys(keys));
+    for (const key of this.#keys) keysOfAllCalls.add(key);
+    const common = Object.entries(CALL_ALIASES).filter(([, key]) => this.#keys.has(key));
+    for (const [alias, meant] of [...common, ...Object.entries(aliases)]) this.#aliases.set(normalized(alias), meant);
+  }
+
+  /** Returns `given` unchanged. @throws ConcordError INVALID if a key is a misspelt option or an alias of one */
+  check<T extends object | null | undefined>(given: T): T {
+    if (given === undefined || given === null) return given;
+    const options = optionsOf(given as Readonly<Record<string, unknown>>);
+    let ignored: string[] | undefined;
+    for (const key of Object.keys(options)) {
+      if (this.#keys.has(key) || isAbsent(options[key])) continue;
+      const meant = this.#meantBy(key);
+      // If the caller also sets the right option, the call does what was intended.
+      if (meant !== undefined && isAbsent(options[meant]))
+        invalid(`${this.#call} has no option ${shown(key)}: use ${meant}`);
+      if (this.#warned.has(key) || this.#warned.size >= WARNED_KEYS_MAX) continue;
+      ignored ??= [];
+      ignored.push(key);
+      this.#warned.add(key);
+    }
+    if (ignored !== undefined) this.#warn(ignored);
+    return given;
+  }
+
+  #meantBy(key: string): string | undefined {
+    if (key.length > KEY_LENGTH_MAX) return undefined;
+    const typed = normalized(key);
+    const alias = this.#aliases.get(typed);
+    if (alias !== undefined || keysOfAllCalls.has(key)) return alias;
+    const keys = [...this.#keys];
+    return keys.find((one) => normalized(one) === typed) ?? keys.find((one) => isTypo(typed, normalized(one)));
+  }
+
+  #warn(keys: readonly string[]): void {
+    const unknown = `unknown option${keys.length === 1 ? '' : 's'} ${keys.map(shown).join(', ')}`;
+    const text = `${this.#call} ignores the ${unknown}. It accepts: ${[...this.#keys].join(', ')}`;
+    process.emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_UNKNOWN_OPTION' });
+  }
+}
+
+/** The names of a call that accepts only the options of every request. */
+export function callOptionNames(call: string, aliases?: Readonly<Record<string, string>>): OptionNames {
+  return new OptionNames(call, CALL_KEYS, aliases);
+}
+
+function isAbsent(value: unknown): boolean {
+  return value === undefined || value === null;
+}
+
+/** Removes case, separators and a unit of time: `delay_ms`, `delayMs`, `delaySeconds` and `delay` all give `delay`. */
+function normalized(key: string): string {
+  const words = key.replace(/([a-z])([A-Z])/g, '$1_$2').toLowerCase();
+  return words.replace(/[_-](in[_-])?(ms|millis|milliseconds|s|secs?|seconds|minutes)$/, '').replace(/[_\- ]/g, '');
+}
+
+/** Short words differ by one character by chance (`date` and `rate`), so these must also start alike. */
+function isTypo(typed: string, name: string): boolean {
+  if (name.length < 4 || (name.length < 6 && typed[0] !== name[0])) return false;
+  return typed === `${name}ms` || editDistance(typed, name) <= (name.length < 8 ? 1 : 2);
+}
