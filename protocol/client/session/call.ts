@@ -50,6 +50,8 @@ export interface Task extends Manner {
   readonly name: string;
   /** The encoded argument. */
   readonly body: Buffer;
+  /** Encodes the argument for each attempt, if it contains remaining times. The result must be about as long as `body`. */
+  readonly bodyAt?: ((now_ms: number) => Buffer) | undefined;
   /** "lock:token"; '' for a command without a fence. */
   readonly fence: string;
   /** Gets the receipt just before the caller does. If this throws, the call fails with the error, and the result counts as not taken. */
@@ -114,6 +116,7 @@ export class Call implements Alarm, Request {
   settled = false;
 
   readonly #keeper: Keeper;
+  #bodyAt: Task['bodyAt'];
   #onReceipt: ((receipt: Receipt) => void) | undefined;
   #take: ((receipt: Receipt) => unknown) | undefined;
   #late: ((receipt: Receipt) => void) | undefined;
@@ -129,6 +132,7 @@ export class Call implements Alarm, Request {
     this.operation = task.operation;
     this.name = task.name;
     this.body = task.body;
+    this.#bodyAt = task.bodyAt;
     this.fence = task.fence;
     this.#onReceipt = task.onReceipt;
     this.#take = task.take;
@@ -180,6 +184,7 @@ export class Call implements Alarm, Request {
   finish(): void {
     this.stage = 'done';
     this.body = NOTHING;
+    this.#bodyAt = undefined;
     this.link = undefined;
     this.#onReceipt = undefined;
     this.#take = undefined;
@@ -245,7 +250,7 @@ export class Call implements Alarm, Request {
       fence: this.fence,
       principal,
       operation: this.operation,
-      body: this.body,
+      body: this.#bodyAt?.(now_ms) ?? this.body,
     });
   }
 
@@ -268,6 +273,7 @@ export class Call implements Alarm, Request {
     this.void = true;
     this.operation = VOID;
     this.body = VOID_BODY;
+    this.#bodyAt = undefined;
     this.fence = '';
   }
 
