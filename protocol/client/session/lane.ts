@@ -433,10 +433,11 @@ export class Lane implements Keeper {
   /**
    * The caller gets `error`: at once if the command has surely not run. The number goes to another command if it was the last one and is surely free;
    * otherwise a `lane.void` uses it up. A `lane.void` itself is sent again, and so are steadfast commands.
+   * The exception is a job result that the disks have no room for: it would block the acknowledgements that free space.
    */
   #refuse(call: Call, error: ConcordError): void {
     this.#pipeline.rewind(call);
-    if (call.void || call.steadfast) {
+    if (call.void || (call.steadfast && !(call.lasting && error.code === 'NO_SPACE'))) {
       this.#pipeline.route.pause();
       return;
     }
