@@ -1,12 +1,12 @@
 /** Messages that this client was given, and what it tells the cluster about them. */
 import { bodyValue } from '../../body-value.js';
-import { encode } from '../../codec.js';
 import { receiptText } from '../../delivery.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { clip, type Held } from '../../fields.js';
 import type { Destination } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
 import { ACKED, QUEUES } from '../../services/queues.js';
+import { encodeValue } from '../../user-value.js';
 import { invalid, nameOf, optionsOf, promised, spanOf } from '../session/arguments.js';
 import { type Manner, SAYING } from '../session/call.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -15,6 +15,7 @@ import { type AckAnswers, type Acks, refusalOf } from './acks.js';
 import { priorityOf, visibilityOf } from './arguments.js';
 import type { InHand, Key } from './in-hand.js';
 import type { Keeping } from './keeping.js';
+import { encodeJobValue } from './results.js';
 import type { AckOptions, Effect, GivenBack, Message, NackOptions } from './types.js';
 import { wordsOf } from './words.js';
 
@@ -81,7 +82,7 @@ export class Taken<Job> implements Message<Job> {
       const effects = (produce ?? []).map(effectOf);
       if (result !== undefined) {
         if (effects.length > 0) invalid('a message has a result, or others are produced for it, and not both');
-        const argument: ArgumentOf<'queue.finish'> = [...this.#key, encode(result)];
+        const argument: ArgumentOf<'queue.finish'> = [...this.#key, encodeJobValue('result', result)];
         return this.#run('queue.finish', argument, options, SAYING, (value) => this.#late(value as AckAnswers[number]));
       }
       // The cluster may refuse what is to be produced. Then the program has to decide again.
@@ -215,5 +216,5 @@ export class Taken<Job> implements Message<Job> {
 }
 
 function effectOf({ queue, body, delay_ms, priority }: Effect): [string, Buffer, number, number] {
-  return [nameOf('a queue', queue), encode(body), spanOf('delay_ms', delay_ms), priorityOf(priority)];
+  return [nameOf('a queue', queue), encodeValue(body), spanOf('delay_ms', delay_ms), priorityOf(priority)];
 }

@@ -1,0 +1,37 @@
+/**
+ * Job results as they are stored. In place of a result that cannot be stored, a worker stores the reason, as a
+ * MessagePack extension that no application value encodes to. Nodes treat both as opaque bytes.
+ */
+import { bodyValue } from '../../body-value.js';
+import { ConcordError } from '../../errors.js';
+import { clip } from '../../fields.js';
+import { QUEUES } from '../../services/queues.js';
+import { encodeValue } from '../../user-value.js';
+
+const BYTES_MAX = QUEUES.limits.job_value_bytes_max.value;
+const REASON_MAX = QUEUES.limits.reason_length_max.value;
+/** ext 16: the lead byte, two bytes of length, and the type. */
+const EXT_16 = 0xc8;
+const HEAD_BYTES = 4;
+const RESULT_ERROR_TYPE = 1;
+
+/** Encodes a job's result or progress. @throws ConcordError INVALID, TOO_BIG */
+export function encodeJobValue(what: 'result' | 'progress', value: unknown): Buffer {
+  const bytes = encodeValue(value);
+  if (bytes.length <= BYTES_MAX) return bytes;
+  const advice = 'store the data in a file or key, and pass its name';
+  throw new ConcordError('TOO_BIG', `the ${what} has ${bytes.length} bytes, and the limit is ${BYTES_MAX}: ${advice}`);
+}
+
+/** The bytes that are stored in place of a result. */
+export function encodeResultError(reason: string): Buffer {
+  const text = Buffer.from(clip(reason, REASON_MAX));
+  return Buffer.concat([Buffer.from([EXT_16, text.length >> 8, text.length & 0xff, RESULT_ERROR_TYPE]), text]);
+}
+
+/** The fields of a `completed` event. `bytes` is null if the job returned nothing. */
+export function decodeResult(bytes: Buffer | null): { readonly value: unknown; readonly resultError?: string } {
+  if (bytes === null) return { value: undefined };
+  if (bytes[0] !== EXT_16 || bytes[HEAD_BYTES - 1] !== RESULT_ERROR_TYPE) return { value: bodyValue(bytes) };
+  return { value: undefined, resultError: bytes.toString('utf8', HEAD_BYTES) };
+}

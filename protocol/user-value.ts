@@ -1,0 +1,199 @@
+/**
+ * Encodes the values of applications (jobs, results, progress, cache values) as MessagePack. `bodyValue` decodes them.
+ * The rules are those of JSON.stringify, except that bytes, dates and non-finite numbers keep their type, and that a
+ * value is rejected if JSON would silently lose its contents. The protocol's own messages use the stricter codec.ts.
+ */
+import { types } from 'node:util';
+import { ConcordError } from './errors.js';
+import { LIMITS } from './limits.js';
+import { encodeSimple } from './simple.js';
+import { ValueWriter } from './value-writer.js';
+
+/** What to store instead, by the name of a type that is rejected. */
+const ADVICE: Readonly<Record<string, string>> = {
+  Map: 'use Object.fromEntries(map) or [...map]',
+  Set: 'use [...set]',
+  Error: 'use a plain object, such as { message: error.message }',
+  Promise: 'await it first',
+  ArrayBuffer: 'use Buffer.from(arrayBuffer)',
+};
+
+/** Unset while in use, because a getter or `toJSON` can encode another value. */
+let idleEncoder: ValueEncoder | undefined;
+
+/**
+ * Returns the MessagePack bytes of an application's value, in memory of their own.
+ * @throws ConcordError INVALID with the path of the part that cannot be stored; TOO_BIG for more than 65,536 items
+ */
+export function encodeValue(value: unknown): Buffer {
+  const simple = encodeSimple(value);
+  if (simple !== undefined) return simple;
+  const encoder = idleEncoder ?? new ValueEncoder();
+  idleEncoder = undefined;
+  const bytes = encoder.encode(value);
+  idleEncoder = encoder;
+  return bytes;
+}
+
+/** Encodes one value at a time. It must not be reused after it has thrown. */
+class ValueEncoder {
+  readonly #writer = new ValueWriter();
+  /** The keys and indexes that lead to the current value. */
+  readonly #path: (string | number)[] = [];
+  /** The arrays and objects that contain the current value. */
+  readonly #ancestors: object[] = [];
+  #items = 0;
+  /** Distinguishes this encoder's errors from those that the application's getters and `toJSON` methods throw. */
+  #hasRejected = false;
+
+  encode(given: unknown): Buffer {
+    this.#items = 0;
+    try {
+      const value = resolve(given, '');
+      if (isOmitted(value)) this.#reject(value === undefined ? 'undefined' : `a ${typeof value}`, 'use null');
+      this.#write(value);
+    } catch (cause) {
+      if (this.#hasRejected) throw cause;
+      const message = (cause as Partial<Error> | null | undefined)?.message;
+      const advice = `its getter or toJSON threw${typeof message === 'string' ? `: ${message}` : ''}`;
+      throw Object.assign(this.#error('the value', advice), { cause });
+    }
+    return this.#writer.take();
+  }
+
+  #write(value: unknown): void {
+    if (++this.#items > LIMITS.items_max) {
+      this.#hasRejected = true;
+      const message = `cannot store a value of more than ${LIMITS.items_max} items: split it, or store it as a string`;
+      throw new ConcordError('TOO_BIG', message);
+    }
+    if (typeof value === 'string') this.#writeString(value);
+    else if (typeof value === 'number') this.#writer.number(value);
+    else if (typeof value === 'boolean') this.#writer.boolean(value);
+    else if (typeof value === 'bigint') this.#reject('a BigInt', 'convert it to a string or a number');
+    else if (typeof value !== 'object' || value === null) this.#writer.nil();
+    else if (Array.isArray(value)) this.#writeArray(value);
+    else if (isPlain(value)) this.#writeObject(value);
+    else if (types.isUint8Array(value)) this.#writer.bytes(value);
+    else if (types.isDate(value)) this.#writeDate(value);
+    else this.#writeInstance(value);
+  }
+
+  #writeString(text: string): void {
+    if (!this.#writer.string(text))
+      this.#reject('a string with half a surrogate pair', 'UTF-8 cannot represent it; use toWellFormed()');
+  }
+
+  #writeDate(date: Date): void {
+    const ms = date.getTime();
+    if (Number.isNaN(ms)) this.#reject('an invalid Date', 'use a valid Date or null');
+    this.#writer.timestamp(ms);
+  }
+
+  #writeArray(array: readonly unknown[]): void {
+    const depth = this.#enter(array);
+    const { length } = array;
+    this.#writer.arrayHead(length);
+    for (let i = 0; i < length; i++) {
+      this.#path[depth] = i;
+      this.#write(resolve(array[i], i));
+    }
+    this.#leave();
+  }
+
+  #writeInstance(instance: object): void {
+    const type = opaqueType(instance);
+    if (type !== undefined)
+      this.#reject(`${/^[AEIO]/.test(type) ? 'an' : 'a'} ${type}`, ADVICE[type] ?? 'convert it to plain data');
+    this.#writeObject(instance);
+  }
+
+  #writeObject(object: object): void {
+    const depth = this.#enter(object);
+    const keys = Object.keys(object);
+    const start = this.#writer.mapHead(keys.length);
+    let count = 0;
+    for (const key of keys) {
+      this.#path[depth] = key;
+      const value = resolve((object as Record<string, unknown>)[key], key);
+      if (isOmitted(value)) continue;
+      if (key === '__proto__') this.#reject('the key __proto__', 'rename it');
+      this.#write(key);
+      this.#write(value);
+      count++;
+    }
+    if (count < keys.length) this.#writer.shrinkMap(start, keys.length, count);
+    this.#leave();
+  }
+
+  /** Returns the index in the path for the container's keys. */
+  #enter(container: object): number {
+    if (this.#ancestors.includes(container)) this.#reject('a circular reference', 'remove it, or define toJSON');
+    if (this.#ancestors.length === LIMITS.depth_max)
+      this.#reject('the value', `it is nested deeper than ${LIMITS.depth_max} levels`);
+    this.#ancestors.push(container);
+    return this.#path.push('') - 1;
+  }
+
+  #leave(): void {
+    this.#ancestors.pop();
+    this.#path.pop();
+  }
+
+  #reject(what: string, advice: string): never {
+    this.#hasRejected = true;
+    throw this.#error(what, advice);
+  }
+
+  #error(what: string, advice: string): ConcordError {
+    const path = this.#path.join('.');
+    const where = this.#path.length === 0 ? '' : ` at ${path}`;
+    return new ConcordError('INVALID', `cannot store ${what}${where}: ${advice}`, { details: { path } });
+  }
+}
+
+/** Applies `toJSON` and unwraps boxed primitives, as JSON.stringify does. */
+function resolve(given: unknown, key: string | number): unknown {
+  if (typeof given === 'object' ? given === null : typeof given !== 'bigint' && typeof given !== 'function')
+    return given;
+  const { toJSON } = given as { readonly toJSON?: unknown };
+  const value: unknown = typeof toJSON === 'function' && usesToJson(given) ? toJSON.call(given, String(key)) : given;
+  if (typeof value !== 'object' || value === null || Array.isArray(value) || isPlain(value)) return value;
+  return types.isBoxedPrimitive(value) ? value.valueOf() : value;
+}
+
+/**
+ * Bytes and dates keep their type. Release 0.2.0 ignored `toJSON` on arrays, and on plain objects unless it was
+ * enumerable; such values must keep their bytes, because `cas` compares bytes.
+ */
+function usesToJson(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return true;
+  if (Array.isArray(value) || types.isUint8Array(value) || types.isDate(value)) return false;
+  return !isPlain(value) || Object.prototype.propertyIsEnumerable.call(value, 'toJSON');
+}
+
+/** JSON leaves these out of an object, and writes null for them in an array. */
+function isOmitted(value: unknown): boolean {
+  return value === undefined || typeof value === 'function' || typeof value === 'symbol';
+}
+
+/** Each realm (a vm context, a test under Jest) has its own Object.prototype. */
+function isPlain(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === Object.prototype || prototype === null) return true;
+  return Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype as object, 'isPrototypeOf');
+}
+
+/** The type of an instance whose contents are not in its enumerable properties; undefined for any other instance. */
+function opaqueType(instance: object): string | undefined {
+  if (types.isMap(instance)) return 'Map';
+  if (types.isSet(instance)) return 'Set';
+  if (types.isNativeError(instance) || instance instanceof Error) return 'Error';
+  if (typeof (instance as Partial<PromiseLike<unknown>>).then === 'function') return 'Promise';
+  const tag = Object.prototype.toString.call(instance).slice('[object '.length, -1);
+  if (ArrayBuffer.isView(instance) || types.isRegExp(instance)) return tag;
+  if (Object.keys(instance).length > 0) return undefined;
+  // Built-in classes (URLSearchParams, Blob, WeakMap) have a tag. A collection with private fields is iterable.
+  if (tag !== 'Object') return tag;
+  return Symbol.iterator in instance ? instance.constructor?.name || 'iterable' : undefined;
+}
