@@ -7,6 +7,7 @@ import type { Destination } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
 import { ACKED, QUEUES } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
+import { warnOfError } from '../callbacks.js';
 import { invalid, nameOf, optionsOf, promised, spanOf } from '../session/arguments.js';
 import { type Manner, SAYING } from '../session/call.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -15,7 +16,8 @@ import { type AckAnswers, type Acks, refusalOf } from './acks.js';
 import { priorityOf, visibilityOf } from './arguments.js';
 import type { InHand, Key } from './in-hand.js';
 import type { Keeping } from './keeping.js';
-import { encodeJobValue } from './results.js';
+import { OptionalPromise } from './optional-promise.js';
+import { checkSize } from './results.js';
 import type { AckOptions, Effect, GivenBack, Message, NackOptions } from './types.js';
 import { wordsOf } from './words.js';
 
@@ -47,10 +49,14 @@ export class Taken<Job> implements Message<Job> {
   outcome: GivenBack | undefined;
   /** The program has decided what becomes of the message. The library tells the cluster, whether anybody waits for the answer or not. */
   isDecided = false;
-  /** Settles when the cluster has answered the last decision; undefined when there is none to wait for. */
+  /**
+   * Settles when the cluster has answered the last decision; undefined when there is none to wait for. A failure that
+   * the caller ignored stays here, so that a worker does not acknowledge a job after a failed `nack`.
+   */
   saying: Promise<unknown> | undefined;
   readonly #source: Source;
   readonly #key: Key;
+  #hasWarned = false;
 
   constructor(source: Source, [id, body, delivery, failures]: Given) {
     this.#source = source;
@@ -72,18 +78,13 @@ export class Taken<Job> implements Message<Job> {
   }
 
   ack(given?: AckOptions): Promise<{ readonly late: boolean }> {
-    if (given === undefined)
-      return this.#ending(
-        'done',
-        () => new Promise((resolve, reject) => this.acknowledge(this.#source.acks, resolve, reject)),
-      );
-    return this.#ending('done', () => {
+    if (given === undefined) return this.#ackInBatch();
+    return this.#ending('ack', 'done', () => {
       const { produce, result, ...options } = optionsOf(given);
       const effects = (produce ?? []).map(effectOf);
       if (result !== undefined) {
         if (effects.length > 0) invalid('a message has a result, or others are produced for it, and not both');
-        const argument: ArgumentOf<'queue.finish'> = [...this.#key, encodeJobValue('result', result)];
-        return this.#run('queue.finish', argument, options, SAYING, (value) => this.#late(value as AckAnswers[number]));
+        return this.#finish(checkSize('result', encodeValue(result)), options);
       }
       // The cluster may refuse what is to be produced. Then the program has to decide again.
       const manner = effects.length === 0 ? SAYING : {};
@@ -94,7 +95,7 @@ export class Taken<Job> implements Message<Job> {
   }
 
   nack(given?: NackOptions): Promise<GivenBack> {
-    return this.#ending('back', async () => {
+    return this.#ending('nack', 'back', async () => {
       const { delay_ms, release, error, ...options } = optionsOf(given);
       const delay = delay_ms === undefined || delay_ms === null ? null : spanOf('delay_ms', delay_ms);
       const take = (value: unknown) => {
@@ -116,17 +117,39 @@ export class Taken<Job> implements Message<Job> {
   }
 
   extend(visibility_ms?: number, options?: CallOptions): Promise<number> {
+    return this.optional('extend', this.extendVisibility(visibility_ms, options));
+  }
+
+  reject(reason = '', options?: CallOptions): Promise<void> {
+    return this.#ending('reject', 'back', () =>
+      this.#run('queue.reject', [this.id, this.deliveries, clip(String(reason), REASON_MAX)], options, SAYING, () => {
+        this.outcome = { state: 'dead', again_ms: 0 };
+      }),
+    );
+  }
+
+  protected extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
     return this.#watched(() =>
       this.#run('queue.extend', [this.id, this.deliveries, visibilityOf(visibility_ms)], options, {}, Number),
     );
   }
 
-  reject(reason = '', options?: CallOptions): Promise<void> {
-    return this.#ending('back', () =>
-      this.#run('queue.reject', [this.id, this.deliveries, clip(String(reason), REASON_MAX)], options, SAYING, () => {
-        this.outcome = { state: 'dead', again_ms: 0 };
-      }),
-    );
+  /** Acknowledges the message with an encoded result. */
+  protected ackEncoded(result: Buffer, options: CallOptions): Promise<unknown> {
+    return this.#say('done', () => this.#finish(result, options));
+  }
+
+  /** Called just before an acknowledgement, nack or rejection is submitted. */
+  protected beforeDecision(): void {}
+
+  /** The promise that `method` returns. If the caller ignores a failure, the process warns once per message. */
+  protected optional<T>(method: string, call: Promise<T>, onIgnored?: () => void): Promise<T> {
+    return OptionalPromise.of(call, (error) => {
+      onIgnored?.();
+      if (this.#hasWarned || (error instanceof ConcordError && error.code === 'CLOSED')) return;
+      this.#hasWarned = true;
+      warnOfError(`queue ${this.place.name}: ${method}() of message ${this.id} failed and was not awaited`, error);
+    });
   }
 
   /** Acknowledges the message together with others. Exactly one of the two functions is called. */
@@ -135,6 +158,7 @@ export class Taken<Job> implements Message<Job> {
     done: (answer: { readonly late: boolean }) => void,
     failed: (error: unknown) => void,
   ): void {
+    this.beforeDecision();
     this.#decide();
     acks.add(
       this.#key,
@@ -156,10 +180,31 @@ export class Taken<Job> implements Message<Job> {
     return { late: answer?.[0] === ACKED.late };
   }
 
-  #ending<T>(how: 'done' | 'back', run: () => Promise<T>): Promise<T> {
-    const saying = this.#say(how, run);
+  /** The hot path, so it avoids the cost of `optional`. An ignored failure only means that the message is redelivered. */
+  #ackInBatch(): Promise<{ readonly late: boolean }> {
+    const send = () =>
+      new Promise<{ readonly late: boolean }>((resolve, reject) =>
+        this.acknowledge(this.#source.acks, resolve, (error) => {
+          saying.catch(() => {});
+          reject(error);
+        }),
+      );
+    const saying = this.#say('done', send);
     this.saying = saying;
     return saying;
+  }
+
+  #finish(result: Buffer, options: CallOptions): Promise<{ readonly late: boolean }> {
+    const argument: ArgumentOf<'queue.finish'> = [...this.#key, result];
+    return this.#run('queue.finish', argument, options, SAYING, (value) => this.#late(value as AckAnswers[number]));
+  }
+
+  #ending<T>(method: string, how: 'done' | 'back', run: () => Promise<T>): Promise<T> {
+    const saying = this.#say(how, run);
+    this.saying = saying;
+    return this.optional(method, saying, () => {
+      if (this.ended === undefined && !this.isDecided) this.saying ??= saying;
+    });
   }
 
   async #say<T>(how: 'done' | 'back', run: () => Promise<T>): Promise<T> {
@@ -204,6 +249,7 @@ export class Taken<Job> implements Message<Job> {
     take: (value: unknown) => T,
   ): Promise<T> {
     const { connection, place } = this.#source;
+    if (name !== 'queue.extend') this.beforeDecision();
     const said = connection.runAt(place, name, argument, options, ({ value }: Receipt) => take(value), manner);
     if (manner.lasting) this.#decide();
     return said;

@@ -6,7 +6,6 @@ import { bodyValue } from '../../body-value.js';
 import { ConcordError } from '../../errors.js';
 import { clip } from '../../fields.js';
 import { QUEUES } from '../../services/queues.js';
-import { encodeValue } from '../../user-value.js';
 
 const BYTES_MAX = QUEUES.limits.job_value_bytes_max.value;
 const REASON_MAX = QUEUES.limits.reason_length_max.value;
@@ -15,9 +14,8 @@ const EXT_16 = 0xc8;
 const HEAD_BYTES = 4;
 const RESULT_ERROR_TYPE = 1;
 
-/** Encodes a job's result or progress. @throws ConcordError INVALID, TOO_BIG */
-export function encodeJobValue(what: 'result' | 'progress', value: unknown): Buffer {
-  const bytes = encodeValue(value);
+/** Returns the encoded result or progress if a queue can store it. @throws ConcordError TOO_BIG */
+export function checkSize(what: 'result' | 'progress', bytes: Buffer): Buffer {
   if (bytes.length <= BYTES_MAX) return bytes;
   const advice = 'store the data in a file or key, and pass its name';
   throw new ConcordError('TOO_BIG', `the ${what} has ${bytes.length} bytes, and the limit is ${BYTES_MAX}: ${advice}`);

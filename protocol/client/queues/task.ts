@@ -1,13 +1,18 @@
 /** A message that a worker has in hand. It stays with the worker for as long as the handler runs, or up to a limit. */
 import { Reminder } from '../../alarms.js';
-import { encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
+import type { ArgumentOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
+import { encodeValue } from '../../user-value.js';
+import { promised } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { Acks } from './acks.js';
 import { visibilityOf } from './arguments.js';
 import { type Given, type Source, Taken } from './message.js';
+import { ProgressReporter } from './progress.js';
+import { checkSize, encodeResultError } from './results.js';
 import type { Task } from './types.js';
+import { wordsOf } from './words.js';
 
 /** Time for which a message without a limit is asked for, ms: it ends earlier, when the handler returns or the session ends. */
 const VISIBILITY_MS = QUEUES.limits.visibility_ms_max.value;
@@ -26,6 +31,8 @@ export function visibilityFor(limit_ms: number): number {
 }
 
 export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
+  /** The job was removed from its queue while the handler was running. */
+  isRemoved = false;
   readonly #source: Source;
   readonly #acks: Acks;
   readonly #limit_ms: number;
@@ -39,6 +46,9 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
   /** Until this time, monotonic ms, nobody else is given the message. */
   #until_ms: number;
   #tooLong: ((error: ConcordError) => void) | undefined;
+  /** Created by the first report: most handlers report no progress. */
+  #reporter: ProgressReporter | undefined;
+  #lastReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
 
   /** `acks`: acknowledge it when the handler has returned. `limit_ms`: time that the handler has; 0: no limit. `now_ms`: when the message came. */
   constructor(source: Source, acks: Acks, given: Given, limit_ms: number, now_ms: number) {
@@ -83,20 +93,65 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
     this.acknowledge(this.#acks, done, failed);
   }
 
-  async progress(value: unknown, options?: CallOptions): Promise<void> {
-    const { connection, keeping, place } = this.#source;
-    const body = encode(value);
-    if (await keeping.isOn())
-      await connection.runAt(place, 'queue.progress', [this.id, this.deliveries, body], options, () => {});
+  /**
+   * Acknowledges the job with its handler's result. If the result cannot be stored, the job must still complete, because
+   * its side effects have happened: the reason is stored instead, or nothing if the cluster rejects that too.
+   * @throws the reason why the result was not stored; `ended` says whether the job has completed
+   */
+  async finishWith(result: unknown, options: CallOptions): Promise<void> {
+    try {
+      await this.ackEncoded(checkSize('result', encodeValue(result)), options);
+    } catch (error) {
+      const [reason] = wordsOf(error);
+      if (this.#isUndecided) await this.ackEncoded(encodeResultError(reason), options).catch(() => {});
+      if (this.#isUndecided) await this.ack(options).catch(() => {});
+      throw error;
+    }
+  }
+
+  progress(value: unknown, options?: CallOptions): Promise<void> {
+    if (this.#isOver) return Promise.resolve();
+    this.#reporter ??= new ProgressReporter(this.#source.keeping, (bytes, terms) => this.#sendProgress(bytes, terms));
+    const reporter = this.#reporter;
+    const sent = promised(() => reporter.report(encodeValue(value), options));
+    // Coalesced reports share one promise, so that a handler cannot accumulate promises while the cluster is slow.
+    if (this.#lastReport?.sent !== sent) this.#lastReport = { sent, returned: this.optional('progress', sent) };
+    return this.#lastReport.returned;
+  }
+
+  protected override beforeDecision(): void {
+    void this.#reporter?.flush();
+  }
+
+  async #sendProgress(value: Buffer, options: CallOptions | undefined): Promise<void> {
+    const { connection, place } = this.#source;
+    const argument: ArgumentOf<'queue.progress'> = [this.id, this.deliveries, checkSize('progress', value)];
+    try {
+      await connection.runAt(place, 'queue.progress', argument, options, () => {});
+    } catch (error) {
+      if (!this.#isOver) throw error;
+    }
+  }
+
+  /** This worker has acknowledged, returned or rejected the job, so its progress no longer matters. */
+  get #isOver(): boolean {
+    return this.isDecided || this.ended === 'done' || this.ended === 'back';
+  }
+
+  get #isUndecided(): boolean {
+    return this.ended === undefined && !this.isDecided;
   }
 
   /** As `Message.extend`, but never shortens the time. */
-  override async extend(visibility_ms?: number, options?: CallOptions): Promise<number> {
+  protected override async extendVisibility(
+    visibility_ms: number | undefined,
+    options: CallOptions | undefined,
+  ): Promise<number> {
     const asked_ms = this.#source.connection.alarms.now();
     const wanted_ms = visibilityOf(visibility_ms) || this.#limit_ms || VISIBILITY_MS;
     const limit_ms = Math.max(wanted_ms, Math.min(this.#end_ms, this.#until_ms) - asked_ms);
     const given_ms = Math.min(this.#limit_ms === 0 ? Math.ceil(limit_ms) : visibilityFor(limit_ms), VISIBILITY_MS);
-    await super.extend(given_ms, options);
+    await super.extendVisibility(given_ms, options);
     this.#until_ms = Math.max(this.#until_ms, asked_ms + given_ms);
     if (this.#limit_ms > 0) this.#end_ms = Math.max(this.#end_ms, asked_ms + limit_ms);
     this.keep();
@@ -106,6 +161,13 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
   /** Tells the handler that its work is in vain, or has no more time. */
   abort(error: unknown): void {
     this.letGo();
+    this.#reason ??= { error };
+    this.#stop?.abort(error);
+  }
+
+  /** Aborts the signal of a removed job. Unlike `abort`, it keeps `limit_ms` in force for a handler that goes on. */
+  cancel(error: ConcordError): void {
+    this.isRemoved = true;
     this.#reason ??= { error };
     this.#stop?.abort(error);
   }
@@ -153,7 +215,7 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
     try {
       // Ask even when the time is up: if nobody else was given the message, it is ours again. The limit stays where it is.
       const left_ms = this.#limit_ms === 0 ? VISIBILITY_MS : Math.ceil(this.#end_ms - now_ms);
-      await this.extend(left_ms, { timeout_ms: Math.max(this.#until_ms - now_ms, TRY_AGAIN_MS) });
+      await this.extendVisibility(left_ms, { timeout_ms: Math.max(this.#until_ms - now_ms, TRY_AGAIN_MS) });
     } catch (error) {
       if (this.ended === 'lost') this.abort(error);
       if (!this.#keeps) return;

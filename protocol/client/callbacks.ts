@@ -1,0 +1,31 @@
+/** Calls an application's listeners so that their errors become process warnings and do not end the process. */
+import { ConcordError } from '../errors.js';
+
+const { emitWarning } = process;
+
+/** Calls `listener`, which can be async. `name` identifies it in the warning, as in "queue jobs: onFailure". */
+export function callListener<T>(name: string, listener: (argument: T) => unknown, argument: T): void {
+  try {
+    const returned = listener(argument);
+    if (typeof (returned as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function')
+      Promise.resolve(returned).catch((error: unknown) => warnOfError(`${name} threw`, error));
+  } catch (error) {
+    warnOfError(`${name} threw`, error);
+  }
+}
+
+/** Emits a process warning of the form "what: error". */
+export function warnOfError(what: string, error: unknown): void {
+  emitWarning(`${what}: ${describeError(error)}`, { type: 'ConcordWarning' });
+}
+
+/** Applications can throw anything, including objects that cannot be converted to a string. */
+function describeError(error: unknown): string {
+  try {
+    if (!(error instanceof ConcordError)) return String(error);
+    // These messages name the limit that applies, and the hint of the code can name another one.
+    return error.code === 'INVALID' || error.code === 'TOO_BIG' ? error.message : `${error.message}. ${error.hint}`;
+  } catch {
+    return 'a value that cannot be converted to a string';
+  }
+}

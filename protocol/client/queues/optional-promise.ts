@@ -1,0 +1,28 @@
+/** A promise that the caller need not await: its rejection is never an unhandled rejection. */
+export class OptionalPromise<T> extends Promise<T> {
+  #isObserved = false;
+
+  /** Promises that the caller derives with `then` are ordinary ones. */
+  static override get [Symbol.species](): PromiseConstructor {
+    return Promise;
+  }
+
+  /** Settles as `source` does. Calls `onIgnored` if `source` rejects and the caller has attached no handler. */
+  static of<T>(source: Promise<T>, onIgnored: (error: unknown) => void): OptionalPromise<T> {
+    const promise = new OptionalPromise<T>((resolve) => resolve(source));
+    // This runs at least two microtasks from now, and `await` attaches its handler after one.
+    Promise.prototype.then.call(promise, undefined, (error: unknown) => {
+      if (!promise.#isObserved) onIgnored(error);
+    });
+    return promise;
+  }
+
+  // biome-ignore lint/suspicious/noThenProperty: `await`, `catch` and `finally` all call this method of a subclass.
+  override then<A = T, B = never>(
+    onFulfilled?: ((value: T) => A | PromiseLike<A>) | null,
+    onRejected?: ((error: unknown) => B | PromiseLike<B>) | null,
+  ): Promise<A | B> {
+    this.#isObserved = true;
+    return super.then(onFulfilled, onRejected);
+  }
+}
