@@ -26,10 +26,16 @@ export function bodyValue(body: Buffer): unknown {
   return Buffer.from(body);
 }
 
-/** As `bodyValue`, of those values that can be written down and sent again: anything else is its bytes. */
+/** As `bodyValue`, but a value that contains a BigInt or a Map, which `encodeValue` rejects, is left as its bytes. */
 export function plainBodyValue(body: Buffer): unknown {
-  const plain = decoded(body);
-  return plain === undefined ? Buffer.from(body) : plain;
+  const value = bodyValue(body);
+  return hasForeignType(value) ? Buffer.from(body) : value;
+}
+
+function hasForeignType(value: unknown): boolean {
+  if (typeof value === 'bigint' || value instanceof Map) return true;
+  if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
+  return Object.values(value).some(hasForeignType);
 }
 
 /** What the codec makes of it; undefined when it refuses it, or would change it. */

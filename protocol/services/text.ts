@@ -1,5 +1,5 @@
 /** Values as people would type them: for commands in words. */
-import { decode } from '../codec.js';
+import { plainBodyValue } from '../body-value.js';
 
 /** Values in more bytes than this are not decoded to be shown. */
 const SHOWN_BYTES_MAX = 1024;
@@ -9,16 +9,15 @@ const SHOWN_HEX_MAX = 32;
 /** A MessagePack value as it would be typed. */
 export function valueText(bytes: Buffer): string {
   if (bytes.length > SHOWN_BYTES_MAX) return `${bytes.length} bytes`;
-  try {
-    return JSON.stringify(showable(decode(bytes)));
-  } catch {
-    return hex(bytes);
-  }
+  const value = plainBodyValue(bytes);
+  const isUndecoded = Buffer.isBuffer(value) && value.length === bytes.length;
+  return isUndecoded ? hex(bytes) : JSON.stringify(showable(value));
 }
 
 /** The value with byte strings in hexadecimal. */
 function showable(value: unknown): unknown {
   if (Buffer.isBuffer(value)) return hex(value);
+  if (value instanceof Date) return { $date: value.toISOString() };
   if (Array.isArray(value)) return value.map(showable);
   if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(Object.entries(value).map(([key, inside]) => [key, showable(inside)]));

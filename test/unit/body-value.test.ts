@@ -35,7 +35,7 @@ describe('the value in a body', () => {
   for (const [what, hex, value] of held)
     it(`is held exactly: ${what}`, () => {
       expect(bodyValue(bytes(hex))).to.deep.equal(value);
-      expect(plainBodyValue(bytes(hex))).to.deep.equal(bytes(hex));
+      expect(plainBodyValue(bytes(hex))).to.deep.equal(value instanceof Date ? value : bytes(hex));
     });
 
   const left: [string, string][] = [

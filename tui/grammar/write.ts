@@ -8,10 +8,16 @@ export function write(value: unknown): string {
   return escapeHidden(JSON.stringify(toJson(value)) ?? 'null');
 }
 
-/** `value` with bytes as {"$bytes": base64}, ready for JSON.stringify. */
+/**
+ * Prepares `value` for JSON.stringify: bytes become {"$bytes": base64} and a date {"$date": ISO 8601}. Keys written by
+ * clients in other languages can also contain {"$bigint": digits} and {"$map": [[key, value]...]}.
+ */
 export function toJson(value: unknown): unknown {
+  if (typeof value === 'bigint') return { $bigint: String(value) };
   if (value === null || typeof value !== 'object') return value;
   if (Buffer.isBuffer(value)) return { $bytes: value.toString('base64') };
+  if (value instanceof Date) return { $date: value.toISOString() };
+  if (value instanceof Map) return { $map: toJson([...value]) };
   if (Array.isArray(value)) return value.map(toJson);
   return Object.fromEntries(Object.entries(value).map(([key, inside]) => [key, toJson(inside)]));
 }

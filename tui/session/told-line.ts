@@ -1,4 +1,4 @@
-/** A line of a recording: one thing that the screen was told, and when. Bytes in it are {"$bytes": base64}. */
+/** A line of a recording: one thing that the screen was told, and when. Bytes and dates in it are as in `toJson`. */
 import { commandIn } from '../grammar/index.js';
 import { toJson } from '../grammar/write.js';
 import type { Told } from './reducer.js';
@@ -55,5 +55,10 @@ function fromJson(value: unknown): unknown {
   const [first] = entries;
   if (entries.length === 1 && first?.[0] === '$bytes' && typeof first[1] === 'string')
     return Buffer.from(first[1], 'base64');
+  if (entries.length === 1 && first?.[0] === '$date' && isIsoDate(first[1])) return new Date(first[1]);
   return Object.fromEntries(entries.map(([key, inside]) => [key, fromJson(inside)]));
+}
+
+function isIsoDate(text: unknown): text is string {
+  return typeof text === 'string' && new Date(text).toJSON() === text;
 }

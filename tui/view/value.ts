@@ -61,7 +61,8 @@ export function valueText(value: unknown): string {
 
 /** True for `{...}` and for nothing else. */
 export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Uint8Array);
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return false;
+  return !(value instanceof Uint8Array || value instanceof Date || value instanceof Map);
 }
 
 interface Budget {
@@ -82,6 +83,8 @@ function write(value: unknown, pieces: Span[], budget: Budget, depth: number): v
   if (budget.left <= 0) return;
   if (typeof value === 'string') put(pieces, budget, JSON.stringify(value.slice(0, VALUE_LENGTH_MAX)), PLAIN);
   else if (typeof value === 'number') put(pieces, budget, numberText(value), PLAIN);
+  else if (value instanceof Date) put(pieces, budget, value.toISOString(), PLAIN);
+  else if (value instanceof Map) write({ $map: [...value] }, pieces, budget, depth);
   else if (value instanceof Uint8Array) {
     budget.isCut ||= value.length > BYTES_SHOWN_MAX;
     put(pieces, budget, bytesText(value), PLAIN);

@@ -1,0 +1,48 @@
+import { expect } from 'chai';
+import { plainBodyValue } from '../../protocol/body-value.js';
+import { valueText as logText } from '../../protocol/services/text.js';
+import { encodeValue } from '../../protocol/user-value.js';
+import { differenceOf } from '../../tui/batch/expectation.js';
+import { renderJson, renderText } from '../../tui/plain/render.js';
+import type { Reply } from '../../tui/session/reply.js';
+import type { OutputEntry } from '../../tui/session/state.js';
+import { plainEntry, readEntry } from '../../tui/session/told-line.js';
+import { isTable } from '../../tui/view/table.js';
+import { valueText } from '../../tui/view/value.js';
+
+const ISO = '1969-07-20T20:17:40.500Z';
+const body = encodeValue({ at: new Date(ISO) });
+const replyOf = (result: unknown) => ({ command: 'dequeue', ok: true, result, error: null }) as Reply;
+const reply = replyOf(plainBodyValue(body));
+
+describe('a Date in the terminal', () => {
+  it('is {"$date"} in plain output, in --json and in log entries', () => {
+    const text = `{"at":{"$date":"${ISO}"}}`;
+    expect([renderText(reply, 'dequeue'), logText(body)]).to.deep.equal([text, text]);
+    expect(renderJson(reply)).to.contain(`"result":${text}`);
+  });
+
+  it('is an unquoted ISO 8601 time on the screen', () => {
+    expect(valueText(reply.result)).to.equal(`{at: ${ISO}}`);
+    expect(isTable([new Date(ISO)])).to.equal(false);
+  });
+
+  it('is a Date again when a recording is replayed, unlike an object that only has the key $date', () => {
+    const result = [new Date(ISO), { $date: 'tomorrow' }];
+    const recorded = JSON.stringify(plainEntry({ form: 'done', reply: replyOf(result) } as OutputEntry));
+    expect(readEntry(JSON.parse(recorded))).to.have.deep.nested.property('reply.result', result);
+  });
+
+  it('is compared by its time in the expectations of a batch', () => {
+    expect(differenceOf({ equals: { at: { $date: ISO } } }, reply)).to.equal(null);
+    expect(differenceOf({ equals: { at: {} } }, reply)).not.to.equal(null);
+  });
+});
+
+describe('a BigInt or Map that a client in another language stored in a key', () => {
+  it('is shown with its contents', () => {
+    const value = new Map([[1, 2n ** 60n]]);
+    expect(renderText(replyOf(value), null)).to.equal('{"$map":[[1,{"$bigint":"1152921504606846976"}]]}');
+    expect(valueText(value)).to.equal('{"$map": [[1, 1152921504606846976]]}');
+  });
+});
