@@ -9,6 +9,7 @@ import {
   realpathSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -19,6 +20,9 @@ import { build } from 'esbuild';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/source.js';
 import { Program } from './program.js';
+
+/** Makes `require` reject ES modules, as Jest and Node.js 22.2 do. */
+const WITHOUT_REQUIRE_OF_MODULES = process.features.require_module ? ['--no-experimental-require-module'] : [];
 
 describe('the package concord-client', function () {
   this.timeout(120_000);
@@ -97,10 +101,41 @@ describe('the package concord-client', function () {
     const bundled = new Program(bundle);
     expect([await bundled.ended, bundled.said, bundled.complaints]).to.deep.equal([0, 'true 1\n', '']);
     install('msgpack-lite', join(folder, 'node_modules'));
-    for (const program of [new Program(module), new Program(common)]) {
+    const withoutRequireOfModules = new Program(...WITHOUT_REQUIRE_OF_MODULES, common);
+    for (const program of [new Program(module), new Program(common), withoutRequireOfModules]) {
       const code = await program.ended;
       expect([code, program.lines], program.complaints).to.deep.equal([0, ['true 1']]);
     }
+  });
+
+  it('prints an uncaught error briefly, with its code and the line of the caller', async () => {
+    const program = new Program(
+      write(
+        'uncaught.mjs',
+        `import { connect } from 'concord-client';
+         const cluster = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, timeout_ms: 30_000 });
+         await cluster.queue('empty').remove(7);`,
+      ),
+    );
+    expect(await program.ended).to.equal(1);
+    expect(program.complaints).to.contain("code: 'NOT_FOUND'").and.to.contain('uncaught.mjs:3:');
+    expect(program.complaints.length).to.be.below(2000);
+  });
+
+  it('works with the CommonJS test cluster of the package concord, whose errors are its ConcordError', async () => {
+    symlinkSync(root, join(folder, 'node_modules', 'concord'));
+    const program = new Program(
+      ...WITHOUT_REQUIRE_OF_MODULES,
+      write(
+        'both.cjs',
+        `require('concord/testing').startTestCluster({ nodes: 1 }).then(async (nodes) => {
+           const error = await (await nodes.connect({ timeout_ms: 30_000 })).queue().remove(7).catch((thrown) => thrown);
+           console.log(error.code, ['concord', 'concord-client'].map((name) => error instanceof require(name).ConcordError).join());
+           await nodes.close();
+         });`,
+      ),
+    );
+    expect([await program.ended, program.lines], program.complaints).to.deep.equal([0, ['NOT_FOUND true,true']]);
   });
 
   it('has types, as bundlers and as Node look for them', () => {
@@ -108,19 +143,35 @@ describe('the package concord-client', function () {
     write(
       'typed.ts',
       `import { connect, type Queue } from 'concord-client';
-       const jobs: Queue<{ file: string }> = (await connect({ nodes: ['127.0.0.1:7101'] })).queue<{ file: string }>('jobs');
-       for (const { body, reason, stack } of await jobs.dead()) console.log(body.file, reason, stack);
-       // @ts-expect-error: a job has a file
-       await jobs.enqueue({ name: 'a' });`,
+       export async function use() {
+         const jobs: Queue<{ file: string }> = (await connect({ nodes: ['127.0.0.1:7101'] })).queue<{ file: string }>('jobs');
+         for (const { body, reason, stack } of await jobs.dead()) console.log(body.file, reason, stack);
+         // @ts-expect-error: a job has a file
+         await jobs.enqueue({ name: 'a' });
+       }`,
     );
+    cpSync(join(folder, 'typed.ts'), join(folder, 'typed.cts'));
     const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
     const words = ['--noEmit', '--strict', '--target', 'es2023', '--typeRoots', join(root, 'node_modules', '@types')];
     for (const [module, resolution] of [
       ['esnext', 'bundler'],
-      ['nodenext', 'nodenext'],
+      ['node16', 'node16'],
     ] as const) {
-      const how = ['--module', module, '--moduleResolution', resolution, '--types', 'node', 'typed.ts'];
+      const how = ['--module', module, '--moduleResolution', resolution, '--types', 'node', 'typed.ts', 'typed.cts'];
       execFileSync(process.execPath, [compiler, ...words, ...how], { cwd: folder, stdio: 'pipe', encoding: 'utf8' });
+    }
+  });
+});
+
+describe('the package concord', () => {
+  it('has the licence notice of each package that its programs bundle', () => {
+    const notices = readFileSync(join(projectRoot(), 'dist', 'THIRD-PARTY-NOTICES.txt'), 'utf8');
+    for (const name of ['react', 'ink', 'lmdb', 'msgpack-lite', 'ieee754']) {
+      const licence = readFileSync(
+        join(projectRoot(), 'node_modules', name, name === 'ink' ? 'license' : 'LICENSE'),
+        'utf8',
+      );
+      expect(notices).to.contain(`\n${name} `).and.to.contain(licence.trim());
     }
   });
 });

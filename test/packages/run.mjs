@@ -14,14 +14,14 @@ const TOOLS = [
   '@types/node@20.19.43',
 ];
 const PACKAGES = ['concord', 'concord-client'];
-const TIMEOUT_MS = 600_000;
+const TIMEOUT_MS = 180_000;
 
 /** Runs a job, a lock, a key and a file, and fails unless each result is right. It is valid JavaScript and TypeScript. */
 const USE = `
 async function use() {
   const nodes = await startTestCluster({ nodes: 1 });
+  const cluster = await connect({ nodes: nodes.addresses, timeout_ms: 30000 });
   try {
-    const cluster = await connect({ nodes: nodes.addresses, timeout_ms: 30000 });
     const jobs = cluster.queue('jobs');
     await jobs.settings({ keep_ms: 60000 });
     const stop = new AbortController();
@@ -36,8 +36,8 @@ async function use() {
     assert.strictEqual((await cluster.files.put('a.txt', Buffer.from('text'))).size, 4);
     for (const client of [cluster, await nodes.connect()])
       await assert.rejects(client.files.remove('missing.txt'), (error) => error instanceof ConcordError);
-    await cluster.close();
   } finally {
+    await cluster.close();
     await nodes.close();
   }
 }`;
