@@ -6,6 +6,7 @@
 import { tuple, u53 } from '../../protocol/fields.js';
 import { numberKey } from './keys.js';
 import type { LogPosition } from './machine.js';
+import { RULES_V3, RULES_V4 } from './rules.js';
 import { numberRow, plainRow } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
@@ -29,16 +30,22 @@ export class Dates {
   spread = 0;
   /** Has a row only while the spread is not 0. */
   readonly #spreads: Table<number, number>;
+  /** The estimated wall time of the last date entry if that entry had none, ms since 1970; otherwise 0. */
+  #estimate = 0;
+  /** Has a row only while the estimate is not 0. */
+  readonly #estimates: Table<number, number>;
 
   constructor(tables: Tables) {
     this.table = tables.open('dates', numberKey, { ...plainRow(ROW), since: 4 });
     this.#spreads = tables.open('dates.spread', numberKey, { ...numberRow, since: 5 });
+    this.#estimates = tables.open('dates.estimate', numberKey, { ...numberRow, since: 5 });
   }
 
   /** Reads the row back, if there is one. */
   restored(): void {
     this.line = this.table.get(KEY);
     this.spread = this.#spreads.get(KEY) ?? 0;
+    this.#estimate = this.#estimates.get(KEY) ?? 0;
   }
 
   /** True when an entry has told a date. */
@@ -57,6 +64,15 @@ export class Dates {
     if (line === undefined) return time;
     const [counted, date, , ahead] = line;
     return date + Math.max(slowed(time - counted), time - counted - ahead);
+  }
+
+  /** The wall time at a counted time, ms since 1970, continued from the last one that was logged; 0 if there is none. */
+  wallAt(time: number): number {
+    const { line } = this;
+    if (line === undefined) return 0;
+    const [counted, , wall] = line;
+    const known = wall || this.#estimate;
+    return known === 0 ? 0 : known + time - counted;
   }
 
   /** The counted time at which that date is reached if no further entry tells the clocks, ms; Infinity for never. */
@@ -78,7 +94,11 @@ export class Dates {
    * have been set since the last such entry. In both cases dates go on by counted time.
    * `spread`: how much later than `wall` the true time can be, ms. Only entries of version 4 have one.
    */
-  tell(wall: number, set: boolean, last: number, { index, time }: LogPosition, spread = 0): void {
+  tell(wall: number, set: boolean, last: number, { index, time }: LogPosition, spread = 0, rules = RULES_V3): void {
+    const estimate = wall === 0 && rules >= RULES_V4 ? Math.min(this.wallAt(time), Number.MAX_SAFE_INTEGER) : 0;
+    if (estimate > 0) this.#estimates.put(KEY, estimate);
+    else if (this.#estimate > 0) this.#estimates.delete(KEY);
+    this.#estimate = estimate;
     const [date, ahead] = this.next(wall, spread, set, time, last);
     const moved = date > this.at(time) ? index : this.moved;
     this.line = [time, date, wall, ahead, moved];

@@ -27,6 +27,8 @@ export const ENTRY_KINDS = {
   plan: 23,
   /** Has no content: every replica computes a digest of its state as of this entry (digest.ts). Version 4. */
   digest: 24,
+  /** Replaces `plan` with times that follow the wall clock: [[queue, name, `made`, `last`, next, problem]...]. In shards. Version 4. */
+  wallPlan: 25,
   /** The cluster has its first members: [full name, number of shards, copies of each, [newcomers]]. This and the following in group `c`. */
   found: 32,
   /** Shards should have other replicas: [moves]. */
@@ -46,6 +48,19 @@ export const PLANS_MAX = 100;
 /** The next time of a schedule, ms since 1970; 0 for never. `made`: index of the entry that made the schedule or last changed its times. */
 export type Plan = readonly [queue: string, name: string, made: number, next: number];
 
+/** Maximum number of schedules in a `wallPlan` entry. */
+export const WALL_PLANS_MAX = 1000;
+
+/** A `Plan` that is ignored unless the schedule still has that `made` and `last`. See `CronState` for the fields. */
+export type WallPlan = readonly [
+  queue: string,
+  name: string,
+  made: number,
+  last: number,
+  next: number,
+  problem: string,
+];
+
 /** A node as it comes to a cluster, with the incarnation of its data. */
 export type Newcomer = readonly [id: string, address: string, incarnation: string];
 
@@ -62,6 +77,7 @@ export type Entry =
   | { readonly kind: 'fences'; readonly floor: number }
   | { readonly kind: 'date'; readonly wall: number; readonly set: boolean; readonly spread?: number }
   | { readonly kind: 'plan'; readonly wall: number; readonly plans: readonly Plan[] }
+  | { readonly kind: 'wallPlan'; readonly plans: readonly WallPlan[] }
   | {
       readonly kind: 'found';
       readonly cluster: string;
@@ -83,6 +99,8 @@ const FENCES = tuple(u53);
 const DATE = tuple(u53, flag);
 const SPREAD_DATE = tuple(u53, flag, u53);
 const PLAN = tuple(u53, list(tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53, u53), PLANS_MAX));
+const name = text(LIMITS.name_length_max);
+const WALL_PLAN = list(tuple(name, name, u53, u53, u53, text(LIMITS.message_length_max)), WALL_PLANS_MAX);
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
 const NEWCOMER = tuple(id, text(LIMITS.address_length_max), text(LIMITS.incarnation_length_max));
@@ -138,6 +156,11 @@ export function dateEntry(wall: number, set: boolean, spread = 0): Buffer {
 /** An entry with the next times of at most PLANS_MAX schedules. `wall`: the present date, ms since 1970. */
 export function planEntry(wall: number, plans: readonly Plan[]): Buffer {
   return withHead(ENTRY_KINDS.plan, 1, encode([wall, plans]));
+}
+
+/** An entry with the next times of at most WALL_PLANS_MAX schedules. */
+export function wallPlanEntry(plans: readonly WallPlan[]): Buffer {
+  return withHead(ENTRY_KINDS.wallPlan, 1, encode(plans));
 }
 
 /**
@@ -205,6 +228,8 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
         const [wall, plans] = PLAN.check(decode(bytes.subarray(1)));
         return { kind: 'plan', wall, plans };
       }
+      case ENTRY_KINDS.wallPlan:
+        return { kind: 'wallPlan', plans: WALL_PLAN.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.found: {
         const [cluster, shards, copies, members] = FOUND.check(decode(bytes.subarray(1)));
         return { kind: 'found', cluster, shards, copies, members };

@@ -42,6 +42,10 @@ export function explainEntry(bytes: Buffer): Explanation {
       return explain('fences', 0, `tokens below ${entry.floor} are nobody's`);
     case 'date':
       return explain('date', 0, `date ${entry.wall === 0 ? 'unknown' : dateText(entry.wall)}`);
+    case 'wallPlan': {
+      const plans = entry.plans.map(([, name, , , next]) => `${name} ${next === 0 ? 'never' : dateText(next)}`);
+      return explain('plan', 0, `next runs: ${plans.join(', ')}`);
+    }
     case 'plan':
       return explain(
         'plan',

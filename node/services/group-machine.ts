@@ -173,14 +173,24 @@ export class GroupMachine {
     const last = this.time;
     this.time = position.time;
     const entry = decodeEntry(bytes);
+    const rules = this.rules.advance(position);
     // Things that are due at a new date happen in the entry that tells the date.
-    if (entry?.kind === 'date') this.dates.tell(entry.wall, entry.set, last, position, entry.spread);
+    if (entry?.kind === 'date') this.dates.tell(entry.wall, entry.set, last, position, entry.spread, rules);
     // Field by field, because every command comes here: to spread two objects would take longer than all the rest.
     const { dates } = this;
     const { index, term, time, version = Number.POSITIVE_INFINITY } = position;
-    const rules = this.rules.advance(position);
     const { dated, moved } = dates;
-    const at: Position = { index, term, time, version, date: dates.at(time), dated, moved, rules };
+    const at: Position = {
+      index,
+      term,
+      time,
+      version,
+      date: dates.at(time),
+      wall: dates.wallAt(time),
+      dated,
+      moved,
+      rules,
+    };
     for (const service of this.services) if (isDue(service, at)) service.advance?.(at, this.effects);
     let session = 0;
     let lane = 0;
@@ -235,7 +245,8 @@ export class GroupMachine {
    */
   read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
     const { dated } = this.dates;
-    const now = { time, date: this.dates.now(time, this.time, wall, spread), dated, rules: this.rules.version };
+    const date = this.dates.now(time, this.time, wall, spread);
+    const now = { time, date, wall: wall || this.dates.wallAt(time), dated, rules: this.rules.version };
     const outcome = this.operations.read({ operation, body, name }, now, this.effects);
     this.afterOperation?.(operation);
     return outcome;
@@ -293,9 +304,11 @@ export class GroupMachine {
   deadline(time = this.time, wall = 0, spread = 0): number {
     let counted = Number.POSITIVE_INFINITY;
     let date = Number.POSITIVE_INFINITY;
+    const present = wall || this.dates.wallAt(time);
     for (const service of this.services) {
       counted = Math.min(counted, timeDue(service));
       date = Math.min(date, dateDue(service));
+      if (present > 0) counted = Math.min(counted, time + wallDue(service) - present);
     }
     if (date === Number.POSITIVE_INFINITY) return counted;
     if (wall === 0) return Math.min(counted, this.dates.when(date));
@@ -519,8 +532,13 @@ function dateDue(service: Service): number {
   return service.dateDeadline?.() ?? Number.POSITIVE_INFINITY;
 }
 
-function isDue(service: Service, { time, date }: Instant): boolean {
-  return timeDue(service) <= time || dateDue(service) <= date;
+/** The wall time at which a service has something to do. */
+function wallDue(service: Service): number {
+  return service.wallDeadline?.() ?? Number.POSITIVE_INFINITY;
+}
+
+function isDue(service: Service, { time, date, wall = 0 }: Instant): boolean {
+  return timeDue(service) <= time || dateDue(service) <= date || wallDue(service) <= wall;
 }
 
 function isOutcome(one: Fence | Outcome | undefined): one is Outcome {

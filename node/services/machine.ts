@@ -26,6 +26,11 @@ export interface Instant {
    * dated entry it is the counted time.
    */
   readonly date: number;
+  /**
+   * The time by the wall clocks of a majority, ms since 1970; 0 or undefined if it has never been known. Unlike `date`,
+   * it jumps when the clocks are set. Only cron schedules use it.
+   */
+  readonly wall?: number;
   /** The log of the group has had an entry with a date. All members know the rules of this release then. Until then the rules of the release before hold. */
   readonly dated: boolean;
   /**
@@ -214,6 +219,8 @@ export interface Service<D extends ServiceDeclaration = ServiceDeclaration> exte
   deadline?(): number;
   /** The earliest date at which `advance` has something to do, or Infinity. */
   dateDeadline?(): number;
+  /** The earliest wall time at which `advance` has something to do, or Infinity. */
+  wallDeadline?(): number;
   /** The longest time that may pass without an entry, ms. */
   readonly quiet_ms?: number;
   /** Schedules whose next time the leader has to compute: nodes may have different data on time zones, so applying an entry must not depend on it. */

@@ -5,7 +5,7 @@
  * given to somebody is a *delivery*; (id, number of the delivery) is the receipt with which a worker says what has become of it.
  */
 import { clamped, encoded, identifier, opaque, quantity, ranged } from '../bounds.js';
-import { between, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
+import { between, either, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
@@ -106,6 +106,8 @@ const most = clamped('most', u32, many.value);
 const wait_ms = quantity('wait_ms', u32);
 const delay_ms = quantity('delay_ms', u53);
 const every_ms = quantity('every_ms', u53);
+/** A row of `queue.schedules`. */
+const SCHEDULE = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
 /** 0 selects the queue's setting. */
 const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
 const state: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
@@ -463,9 +465,9 @@ export const QUEUES = {
       about: QUEUE,
       needs: TO_READ,
       argument: tuple(name, most),
-      result: list(tuple(name, body, u32, name, name, u53, flag, orNull(u53)), many.value),
+      result: list(either(tuple(...SCHEDULE), tuple(...SCHEDULE, text(LIMITS.message_length_max))), many.value),
       meaning:
-        '`[name after which to begin, most]` -> `[[name, body, priority, cron, time zone, every_ms, skips, ms until it comes next or nil]...]` by name. There may be more behind any answer but an empty one.',
+        '`[name after which to begin, most]` -> `[[name, body, priority, cron, time zone, every_ms, skips, ms until it comes next or nil]...]` by name. There may be more behind any answer but an empty one. If a schedule cannot run or may run at unintended times, the reason follows as a ninth element.',
       text: (_, queue) => `${of(queue)}schedules`,
     }),
     'queue.rate': command(107, {

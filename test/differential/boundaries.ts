@@ -19,7 +19,7 @@ export function sendBoundaries(declared: Declared, pair: ReplicaPair, workload: 
       workload.step();
       if (workload.search(declared, 6, (argument) => replaceAt(argument, path, value)) === undefined) continue;
       pair.restart(true);
-      workload.housekeep('plan');
+      workload.housekeep(i % 2 === 0 ? 'plan' : 'wallPlan');
       pair.time += SETTLE_MS;
       workload.housekeep('tick');
       pair.restart(true);

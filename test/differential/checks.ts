@@ -1,7 +1,9 @@
 /** The properties that every response and every pair of replicas must have. Each check throws if it fails. */
+
 import { inspect, isDeepStrictEqual } from 'node:util';
 import type { GroupMachine } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
+import { Queues } from '../../node/services/queues/queues.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Declared, REFUSAL } from '../../protocol/operations.js';
@@ -53,6 +55,7 @@ export function derivedStateOf(machine: GroupMachine): unknown {
     sessions: [...machine.sessions()],
     holdings: machine.holdings(),
     unplanned: [...machine.unplanned()],
+    planned: [...(machine.service(Queues)?.schedules.planned() ?? [])],
     waitedFor: machine.waitedFor(),
     rules: machine.rules.version,
   };

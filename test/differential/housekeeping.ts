@@ -14,7 +14,9 @@ import {
   settledEntry,
   sweepEntry,
   tickEntry,
+  wallPlanEntry,
 } from '../../node/services/entry.js';
+import { Queues } from '../../node/services/queues/queues.js';
 import type { Clients } from './clients.js';
 import type { Dice } from './dice.js';
 import type { ReplicaPair } from './pair.js';
@@ -50,6 +52,24 @@ export class Housekeeper {
       return planEntry(
         wall,
         unplanned.map(({ queue, name, made }) => [queue, name, made, next()]),
+      );
+    },
+    wallPlan: () => {
+      const dice = this.#dice;
+      const wall = this.#wall;
+      const schedules = this.#pair.machine.service(Queues)?.schedules;
+      const planned = [...(schedules?.planned() ?? [])].map(([, state]) => state).filter(() => dice.chance(0.3));
+      return wallPlanEntry(
+        [...(schedules?.unplanned() ?? []), ...planned]
+          .slice(0, 100)
+          .map(({ queue, name, made, last }) => [
+            queue,
+            name,
+            made,
+            dice.chance(0.1) ? wall : last,
+            dice.pick([0, 1, last, wall - 1, wall + 1, wall + 1000, wall + 60_000, Number.MAX_SAFE_INTEGER]),
+            dice.pick(['', '', 'unknown time zone']),
+          ]),
       );
     },
     found: () => {

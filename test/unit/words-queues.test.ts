@@ -69,21 +69,25 @@ describe('the words of work queues', () => {
 
   it('queue jobs delete takes away messages, settings and the ids by which producers called them', async () => {
     const answers = { 'queue.purge': [3, 0], 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.list': [] };
-    expect((await asked('queue jobs delete --yes', answers)).map(([name, argument]) => [name, argument])).to.deep.equal(
-      [
-        ['queue.purge', ['']],
-        ['queue.purge', ['taken']],
-        ['queue.set', [null, null, null, 0, null]],
-        ['queue.find', []],
-        ['queue.keep', [0]],
-        ['queue.rate', [0]],
-        ['queue.set', SETTINGS],
-        // Its settings, and then the queue as it is: counts and settings.
-        ['queue.find', []],
-        ['queue.find', []],
-        ['queue.find', []],
-      ],
-    );
+    expect(
+      (await asked('queue jobs delete --yes', { ...answers, 'queue.schedules': [] })).map(([name, argument]) => [
+        name,
+        argument,
+      ]),
+    ).to.deep.equal([
+      ['queue.schedules', ['', 1000]],
+      ['queue.purge', ['']],
+      ['queue.purge', ['taken']],
+      ['queue.set', [null, null, null, 0, null]],
+      ['queue.find', []],
+      ['queue.keep', [0]],
+      ['queue.rate', [0]],
+      ['queue.set', SETTINGS],
+      // Its settings, and then the queue as it is: counts and settings.
+      ['queue.find', []],
+      ['queue.find', []],
+      ['queue.find', []],
+    ]);
   });
 
   it('ack puts another message into a queue in the same step', async () => {

@@ -7,6 +7,7 @@ import { QUEUE_DEFAULTS } from '../../protocol/services/queues.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { durationOf } from '../grammar/value.js';
 import { type Answer, type Call, withReceipt } from '../session/call.js';
+import { deleteSchedules } from './schedules.js';
 
 type Listed = ResultOf<'queue.list'>[number];
 type Settings = Listed[7];
@@ -57,7 +58,7 @@ export async function changeQueue(
   action: string | undefined,
   what: readonly string[],
   call: Call,
-): Promise<Answer<QueueRow>> {
+): Promise<Answer<QueueRow & { readonly deletedSchedules?: number }>> {
   const cluster = await call.cluster();
   const options = call.asking(call.node);
   const handle = cluster.queue(queue);
@@ -76,13 +77,17 @@ export async function changeQueue(
     case 'remove':
       await handle.remove(idIn(what), options);
       break;
-    case 'delete':
+    case 'delete': {
+      // Schedules go first, or they would refill the queue.
+      const deletedSchedules = await deleteSchedules(handle, options);
       await handle.purge(options);
       await handle.purge({ ...options, state: 'taken' });
       // A window of 0 makes the queue forget the dedup ids that it knows.
       await handle.settings({ dedup_window_ms: 0 }, options);
       await handle.settings({ ...QUEUE_DEFAULTS, keep_ms: 0, rate: 0 }, options);
-      break;
+      const answer = await shown(queue, cluster, call.asking(call.node));
+      return { ...answer, result: { ...answer.result, deletedSchedules } };
+    }
     default:
   }
   return await shown(queue, cluster, call.asking(call.node));

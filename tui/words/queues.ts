@@ -371,7 +371,7 @@ export const QUEUE_WORDS = {
             effect: 'destroys',
             needs: 'the id of a message, as `peek` shows it',
           },
-          delete: { help: 'take away all messages and settings', effect: 'destroys' },
+          delete: { help: 'delete all messages, settings and schedules', effect: 'destroys' },
         },
       },
       { name: 'what', kind: 'texts', help: 'settings, or an id', optional: true, shown: 'what...' },
@@ -380,7 +380,7 @@ export const QUEUE_WORDS = {
     effect: 'reads',
     returns: '{queue, ready, delayed, taken, dead, oldest, workers, group, settings}',
     help: 'what is in one queue; change it',
-    text: 'settings: keep: ms for which results and events are kept, rate: messages a second; null: not at all, any number.',
+    text: 'settings: keep: ms for which results and events are kept, rate: messages a second; null: not at all, any number. `delete` also returns deletedSchedules, the number of schedules that it deleted.',
     examples: [
       'queue jobs',
       'queue jobs pause',
@@ -389,11 +389,13 @@ export const QUEUE_WORDS = {
     ],
     shown: 'record',
     run: ({ arguments: { queue, action, what = [] } }, call) => changeQueue(queue, action, what, call),
-    said({ queue }, { arguments: { action, what = [] } }) {
+    said({ queue, deletedSchedules }, { arguments: { action, what = [] } }) {
       if (action === 'pause') return `${queue} gives nobody anything until \`queue ${write(queue)} resume\``;
       if (action === 'resume') return `${queue} goes on`;
       if (action === 'set') return `${queue} has ${listOf(what)} from now on`;
       if (action === 'remove') return `message ${what[0]} of ${queue} is gone`;
+      if (deletedSchedules)
+        return `${queue} is gone, with its messages, settings and ${some(deletedSchedules, 'schedule')}`;
       return action === 'delete' ? `${queue} is gone, with its messages and settings` : '';
     },
   }),

@@ -1,9 +1,11 @@
 /** The words about schedules: what a queue is given at certain times, whether a program runs or not. */
-import type { Schedule } from '../../protocol/client/types.js';
+import type { CallOptions, Queue, Schedule } from '../../protocol/client/types.js';
 import { receipted } from '../session/call.js';
 import { spell } from '../spelling.js';
 import { bytesOfFile } from './file.js';
 import { row } from './row.js';
+
+const DELETED_AT_ONCE = 500;
 
 const queue = { name: 'queue', kind: 'queue', help: 'its name' } as const;
 const schedule = { name: 'schedule', kind: 'text', help: 'what it is called: a queue has one of each name' } as const;
@@ -97,6 +99,17 @@ export const SCHEDULE_WORDS = {
     nothing: ({ arguments: { queue, schedule } }) => `${queue} has no schedule ${schedule}`,
   }),
 } as const;
+
+/** Deletes all schedules of a queue, and returns their number. */
+export async function deleteSchedules(queue: Queue, options: CallOptions): Promise<number> {
+  const schedules = await queue.schedules(options);
+  let count = 0;
+  for (let at = 0; at < schedules.length; at += DELETED_AT_ONCE) {
+    const batch = schedules.slice(at, at + DELETED_AT_ONCE).map(({ name }) => queue.unschedule(name, options));
+    count += (await Promise.all(batch)).filter(Boolean).length;
+  }
+  return count;
+}
 
 function rowOf({ name, next_ms, cron, timezone, every_ms, missed, priority, body }: Schedule) {
   return {

@@ -90,6 +90,11 @@ export class JobEvents {
     return this.queues.size === 0 ? 0 : (this.queues.get(queue)?.keep_ms ?? 0);
   }
 
+  /** The queues that keep events, by name. */
+  *names(): IterableIterator<string> {
+    for (const [queue, { keep_ms }] of this.queues.scan()) if (keep_ms > 0) yield queue;
+  }
+
   /** Sets how long a queue keeps events. Returns a refusal, or undefined. Numbers go on after a change, because clients may be listening. */
   keep(queue: string, keep_ms: number): Outcome | undefined {
     const before = this.queues.get(queue);

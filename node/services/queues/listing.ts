@@ -6,6 +6,7 @@ import { compareStrings } from '../keys.js';
 import type { Instant, Outcome } from '../machine.js';
 import { failuresOf } from '../messages/states.js';
 import { allOrTooBig, Page } from '../paging.js';
+import { RULES_V4 } from '../rules.js';
 import type { Waiters } from '../waiters.js';
 import type { Schedules } from './schedules.js';
 import { ITS_TURN, SHOWN, type Stock, shownState } from './stock.js';
@@ -69,10 +70,17 @@ function workersOf(stock: Stock, waiters: Waiters, name: string): number[] {
 }
 
 /** [[name, ready, delayed, taken, dead, age of the oldest that is ready, workers, settings]...] by name. */
-export function list(stock: Stock, waiters: Waiters, argument: ArgumentOf<'queue.list'>, now: Instant): unknown[] {
+export function list(
+  stock: Stock,
+  waiters: Waiters,
+  schedules: Schedules,
+  argument: ArgumentOf<'queue.list'>,
+  now: Instant,
+): unknown[] {
   const [glob, after, most] = argument;
   const names = new Set([...waiters.names(), ...stock.settings.names()]);
   for (const { name } of stock.messages.filled()) names.add(name);
+  if (now.rules >= RULES_V4) for (const name of [...schedules.queues(), ...stock.events.names()]) names.add(name);
   const wanted = [...names]
     .filter((name) => name > after && (glob === '' || fitsGlob(name, glob)))
     .sort(compareStrings);
@@ -99,14 +107,28 @@ export function schedulesIn(
   schedules: Schedules,
   queue: string,
   [after, most]: ArgumentOf<'queue.schedules'>,
-  date: number,
+  now: Instant,
 ): unknown[] {
   const page = new Page(Math.min(most, ROWS_MAX));
   let size = 0;
-  for (const [name, { body, priority, cron, timezone, every_ms, skips }, left_ms] of schedules.of(queue, after, date)) {
+  for (const [name, { body, priority, cron, timezone, every_ms, skips, byWall }, left_ms] of schedules.of(
+    queue,
+    after,
+    now,
+  )) {
     size += body.length;
     if (page.isFull || (page.rows.length > 0 && size > ANSWER_BYTES_MAX)) break;
-    page.add([name, body, priority, cron, timezone, every_ms, skips, left_ms]);
+    page.add([
+      name,
+      body,
+      priority,
+      cron,
+      timezone,
+      every_ms,
+      skips,
+      left_ms,
+      ...(byWall?.problem ? [byWall.problem] : []),
+    ]);
   }
   return page.rows;
 }

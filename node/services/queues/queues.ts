@@ -98,7 +98,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   private readonly stock: Stock;
   private readonly room: Room;
   private readonly orders: Orders;
-  private readonly schedules: Schedules;
+  readonly schedules: Schedules;
   /** Commands that wait for messages. None does while there is a message that may be given out. */
   private readonly waiters: Waiters;
   /** Messages that were given and are not confirmed, and what waiting commands have asked for. */
@@ -130,7 +130,8 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.set': this.on((argument, order) => this.orders.set(argument, order)),
     'queue.size': about((_, queue) => result(writeInteger(this.messages.find(queue)?.ready ?? 0))),
     'queue.look': about((argument, queue, now) => result(encode(look(this.stock, queue, argument, now)))),
-    'queue.list': (argument, _asked, now) => result(encode(list(this.stock, this.waiters, argument, now))),
+    'queue.list': (argument, _asked, now) =>
+      result(encode(list(this.stock, this.waiters, this.schedules, argument, now))),
     'queue.find': about((_, queue, now) => {
       const { events, rates } = this.stock;
       return result(encode([...rowOf(this.stock, this.waiters, queue, now), events.keptBy(queue), rates.of(queue)]));
@@ -144,8 +145,8 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.progress': this.on((argument, order) => this.orders.progress(argument, order)),
     'queue.schedule': (argument, command, at) => this.schedule(command.name || DEFAULT_QUEUE, argument, at),
     'queue.unschedule': about(([name], queue) => result(this.schedules.remove(queue, name) ? TRUE_VALUE : FALSE_VALUE)),
-    'queue.schedules': about((argument, queue, { date }) =>
-      result(encode(schedulesIn(this.schedules, queue, argument, date))),
+    'queue.schedules': about((argument, queue, now) =>
+      result(encode(schedulesIn(this.schedules, queue, argument, now))),
     ),
     'queue.listen': (argument, command, at, effects) =>
       this.stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
@@ -301,6 +302,10 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     return Math.min(this.messages.wake(CLOCKS.date), this.stock.events.dateDeadline(), this.schedules.deadline());
   }
 
+  wallDeadline(): number {
+    return this.schedules.wallDeadline();
+  }
+
   holdings(): Holdings {
     const { messages, waiters } = this;
     const { produced, recent } = this.stock;
@@ -342,9 +347,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   }
 
   housekeep(entry: Housekeeping, at: Position): boolean {
-    if (entry.kind !== 'plan') return false;
-    this.schedules.plan(entry.wall, entry.plans, at);
-    return true;
+    return this.schedules.housekeep(entry, at);
   }
 
   private schedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {

@@ -1,11 +1,16 @@
 /**
  * Schedules produce messages at certain times. Each has a name that is unique in its queue. It is due at regular intervals, or at the times of a cron expression;
  * these are computed by the leader (leader/planner.ts).
+ *
+ * An interval is due at a date (dates.ts), which setting the clocks does not move. A cron expression names a time of
+ * day, so it is due at a wall time. A `plan` entry of release 0.2.0 converts that time to a date; such a schedule stays
+ * due by date until it runs or a `wallPlan` entry replaces the plan.
  */
 import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { type KeyOf, tupleKey } from '../keys.js';
+import type { Housekeeping, Plan, WallPlan } from '../entry.js';
+import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import { type Instant, type Outcome, type Position, refusal, type Unplanned } from '../machine.js';
 import type { PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
@@ -16,6 +21,13 @@ import type { Tables } from '../tables.js';
 
 /** From this delay on a due time counts as missed, ms: the cluster was down, or the shard had no leader. */
 const MISSED_MS = 60_000;
+/**
+ * Up to this delay every run is produced, so that a leader change loses none, ms. After a longer delay, one run
+ * replaces all that are overdue.
+ */
+export const CATCH_UP_MS = 5000;
+/** Shorter intervals never catch up, because their backlog would delay the other schedules of the shard, ms. */
+export const CATCH_UP_INTERVAL_MS_MIN = 1000;
 const NEVER = Number.MAX_SAFE_INTEGER;
 /** The due date of a schedule whose next time the leader still has to compute. */
 const UNPLANNED = 0;
@@ -40,23 +52,30 @@ export interface Schedule {
   readonly due: number;
   /** With a cron expression: the same time by the wall clock, ms since 1970. */
   readonly wall: number;
+  /** Set while the schedule is due at `wall` instead of at a date. `due` is NEVER then, and a `wall` of 0 means never. */
+  readonly byWall?: Pick<CronState, 'last' | 'problem'> | undefined;
 }
 
-const ROW = tuple(
-  bytes(LIMITS.body_bytes_max),
-  u32,
-  text(LIMITS.name_length_max),
-  text(LIMITS.name_length_max),
-  u53,
-  flag,
-  u53,
-  u53,
-  u53,
-);
+/** A cron schedule that has a plan, without its body. */
+export interface CronState extends Unplanned {
+  /** The next run, ms since 1970; 0 if there is none. */
+  readonly next: number;
+  /** Why the leader could not compute the next run, or why the times may not be the intended ones; otherwise ''. */
+  readonly problem: string;
+  /** True if the plan is from a `plan` entry, which does not keep `last`. */
+  readonly isByDate: boolean;
+}
+
+const NAME = text(LIMITS.name_length_max);
+const PROBLEM = text(LIMITS.message_length_max);
+const FIELDS = [bytes(LIMITS.body_bytes_max), u32, NAME, NAME, u53, flag, u53, u53, u53] as const;
+const ROW = tuple(...FIELDS);
+/** Written only after the rules switch. */
+const WALL_ROW = tuple(...FIELDS, tuple(u53, PROBLEM));
 const SCHEDULE_ROW: PagedRow<Names, Schedule> = {
   since: 4,
   bytesOf: ([queue, name], { body, cron }) => 250 + queue.length + name.length + cron.length + body.length,
-  pack: ({ body, priority, cron, timezone, every_ms, skips, made, due, wall }) => [
+  pack: ({ body, priority, cron, timezone, every_ms, skips, made, due, wall, byWall }) => [
     body,
     priority,
     cron,
@@ -66,19 +85,22 @@ const SCHEDULE_ROW: PagedRow<Names, Schedule> = {
     made,
     due,
     wall,
+    ...(byWall === undefined ? [] : [[byWall.last, byWall.problem]]),
   ],
   unpack(packed) {
-    const [body, priority, cron, timezone, every_ms, skips, made, due, wall] = ROW.check(packed);
-    return { body, priority, cron, timezone, every_ms, skips, made, due, wall };
+    const form = Array.isArray(packed) && packed.length > FIELDS.length ? WALL_ROW : ROW;
+    const [body, priority, cron, timezone, every_ms, skips, made, due, wall, more] = form.check(packed);
+    const byWall = more && { last: more[0], problem: more[1] };
+    return { body, priority, cron, timezone, every_ms, skips, made, due, wall, byWall };
   },
 };
 
 const NAMES = tupleKey('string', 'string');
 type Names = KeyOf<readonly ['string', 'string']>;
 const TIMES = tupleKey('number', 'string', 'string');
-type Times = KeyOf<readonly ['number', 'string', 'string']>;
+export type Times = KeyOf<readonly ['number', 'string', 'string']>;
 const TIMES_ROW: PagedRow<Times, number> = { ...numberRow, bytesOf: ([, queue, name]) => queue.length + name.length };
-const PLAN = tuple(u53, text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53);
+const PLAN = tuple(u53, NAME, NAME, u53);
 /** What the leader needs to plan a schedule without reading its body. */
 const UNPLANNED_ROW: PagedRow<Names, Unplanned> = {
   bytesOf: ([queue, name], { cron }) => 120 + queue.length + name.length + cron.length,
@@ -89,22 +111,53 @@ const UNPLANNED_ROW: PagedRow<Names, Unplanned> = {
   },
 };
 
+const CRON = tuple(u53, NAME, NAME, u53, u53, PROBLEM, flag);
+const CRON_ROW: PagedRow<Times, CronState> = {
+  bytesOf: ([, queue, name], { cron, problem }) => 150 + queue.length + name.length + cron.length + problem.length,
+  pack: ({ made, cron, timezone, last, next, problem, isByDate }) => [
+    made,
+    cron,
+    timezone,
+    last,
+    next,
+    problem,
+    isByDate,
+  ],
+  unpack(packed, [, queue, name]) {
+    const [made, cron, timezone, last, next, problem, isByDate] = CRON.check(packed);
+    return { queue, name, made, cron, timezone, last, next, problem, isByDate };
+  },
+};
+
 export class Schedules {
+  /** Plan entries that this process has applied. No part of the state: the planner waits for it to change. */
+  plansApplied = 0;
+  /** The number of those `wallPlan` entries that stopped at PLANNED_BYTES_MAX. */
+  plansCut = 0;
   /** By queue and name. */
   private readonly table: Index<Names, Schedule>;
-  /** Derived: (due, queue, name) of the schedules that have a next time. */
+  /** Derived: (due, queue, name) of the schedules that are due at a date. */
   private readonly byDue: Index<Times, number>;
   /** Derived: the schedules that need a plan, by queue and name. */
   private readonly toPlan: Index<Names, Unplanned>;
+  /** Derived: the cron schedules that have a plan, by the wall time at which they are due, or NEVER. */
+  readonly #byWall: Index<Times, CronState>;
+  /** Derived: the number of schedules of each queue, so that listing queues reads no bodies. */
+  readonly #counts: Index<string, number>;
   private readonly schedules_max: number;
 
   constructor(tables: Tables, schedules_max: number) {
     this.table = openPagedV5(tables, 'queues.schedules', NAMES, {
       ...SCHEDULE_ROW,
-      index: ([queue, name], schedule) => this.index(queue, name, schedule),
+      index: ([queue, name], schedule) => {
+        this.index(queue, name, schedule);
+        this.#count(queue, 1);
+      },
     });
     this.byDue = openPagedV5(tables, 'queues.schedules.due', TIMES, TIMES_ROW, true);
     this.toPlan = openPagedV5(tables, 'queues.schedules.unplanned', NAMES, UNPLANNED_ROW, true);
+    this.#byWall = openPagedV5(tables, 'queues.schedules.wall', TIMES, CRON_ROW, true);
+    this.#counts = openPagedV5(tables, 'queues.schedules.counts', stringKey, numberRow, true);
     this.schedules_max = schedules_max;
   }
 
@@ -116,9 +169,9 @@ export class Schedules {
     if (before === undefined && this.table.size >= this.schedules_max)
       return refusal('QUEUE_LIMIT', `this shard has the ${this.schedules_max} schedules that it may`);
     const isTimed = before?.cron === cron && before.timezone === timezone && before.every_ms === every_ms;
-    const due = cron === '' ? later(date, every_ms) : UNPLANNED;
-    const times = isTimed ? { made: before.made, due: before.due, wall: before.wall } : { made: index, due, wall: 0 };
-    this.put(queue, name, { body: Buffer.from(body), priority, cron, timezone, every_ms, skips, ...times });
+    const times = isTimed ? before : { made: index, due: cron === '' ? later(date, every_ms) : UNPLANNED, wall: 0 };
+    this.put(queue, name, before, { ...times, body: Buffer.from(body), priority, cron, timezone, every_ms, skips });
+    if (before === undefined) this.#count(queue, 1);
     return undefined;
   }
 
@@ -127,31 +180,53 @@ export class Schedules {
     const before = this.table.get([queue, name]);
     if (before === undefined) return false;
     this.unindex(queue, name, before);
+    this.#count(queue, -1);
     return this.table.delete([queue, name]);
+  }
+
+  get(queue: string, name: string): Schedule | undefined {
+    return this.table.get([queue, name]);
+  }
+
+  /** The queues that have a schedule, by name. */
+  *queues(): IterableIterator<string> {
+    for (const [queue] of this.#counts.scan()) yield queue;
   }
 
   /** The schedules of a queue whose names come behind `after`, with the time until each is due, ms; null when that is unknown or never. */
   *of(
     queue: string,
     after: string,
-    date: number,
+    now: Instant,
   ): IterableIterator<readonly [name: string, Schedule, left_ms: number | null]> {
     for (const [[from, name], schedule] of this.table.scan([queue, after])) {
       if (from !== queue) return;
-      const { due } = schedule;
-      if (name !== after || after === '')
-        yield [name, schedule, due === UNPLANNED || due === NEVER ? null : Math.max(0, due - date)];
+      if (name !== after || after === '') yield [name, schedule, timeLeft(schedule, now)];
     }
   }
 
   /** The schedules whose next time the leader has to compute, by queue and name. The iterator must not outlive the turn. */
-  *unplanned(): IterableIterator<Unplanned> {
+  *unplanned(from?: Names): IterableIterator<Unplanned> {
     if (this.toPlan.first() === undefined) return;
-    for (const [, schedule] of this.toPlan.scan()) yield schedule;
+    for (const [, schedule] of this.toPlan.scan(from)) yield schedule;
   }
 
-  /** Sets the next times that the leader has computed. `wall`: the leader's clock at that moment. */
-  plan(wall: number, plans: readonly (readonly [string, string, number, number])[], { date, rules }: Instant): void {
+  /** The cron schedules that have a plan, from that key on. The iterator must not outlive the turn. */
+  *planned(from?: Times): IterableIterator<[Times, CronState]> {
+    if (this.#byWall.first() !== undefined) yield* this.#byWall.scan(from);
+  }
+
+  /** Applies an entry with the next times that the leader has computed. Returns false for any other entry. */
+  housekeep(entry: Housekeeping, at: Instant): boolean {
+    if (entry.kind === 'plan') this.plan(entry.wall, entry.plans, at);
+    else if (entry.kind === 'wallPlan' && at.rules >= RULES_V4) this.#planByWall(entry.plans);
+    else return false;
+    this.plansApplied++;
+    return true;
+  }
+
+  /** `wall`: the leader's clock when it computed the plans. */
+  private plan(wall: number, plans: readonly Plan[], { date, rules }: Instant): void {
     let bytes = 0;
     for (const [queue, name, made, next] of plans) {
       if (bytes >= PLANNED_BYTES_MAX && rules >= RULES_V4) return;
@@ -160,50 +235,124 @@ export class Schedules {
       // The schedule was changed meanwhile, or this plan was proposed twice.
       if (schedule === undefined || schedule.made !== made || schedule.due !== UNPLANNED) continue;
       const due = next === 0 ? NEVER : later(date, Math.max(1, next - wall));
-      this.put(queue, name, { ...schedule, due, wall: next });
+      this.put(queue, name, schedule, { ...schedule, due, wall: next });
+    }
+  }
+
+  #planByWall(plans: readonly WallPlan[]): void {
+    let bytes = 0;
+    for (const [queue, name, made, last, next, problem] of plans) {
+      if (bytes >= PLANNED_BYTES_MAX) {
+        this.plansCut++;
+        return;
+      }
+      const schedule = this.table.get([queue, name]);
+      bytes += schedule?.body.length ?? 0;
+      // The schedule was changed or has run since the leader computed this plan.
+      if (schedule === undefined || schedule.cron === '' || schedule.made !== made || lastOf(schedule) !== last)
+        continue;
+      // A plan at or before the last run means that the clocks were wrong then, so that run no longer counts.
+      const byWall = { last: next !== 0 && next <= last ? 0 : last, problem };
+      this.put(queue, name, schedule, { ...schedule, due: NEVER, wall: next, byWall });
     }
   }
 
   /** Advances the schedules that are due, and yields those that produce a message: all but missed ones that skip. */
-  *takeDue({ date, rules }: Instant): IterableIterator<{ readonly queue: string; readonly schedule: Schedule }> {
+  *takeDue(at: Instant): IterableIterator<{ readonly queue: string; readonly schedule: Schedule }> {
     let bytes = 0;
-    for (let taken = 0; taken < TAKEN_MAX && (bytes < TAKEN_BYTES_MAX || rules < RULES_V4); taken++) {
-      const [first] = this.byDue.first() ?? [];
-      if (first === undefined || first[0] > date) return;
-      const [due, queue, name] = first;
+    for (let taken = 0; taken < TAKEN_MAX && (bytes < TAKEN_BYTES_MAX || at.rules < RULES_V4); taken++) {
+      const lateByDate = at.date - this.deadline();
+      const lateByWall = (at.wall ?? 0) - this.wallDeadline();
+      const late = Math.max(lateByDate, lateByWall);
+      const [key] = (late === lateByDate ? this.byDue : this.#byWall).first() ?? [];
+      if (key === undefined || late < 0) return;
+      const [, queue, name] = key;
       const schedule = this.table.get([queue, name]);
       if (schedule === undefined) throw new Error(`the schedule ${name} of ${queue} is gone`);
-      const { every_ms, skips, body } = schedule;
-      const late = date - due;
-      const next = every_ms === 0 ? UNPLANNED : later(date, every_ms - (late % every_ms));
-      this.put(queue, name, { ...schedule, due: next });
-      bytes += body.length;
-      if (!skips || late <= MISSED_MS) yield { queue, schedule };
+      const isSkipped = schedule.skips && late > MISSED_MS;
+      this.put(queue, name, schedule, advanced(schedule, late, isSkipped, at));
+      bytes += schedule.body.length;
+      if (!isSkipped) yield { queue, schedule };
     }
   }
 
   /** The earliest date at which a schedule is due, or Infinity. */
   deadline(): number {
-    const due = this.byDue.first()?.[0][0] ?? NEVER;
-    return due === NEVER ? Number.POSITIVE_INFINITY : due;
+    return earliestIn(this.byDue);
   }
 
-  private put(queue: string, name: string, schedule: Schedule): void {
-    const before = this.table.get([queue, name]);
+  /** The earliest wall time at which a schedule is due, or Infinity. */
+  wallDeadline(): number {
+    return earliestIn(this.#byWall);
+  }
+
+  private put(queue: string, name: string, before: Schedule | undefined, schedule: Schedule): void {
     if (before !== undefined) this.unindex(queue, name, before);
     this.index(queue, name, schedule);
     this.table.put([queue, name], schedule);
   }
 
-  private index(queue: string, name: string, { due, made, cron, timezone, wall }: Schedule): void {
-    if (due === UNPLANNED) this.toPlan.put([queue, name], { queue, name, made, cron, timezone, last: wall });
-    else this.byDue.put([due, queue, name], 0);
+  private index(queue: string, name: string, schedule: Schedule): void {
+    const { due, made, cron, timezone, wall, byWall } = schedule;
+    const last = lastOf(schedule);
+    if (due === UNPLANNED) {
+      this.toPlan.put([queue, name], { queue, name, made, cron, timezone, last });
+      return;
+    }
+    const isByDate = byWall === undefined;
+    if (isByDate) this.byDue.put([due, queue, name], 0);
+    if (cron === '') return;
+    const state = { queue, name, made, cron, timezone, last, next: wall, problem: byWall?.problem ?? '', isByDate };
+    this.#byWall.put([dueWallOf(schedule), queue, name], state);
   }
 
-  private unindex(queue: string, name: string, { due }: Schedule): void {
-    if (due === UNPLANNED) this.toPlan.delete([queue, name]);
-    else this.byDue.delete([due, queue, name]);
+  private unindex(queue: string, name: string, schedule: Schedule): void {
+    const { due, cron, byWall } = schedule;
+    if (due === UNPLANNED) {
+      this.toPlan.delete([queue, name]);
+      return;
+    }
+    if (byWall === undefined) this.byDue.delete([due, queue, name]);
+    if (cron !== '') this.#byWall.delete([dueWallOf(schedule), queue, name]);
   }
+
+  #count(queue: string, change: 1 | -1): void {
+    const count = (this.#counts.get(queue) ?? 0) + change;
+    if (count > 0) this.#counts.put(queue, count);
+    else this.#counts.delete(queue);
+  }
+}
+
+/** The schedule after a run that was due `late` ms ago. */
+function advanced(schedule: Schedule, late: number, isSkipped: boolean, { date, wall = 0, rules }: Instant): Schedule {
+  const { every_ms } = schedule;
+  if (every_ms > 0) {
+    const catchesUp = rules >= RULES_V4 && late <= CATCH_UP_MS && every_ms >= CATCH_UP_INTERVAL_MS_MIN;
+    return { ...schedule, due: later(date, every_ms - (catchesUp ? late : late % every_ms)) };
+  }
+  // The leader plans the first time after `last`, or after the present if `last` is 0.
+  const isReplaced = rules >= RULES_V4 && late > CATCH_UP_MS;
+  const last = !isReplaced ? schedule.wall : isSkipped ? 0 : Math.min(wall, NEVER);
+  return { ...schedule, due: UNPLANNED, wall: last, byWall: undefined };
+}
+
+/** The wall time up to which the runs of a cron schedule have been produced; 0 if that is not known. */
+function lastOf({ due, wall, byWall }: Schedule): number {
+  return due === UNPLANNED ? wall : (byWall?.last ?? 0);
+}
+
+function dueWallOf({ wall, byWall }: Schedule): number {
+  return byWall === undefined || wall === 0 ? NEVER : wall;
+}
+
+function timeLeft(schedule: Schedule, { date, wall = 0 }: Instant): number | null {
+  const [due, now] = schedule.byWall === undefined ? [schedule.due, date] : [dueWallOf(schedule), wall];
+  return due === UNPLANNED || due === NEVER ? null : Math.max(0, due - now);
+}
+
+function earliestIn(index: Index<Times, unknown>): number {
+  const due = index.first()?.[0][0] ?? NEVER;
+  return due === NEVER ? Number.POSITIVE_INFINITY : due;
 }
 
 function later(date: number, ms: number): number {

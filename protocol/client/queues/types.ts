@@ -243,7 +243,7 @@ export interface QueueUpkeep<Job = unknown> {
 export interface ScheduleOptions extends CallOptions {
   /** `0 3 * * *` for every night at three, `@daily`, or with seconds in front: `30 0 3 * * *`. */
   readonly cron?: string;
-  /** `Europe/Berlin`. Default UTC. */
+  /** The time zone of `cron`: an IANA name such as `Europe/Berlin`, or an offset such as `+02:00`. Default: UTC. */
   readonly timezone?: string;
   /** The time between one and the next, ms. */
   readonly every_ms?: number;
@@ -261,6 +261,11 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
   readonly priority: number;
   /** Time until it comes next, ms; null for a moment after it was made, or has come. */
   readonly next_ms: number | null;
+  /**
+   * Present if the schedule cannot run, for example because the leader does not know its time zone, or if it may run at
+   * unintended times. The text gives the reason and the next step.
+   */
+  readonly problem?: string;
 }
 
 /** What has become of a job, and so long ago. */
