@@ -153,7 +153,10 @@ export interface CacheState {
 export interface QueueState {
   readonly name: string;
   readonly ready: number;
+  /** Includes the blocked messages, as in release 0.2.0. */
   readonly delayed: number;
+  /** Messages that wait behind their message group. Left out if there are none. */
+  readonly blocked?: number;
   readonly taken: number;
   readonly dead: number;
   /** How many messages have ever come into the queue, and how many have left it. */

@@ -56,9 +56,16 @@ const limits = {
   job_value_bytes_max: limit(65_536, 'Bytes of a result or of a progress that a queue keeps.'),
   job_events_max: limit(
     100_000,
-    'Events of jobs that all queues of a shard keep; then a queue forgets its oldest for each new one.',
+    'Job events that all queues of a shard retain. At the limit, the queue with the most events loses its oldest.',
   ),
-  job_events_bytes_max: limit(64 << 20, 'Bytes of their values, likewise.'),
+  job_events_bytes_max: limit(
+    64 << 20,
+    'Bytes of job results and other event values in a shard. At the limit, the queue with the most bytes loses its oldest events.',
+  ),
+  group_holds_max: limit(
+    10_000,
+    'Message groups of a shard that wait for the handler of a removed job. At the limit, a removal unblocks the group at once.',
+  ),
   rate_max: limit(100_000, 'Messages a second to which a queue can be limited.'),
   schedules_max: limit(10_000, 'Schedules of all queues of a shard.'),
   stacks_max: limit(2000, 'Such stacks that a shard remembers; further messages are dead without one.'),
@@ -76,12 +83,19 @@ export const QUEUE_DEFAULTS = {
 /** Of a message: 9 comes first. */
 export const PRIORITY = { lowest: 0, normal: 4, highest: 9 } as const;
 
-/** The states of a message, as people see them. */
-export const MESSAGE_STATES = ['ready', 'delayed', 'taken', 'dead'] as const;
+/** The message states of release 0.2.0. In its operations, `delayed` includes blocked messages. */
+export const BASIC_STATES = ['ready', 'delayed', 'taken', 'dead'] as const;
+export type BasicState = (typeof BASIC_STATES)[number];
+
+/** The states of a message. A `blocked` message waits for an earlier message of its message group. */
+export const MESSAGE_STATES = [...BASIC_STATES, 'blocked'] as const;
 export type MessageState = (typeof MESSAGE_STATES)[number];
 
-/** What becomes of a job: it says how far it is; it is done; it has failed, and comes again; it is dead. */
-export const JOB_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
+/** The job events of release 0.2.0. Its operations return no others. */
+export const BASIC_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
+
+/** The kinds of job events. Rows store the index, so new kinds must be appended. */
+export const JOB_EVENTS = [...BASIC_EVENTS, 'removed', 'purged', 'expired', 'redriven', 'released'] as const;
 export type JobEvent = (typeof JOB_EVENTS)[number];
 
 /**
@@ -98,7 +112,8 @@ const stack = text(stack_length_max.value);
 const said = orNull(opaque('result', limits.job_value_bytes_max.value));
 // Status decodes a progress value that is short enough to be a number, to show it as a percentage.
 const progress = orNull(encoded('progress', limits.job_value_bytes_max.value, 9));
-const event: Field<JobEvent> = named('event', oneOf(...JOB_EVENTS));
+const event = named('event', oneOf(...BASIC_EVENTS));
+const anyEvent: Field<JobEvent> = named('event', oneOf(...JOB_EVENTS));
 const id = named('id', identifier('id', u53));
 const delivery = named('delivery', identifier('delivery', u32));
 const priority = ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest);
@@ -110,14 +125,21 @@ const every_ms = quantity('every_ms', u53);
 const SCHEDULE = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
 /** 0 selects the queue's setting. */
 const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
-const state: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
-const stateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
+const state: Field<BasicState> = named('state', oneOf(...BASIC_STATES));
+const stateOrAll = named("state or ''", oneOf('', ...BASIC_STATES));
+const anyState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
+const anyStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
 const moved = tuple(u53, u53);
 /** [[body, delay_ms, priority, dedup id, expire_ms]...]. */
 const PRODUCTS = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), many.value);
 
 /** [concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]. */
 export const QUEUE_SETTINGS = tuple(u32, u32, u32, u32, flag);
+
+/** [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
+const SUMMARY = [u32, u32, u32, u32, u53, u32, QUEUE_SETTINGS] as const;
+const BLOCKED_NOTE =
+  'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
 
 export const QUEUES = {
   home: 'shard',
@@ -139,7 +161,7 @@ export const QUEUES = {
     queue_states: gauge(
       'messages',
       ['state'],
-      'By state: ready, delayed, taken, dead. In the shards that this node leads.',
+      'Messages in the shards that this node leads, by state: ready, delayed, blocked (behind their message group), taken, dead.',
     ),
     queue_oldest_seconds: gauge('seconds', [], 'For how long the oldest message that is ready there has been so.'),
     queue_wait_seconds: histogram(
@@ -361,9 +383,8 @@ export const QUEUES = {
       about: QUEUE,
       needs: READ_ALL,
       argument: tuple(name, name, most),
-      result: list(tuple(name, u32, u32, u32, u32, u53, u32, QUEUE_SETTINGS), many.value),
-      meaning:
-        '`[glob, name after which to begin, most]` -> `[[name, ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings]...]` by name: those of one shard. Workers are sessions that have messages or wait for some.',
+      result: list(either(tuple(name, ...SUMMARY), tuple(name, ...SUMMARY, u32)), many.value),
+      meaning: `\`[glob, name after which to begin, most]\` -> \`[[name, ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings]...]\` by name: those of one shard. Workers are sessions that have messages or wait for some. ${BLOCKED_NOTE}`,
       text: ([glob]) => `queues ${glob}`,
     }),
     'queue.fail': command(96, {
@@ -392,9 +413,8 @@ export const QUEUES = {
       about: QUEUE,
       needs: TO_READ,
       argument: tuple(),
-      result: tuple(u32, u32, u32, u32, u53, u32, QUEUE_SETTINGS, u53, u32),
-      meaning:
-        '`[]` -> `[ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings, keep_ms, rate]`: as `queue.list` tells it, of one queue, with what `queue.keep` and `queue.rate` have set.',
+      result: either(tuple(...SUMMARY, u53, u32), tuple(...SUMMARY, u53, u32, u32)),
+      meaning: `\`[]\` -> \`[ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings, keep_ms, rate]\`: as \`queue.list\` tells it, of one queue, with what \`queue.keep\` and \`queue.rate\` have set. ${BLOCKED_NOTE}`,
       text: (_, queue) => `${of(queue)}queue.find`,
     }),
     'queue.keep': command(99, {
@@ -510,6 +530,65 @@ export const QUEUES = {
       result: orNull(tuple(event, u53, said)),
       meaning: '`[id]` -> `[event, ms ago, value]`, the last that is known of a job; or nil.',
       text: ([message], queue) => `${of(queue)}recall ${message}`,
+    }),
+    'queue.events': command(136, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_READ,
+      argument: tuple(orNull(identifier('number', u53)), most, wait_ms),
+      result: tuple(u53, u53, list(tuple(id, anyEvent, u53, said), many.value)),
+      meaning:
+        '`[number, most, wait_ms]` -> as `queue.listen`, which skips the events `removed`, `purged`, `expired`, `redriven` and `released`. A `purged` or `redriven` event with a value covers several jobs: the value is a bitmap, in which bit `n % 8` of byte `n / 8` stands for job `id + n`.',
+      text: (_, queue) => `${of(queue)}listen`,
+    }),
+    'queue.report': read(137, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_READ,
+      argument: tuple(id),
+      result: tuple(flag, orNull(tuple(anyEvent, u53, said))),
+      meaning:
+        '`[id]` -> `[ended, [event, ms ago, value] or nil]`: the last retained event of a job, of any kind. `ended` is true if the job is dead or no longer in the queue.',
+      text: ([message], queue) => `${of(queue)}recall ${message}`,
+    }),
+    'queue.peek': read(138, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_READ,
+      argument: tuple(anyStateOrAll, clamped('priority', u32, PRIORITY.highest), id, most),
+      result: list(tuple(id, anyState, body, u32, u32, u53, reason, u32), many.value),
+      meaning:
+        '`[state, priority, id, most]` -> as `queue.look`, but messages that wait behind their message group are `blocked` instead of `delayed`.',
+      text: ([which], queue) => `${of(queue)}peek ${which}`,
+    }),
+    'queue.clear': command(139, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_WRITE,
+      argument: tuple(anyStateOrAll, identifier('below', u53)),
+      result: moved,
+      meaning:
+        "`[state, below]` -> `[removed, next]`: removes up to 10,000 messages in a state of `queue.peek` ('': all that are not taken), highest id first. Send 0 as `below`, then each `next` until that is 0. Messages that are produced or unblocked meanwhile have higher ids, and stay.",
+      text: ([which], queue) => `${of(queue)}purge${which === '' ? '' : ` ${which}`}`,
+    }),
+    'queue.discard': command(140, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_WRITE,
+      argument: tuple(id),
+      result: anyState,
+      meaning: '`[id]` -> as `queue.remove`, but the state can be `blocked`.',
+      text: ([message], queue) => `${of(queue)}remove ${message}`,
+    }),
+    'queue.missing': read(141, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_READ,
+      argument: tuple(list(id, many.value)),
+      result: list(id, many.value),
+      meaning:
+        '`[[id...]]` -> `[id...]`: the given messages that are not in the queue. Workers poll it to abort the handlers of removed jobs.',
+      text: (_, queue) => `${of(queue)}queue.missing`,
     }),
   },
 } as const;

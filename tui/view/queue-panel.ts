@@ -17,7 +17,9 @@ export const QUEUES: LivePanel = {
     queuesOf(state).flatMap(
       (queue): ScreenRow => [
         span(` ${queue.name}`, { bold: true }),
-        span(` ${brief(queue.ready + queue.delayed)} ready`),
+        span(` ${brief(queue.ready)} ready`),
+        ...(delayedOf(queue) > 0 ? [span(` ${brief(delayedOf(queue))} delayed`)] : []),
+        ...(blockedOf(queue) > 0 ? [span(` ${brief(blockedOf(queue))} blocked`)] : []),
         ...(queue.taken > 0 ? [span(` ${brief(queue.taken)} taken`)] : []),
         ...(queue.dead > 0 ? [span(` ${brief(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
         dim(` ${rate(queue.out)}/s `),
@@ -25,11 +27,19 @@ export const QUEUES: LivePanel = {
     ),
 };
 
+const WAITING = [
+  ['DELAYED', delayedOf],
+  ['BLOCKED', blockedOf],
+] as const;
+
 function columnsOf(shown: readonly QueueRow[], width: number): Column<QueueRow>[] {
+  // The panel is narrow, so these columns appear only while they have a value, and displace the rates and the workers.
+  const waiting = WAITING.filter(([, count]) => shown.some((queue) => count(queue) > 0));
+  const extra = waiting.reduce((sum, [head]) => sum + head.length + 2, 0);
   const name = nameWidth(
     shown.map((queue) => queue.name),
     5,
-    width < 50 ? 10 : 24,
+    width - extra < 50 ? 10 : 24,
   );
   const number = (head: string, least: number, text: (queue: QueueRow) => string, from = 0): Column<QueueRow> => ({
     ...{ head, width: least, align: 'right', from },
@@ -37,13 +47,23 @@ function columnsOf(shown: readonly QueueRow[], width: number): Column<QueueRow>[
   });
   return [
     { head: 'QUEUE', width: name, cell: (queue) => span(queue.name) },
-    number('READY', 5, ({ ready, delayed }) => brief(ready + delayed)),
+    number('READY', 5, ({ ready }) => brief(ready)),
+    ...waiting.map(([head, count]) => number(head, head.length, (queue) => brief(count(queue)))),
     number('TAKEN', 5, ({ taken }) => brief(taken)),
     { head: 'DEAD', width: 4, align: 'right', cell: deadOf },
-    number('IN/S', 5, (queue) => rate(queue.in), 46),
-    number('OUT/S', 5, ({ out }) => rate(out)),
-    { head: 'WORKERS', width: 0, from: 54, cell: (queue) => span(workersOf(queue)) },
+    number('IN/S', 5, (queue) => rate(queue.in), 46 + extra),
+    number('OUT/S', 5, ({ out }) => rate(out), extra === 0 ? 0 : 38 + extra),
+    { head: 'WORKERS', width: 0, from: 54 + extra, cell: (queue) => span(workersOf(queue)) },
   ];
+}
+
+/** Nodes include blocked messages in `delayed`, for screens of release 0.2.0. */
+function delayedOf(queue: QueueRow): number {
+  return queue.delayed - blockedOf(queue);
+}
+
+function blockedOf({ blocked = 0 }: QueueRow): number {
+  return blocked;
 }
 
 function numberOf(text: string): Span {

@@ -1,7 +1,7 @@
 /** The work of the words about messages: take them, settle them, look at them. */
 import { plainBodyValue } from '../../protocol/body-value.js';
 import { type AckAnswers, refusalOf } from '../../protocol/client/queues/acks.js';
-import { stacksOf } from '../../protocol/client/queues/upkeep.js';
+import { peekPage, stacksOf } from '../../protocol/client/queues/upkeep.js';
 import type { CallOptions, Cluster, Queue, Receipt } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { type Delivery, receiptText } from '../../protocol/delivery.js';
@@ -12,7 +12,7 @@ import type { MessageToPut } from '../grammar/word.js';
 import { type Answer, answerOf, type Call, heard, receipted } from '../session/call.js';
 
 type Consumed = ResultOf<'queue.consume'>;
-type Looked = ResultOf<'queue.look'>[number];
+type Looked = ResultOf<'queue.peek'>[number];
 
 interface ConsumeFlags {
   readonly n?: number;
@@ -113,23 +113,23 @@ function check(delivery: Delivery, cluster: Cluster): void {
 export async function looked(queue: string, state: string, n: number, call: Call) {
   const cluster = await call.cluster();
   const rows: Looked[] = [];
-  const next = async (): Promise<Receipt> => {
+  let receipt: Receipt | undefined;
+  while (rows.length < n) {
     const [id = 0, , , , , , , priority = PRIORITY.highest] = rows.at(-1) ?? [];
-    const argument: ArgumentOf<'queue.look'> = [state as '', priority, id, n - rows.length];
-    const receipt = await cluster.read('queue.look', argument, { ...call.asking(call.node), queue });
-    const more = receipt.value as Looked[];
+    const argument: ArgumentOf<'queue.peek'> = [state as '', priority, id, n - rows.length];
+    const more = await peekPage(argument, async (name) => {
+      receipt = await cluster.read(name, argument, { ...call.asking(call.node), queue });
+      return receipt.value as Looked[];
+    });
+    if (more.length === 0) break;
     rows.push(...more);
-    return more.length === 0 || rows.length >= n ? receipt : await next();
-  };
-  const receipt = await next();
-  return answerOf(
-    receipt,
-    rows.map(([id, is, body, deliveries, failures, until, reason]) => ({
-      ...{ id, state: is, body: plainBodyValue(body), deliveries, failures },
-      until: is === 'delayed' || is === 'taken' ? until : null,
-      reason: reason || null,
-    })),
-  );
+  }
+  const result = rows.map(([id, is, body, deliveries, failures, until, reason]) => ({
+    ...{ id, state: is, body: plainBodyValue(body), deliveries, failures },
+    until: is === 'delayed' || is === 'taken' ? until : null,
+    reason: reason || null,
+  }));
+  return receipt === undefined ? { result } : answerOf(receipt, result);
 }
 
 /** The first `n` dead messages, with the stacks of their last errors. */

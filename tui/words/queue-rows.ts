@@ -37,8 +37,9 @@ async function rowsIn(group: string, glob: string, cluster: Cluster, options: Ca
 /** A queue as `queues` shows it. */
 type QueueRow = ReturnType<typeof rowOf>;
 
-function rowOf([queue, ready, delayed, taken, dead, oldest, workers, settings]: Listed, group: string) {
-  return { queue, ready, delayed, taken, dead, oldest, workers, group, settings: settingsOf(settings) };
+function rowOf([queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: Listed, group: string) {
+  const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
+  return { queue, ...counts, oldest, workers, group, settings: settingsOf(settings) };
 }
 
 /** The settings of a queue. Times are in ms, and null is no limit. */
@@ -98,7 +99,7 @@ async function shown(queue: string, cluster: Cluster, options: CallOptions): Pro
   const handle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
   return await withReceipt(group, options, async (asking) => {
-    const { ready, delayed, taken, dead, oldest_ms: oldest, workers } = await handle.counts(asking);
+    const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await handle.counts(asking);
     const set = await handle.settings(undefined, asking);
     const settings = {
       concurrency: set.concurrency || null,
@@ -109,7 +110,7 @@ async function shown(queue: string, cluster: Cluster, options: CallOptions): Pro
       keep: set.keep_ms || null,
       rate: set.rate || null,
     };
-    return { queue, ready, delayed, taken, dead, oldest, workers, group, settings };
+    return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings };
   });
 }
 

@@ -22,6 +22,7 @@ const file = { name: 'file', kind: 'path', help: 'put in the bytes of a file' } 
 const STATES = {
   ready: { help: 'whoever comes next gets it', effect: 'reads' },
   delayed: { help: 'its time has not come', effect: 'reads' },
+  blocked: { help: 'it waits for an earlier message of its message group', effect: 'reads' },
   taken: { help: 'somebody has it', effect: 'reads' },
   dead: { help: 'it failed too often, or was rejected', effect: 'reads' },
 } as const;
@@ -326,7 +327,7 @@ export const QUEUE_WORDS = {
     effect: 'destroys',
     returns: '{queue, count}',
     help: 'remove all messages that nobody has',
-    text: 'The delayed and the dead too, unless a state is said.',
+    text: 'Without a state, removes ready, delayed, blocked and dead messages. `taken` also aborts their handlers.',
     examples: ['purge jobs --yes', 'purge jobs dead --yes'],
     shown: 'record',
     run: ({ arguments: { queue, state } }, call) =>
@@ -341,9 +342,9 @@ export const QUEUE_WORDS = {
     arguments: [{ name: 'glob', kind: 'glob', help: 'a pattern for their names', optional: true }],
     flags: [],
     effect: 'reads',
-    returns: '[{queue, ready, delayed, taken, dead, oldest, workers, group, settings}]',
+    returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
     help: 'all queues, and what is in them',
-    text: 'oldest: how long the first that is ready has been waiting. workers: clients that have messages, or wait for some.',
+    text: 'blocked: messages that wait behind their message group. oldest: how long the first that is ready has been waiting. workers: clients that have messages, or wait for some.',
     examples: ['queues', 'queues mail*'],
     shown: 'rows',
     run: ({ arguments: { glob = '*' } }, call) => queueRows(glob, call),
@@ -378,7 +379,7 @@ export const QUEUE_WORDS = {
     ],
     flags: [],
     effect: 'reads',
-    returns: '{queue, ready, delayed, taken, dead, oldest, workers, group, settings}',
+    returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}',
     help: 'what is in one queue; change it',
     text: 'settings: keep: ms for which results and events are kept, rate: messages a second; null: not at all, any number. `delete` also returns deletedSchedules, the number of schedules that it deleted.',
     examples: [

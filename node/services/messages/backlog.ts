@@ -126,8 +126,17 @@ export class Backlog {
     for (let at = this.at(id); at < this.chunks.length; at++) {
       const chunk = this.chunks[at] as Chunk;
       for (let slot = 0; slot < chunk.index.rows; slot++)
-        if (((states >>> chunk.stateAt(slot)) & 1) === 1 && chunk.idAt(slot) > id)
+        if (((states >>> chunk.countedStateAt(slot)) & 1) === 1 && chunk.idAt(slot) > id)
           yield { backlog: this, id: chunk.idAt(slot), chunk, at, slot };
+    }
+  }
+
+  /** The ids below `id` in the states whose bits are set, descending. No message may be added or removed meanwhile. */
+  *idsBelow(id: number, states: number): IterableIterator<number> {
+    for (let at = Math.min(this.at(id), this.chunks.length - 1); at >= 0; at--) {
+      const chunk = this.chunks[at] as Chunk;
+      for (let slot = chunk.index.rows - 1; slot >= 0; slot--)
+        if (((states >>> chunk.countedStateAt(slot)) & 1) === 1 && chunk.idAt(slot) < id) yield chunk.idAt(slot);
     }
   }
 

@@ -10,7 +10,7 @@ import { ChunkNews, type ChunkSource } from './chunk-news.js';
 import { CLOCKS, type Clock, type Ledger } from './ledger.js';
 import { DUE, END, HOLDER, LENGTH, OFFSET, OFFSET_MAX, PLACE, RowIndex, STATE } from './row-index.js';
 import { BodiesRow, COLUMNS_BYTES, chunkKey, eachState, KIND } from './rows.js';
-import { GONE, NEW, STATES, stateOf } from './states.js';
+import { BLOCKED, GONE, ITS_TURN, NEW, STATES, stateOf } from './states.js';
 import type { StateCounts } from './tally.js';
 
 /** Most messages in a chunk. */
@@ -143,6 +143,12 @@ export class Chunk implements ChunkSource {
   /** The state of a message (states.ts). */
   stateAt(slot: number): number {
     return stateOf(this.index.get(slot, STATE));
+  }
+
+  /** Like `stateAt`, but returns BLOCKED for a message that waits for its message group. */
+  countedStateAt(slot: number): number {
+    const state = this.stateAt(slot);
+    return state === STATES.delayed && this.dueAt(slot) === ITS_TURN ? BLOCKED : state;
   }
 
   idAt(slot: number): number {
@@ -370,7 +376,8 @@ export class Chunk implements ChunkSource {
   private become(slot: number, { word, due, holder, end }: Fate): void {
     const { index, counts, ledger } = this;
     const before = index.get(slot, STATE);
-    const [was, is] = [stateOf(before), stateOf(word)];
+    const was = this.countedStateAt(slot);
+    const is = due === ITS_TURN && stateOf(word) === STATES.delayed ? BLOCKED : stateOf(word);
     const [had, has] = [was === STATES.taken ? index.time(slot, HOLDER) : 0, is === STATES.taken ? holder : 0];
     if (had !== has) ledger.hands.pass(had, has);
     index.set(slot, STATE, word);

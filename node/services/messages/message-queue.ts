@@ -202,6 +202,16 @@ export class MessageQueue {
         yield [spot, priority];
   }
 
+  /** The `most` highest ids below `id` in the states whose bits are set, descending, across all priorities. */
+  idsBelow(id: number, states: number, most: number): number[] {
+    const ids: number[] = [];
+    for (const backlog of this.levels) {
+      const end = ids.length + most;
+      for (const one of backlog?.idsBelow(id, states) ?? []) if (ids.push(one) === end) break;
+    }
+    return ids.sort((a, b) => b - a).slice(0, most);
+  }
+
   /** How long the oldest ready message has been ready, ms, roughly. For messages that were read back from the state store, it may have been longer. */
   age(now: number): number {
     return this.backlogs().reduce((age, backlog) => Math.max(age, backlog.age(now)), 0);

@@ -15,6 +15,11 @@ export const NEW = 1;
 export const STATES = { gone: 0, ready: 1, lent: 2, taken: 3, delayed: 4, dead: 5 } as const;
 const STATE_MAX = STATES.dead;
 
+/** The due date of a delayed message that waits for its message group instead of a date. */
+export const ITS_TURN = Number.MAX_SAFE_INTEGER;
+/** Counts and scans treat a message that is delayed until ITS_TURN as having this state. It is never stored. */
+export const BLOCKED = STATE_MAX + 1;
+
 const STATE_BITS = 3;
 const FAILURE_BITS = 8;
 const DELIVERY_BITS = 16;

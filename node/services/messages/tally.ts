@@ -8,7 +8,7 @@ export interface Load {
 /** Numbers of messages by state (states.ts). The number of removed ones has no meaning. */
 export class StateCounts {
   private readonly buried = { messages: 0, bytes: 0 };
-  private readonly counts = [0, 0, 0, 0, 0, 0];
+  private readonly counts = [0, 0, 0, 0, 0, 0, 0];
   private readonly total: StateCounts | undefined;
 
   /** `total`: the counts of a larger whole that these are part of. */

@@ -1,5 +1,5 @@
 /** `queue.listen` commands that wait for job events, and the limit on how many of them one entry answers. */
-import { tuple, u32, u53 } from '../../../protocol/fields.js';
+import { either, flag, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { compareStrings } from '../keys.js';
 import { type Effects, NO_ROOM, type Outcome, type Position } from '../machine.js';
 import { RULES_V4 } from '../rules.js';
@@ -15,6 +15,8 @@ export interface Listener extends Waiter {
   /** Number of the queue's last event when the listener began to wait. */
   readonly after: number;
   readonly most: number;
+  /** True for `queue.events`. False for `queue.listen`, which returns only the kinds of release 0.2.0. */
+  readonly allKinds: boolean;
 }
 
 /** The events that listeners wait for. */
@@ -22,16 +24,18 @@ export interface EventSource {
   /** Number of the queue's last event, or 0. */
   last(queue: string): number;
   /** The response to `queue.listen`. */
-  page(queue: string, after: number, most: number, at: Position): Outcome;
+  page(queue: string, after: number, most: number, allKinds: boolean, at: Position): Outcome;
 }
 
-const LISTENER = tuple(u53, u53, u53, u53, u32);
+const LISTENER = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u53, u53, u32, flag));
 const LISTENER_ROW: WaiterRow<Listener> = {
   since: 4,
-  pack: ({ session, lane, deadline, after, most }) => [session, lane, deadline, after, most],
+  // The longer form is of version 5. Only `queue.events` writes it, which is not accepted before the switch.
+  pack: ({ session, lane, deadline, after, most, allKinds }) =>
+    allKinds ? [session, lane, deadline, after, most, true] : [session, lane, deadline, after, most],
   unpack(packed, [name, place]) {
-    const [session, lane, deadline, after, most] = LISTENER.check(packed);
-    return { name, place, session, lane, deadline, after, most };
+    const [session, lane, deadline, after, most, allKinds = false] = LISTENER.check(packed);
+    return { name, place, session, lane, deadline, after, most, allKinds };
   },
 };
 
@@ -58,13 +62,17 @@ export class EventListeners {
     return this.#waiters.size;
   }
 
+  isWaiting(queue: string): boolean {
+    return this.#waiters.lengthOf(queue) > 0;
+  }
+
   add(listener: Listener): void {
     this.#waiters.add(listener);
   }
 
   /** Called after an event was recorded for the queue. */
   wake(queue: string): void {
-    if (this.#waiters.lengthOf(queue) > 0) this.#unread.put(queue, null);
+    if (this.isWaiting(queue)) this.#unread.put(queue, null);
   }
 
   /** Answers listeners that have unread events, by queue name and then in line order. */
@@ -134,11 +142,11 @@ class Round {
     return this.#at.rules >= RULES_V4 && (this.#listeners >= ROUND_LISTENERS_MAX || this.#bytes >= ROUND_BYTES_MAX);
   }
 
-  answer({ name, after, most }: Listener, hasRoom: boolean): Outcome {
+  answer({ name, after, most, allKinds }: Listener, hasRoom: boolean): Outcome {
     this.#listeners++;
     if (!hasRoom) return NO_ROOM;
-    const key = `${after} ${Math.min(most, this.#source.last(name) - after)} ${name}`;
-    const page = this.#pages.get(key) ?? this.#source.page(name, after, most, this.#at);
+    const key = `${after} ${Math.min(most, this.#source.last(name) - after)} ${allKinds} ${name}`;
+    const page = this.#pages.get(key) ?? this.#source.page(name, after, most, allKinds, this.#at);
     this.#pages.set(key, page);
     if (page.form === 'result') this.#bytes += page.bytes.length;
     return page;

@@ -1,15 +1,22 @@
 /** Stores the job events of a shard's queues in paged tables, with the indexes that avoid reading them. */
 import { plainBodyValue } from '../../../protocol/body-value.js';
 import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
+import { hasId, isRangeEvent } from '../../../protocol/job-ids.js';
 import { JOB_EVENTS, QUEUES } from '../../../protocol/services/queues.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import type { PagedIndex, PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
-import { plainRow } from '../stored-table.js';
+import { numberRow, plainRow } from '../stored-table.js';
 import type { Index } from '../table.js';
 import type { Tables } from '../tables.js';
 
 const PROGRESS = JOB_EVENTS.indexOf('progress');
+const COMPLETED = JOB_EVENTS.indexOf('completed');
+const DEAD = JOB_EVENTS.indexOf('dead');
+const PURGED = JOB_EVENTS.indexOf('purged');
+const REDRIVEN = JOB_EVENTS.indexOf('redriven');
+/** The jobs of one range event lie in one aligned span of this many ids. A million jobs take about 1,000 events. */
+const SPAN_IDS = 1024;
 /** The screen shows the progress of this many jobs, found in the last event and this many before it. */
 const SHOWN_MAX = 3;
 const LOOKED_BACK = 50;
@@ -26,7 +33,7 @@ export interface StoredEvent {
   readonly event: number;
   /** Id of the message. */
   readonly id: number;
-  /** Progress, result or error as a MessagePack value, or null. */
+  /** Progress, result or error as a MessagePack value; the bitmap of a range event; or null. */
   readonly value: Buffer | null;
 }
 
@@ -44,6 +51,11 @@ interface Summary {
 
 const PAIR = tupleKey('string', 'number');
 type Pair = KeyOf<readonly ['string', 'number']>;
+
+/** (queue, kind of event, span of ids, number of the event). */
+const RANGE = tupleKey('string', 'number', 'number', 'number');
+type Range = KeyOf<readonly ['string', 'number', 'number', 'number']>;
+const RANGE_ROW: PagedRow<Range, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
 
 const EVENT = tuple(u53, u32, u53, orNull(bytes(QUEUES.limits.job_value_bytes_max.value)));
 const EVENT_ROW: PagedRow<Pair, StoredEvent> = {
@@ -75,6 +87,8 @@ export class EventLog {
   readonly #events: PagedIndex<Pair, StoredEvent>;
   /** Derived: (queue, block of message ids) -> the number of each message's last event, or 0. */
   readonly #newest: Index<Pair, readonly number[]>;
+  /** Derived: the range events. They are not in `#newest`, which would need a write for each of their jobs. */
+  readonly #ranges: PagedIndex<Range, number>;
   /** Derived, for each queue that has events. */
   readonly #summaries: Index<string, Summary>;
   #bytes = 0;
@@ -85,6 +99,7 @@ export class EventLog {
       index: ([queue, number], event) => this.#index(queue, number, event),
     });
     this.#newest = openPagedV5(tables, 'queues.events.newest', PAIR, NEWEST_ROW, true);
+    this.#ranges = openPagedV5(tables, 'queues.events.ranges', RANGE, RANGE_ROW, true);
     this.#summaries = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
   }
 
@@ -108,6 +123,11 @@ export class EventLog {
     return this.#bytes;
   }
 
+  /** Total size of the values of one queue. */
+  bytesOf(queue: string): number {
+    return this.#summaries.get(queue)?.bytes ?? 0;
+  }
+
   get(queue: string, number: number): StoredEvent | undefined {
     return this.#events.get([queue, number]);
   }
@@ -115,7 +135,11 @@ export class EventLog {
   /** The last event of a job. */
   newest(queue: string, id: number): StoredEvent | undefined {
     const number = this.#newestOf(queue, id);
-    return number === 0 ? undefined : this.get(queue, number);
+    const single = number === 0 ? undefined : this.get(queue, number);
+    if (this.#ranges.size === 0 || single?.event === COMPLETED) return single;
+    // Nothing follows a purge, and a redrive can follow only a death.
+    const purged = this.#findRange(queue, PURGED, id, number);
+    return purged ?? (single?.event === DEAD ? this.#findRange(queue, REDRIVEN, id, number) : undefined) ?? single;
   }
 
   /** Date of the queue's first event, ms. */
@@ -138,19 +162,31 @@ export class EventLog {
     this.#index(queue, number, event);
   }
 
-  /** Removes the queue's first event, which has that number. Returns the size of its value. */
-  shift(queue: string, number: number, isLast: boolean): number {
+  /** Removes the queue's first event, which has that number. */
+  shift(queue: string, number: number, isLast: boolean): void {
     const event = this.get(queue, number);
     const summary = this.#summaries.get(queue);
-    if (event === undefined || summary === undefined) return 0;
+    if (event === undefined || summary === undefined) return;
     const bytes = event.value?.length ?? 0;
     this.#events.delete([queue, number]);
     this.#bytes -= bytes;
-    if (this.#newestOf(queue, event.id) === number) this.#setNewest(queue, event.id, 0);
+    if (isRange(event)) this.#ranges.delete([queue, event.event, spanOf(event.id), number]);
+    else if (this.#newestOf(queue, event.id) === number) this.#setNewest(queue, event.id, 0);
     const next = isLast ? undefined : this.get(queue, number + 1);
     if (next === undefined) this.#summaries.delete(queue);
     else this.#summaries.put(queue, { bytes: summary.bytes - bytes, oldest: next.date, progress: summary.progress });
-    return bytes;
+  }
+
+  /** The range event of that kind after event `after` that covers a job. A span has fewer purges than the limit here. */
+  #findRange(queue: string, kind: number, id: number, after: number): StoredEvent | undefined {
+    const span = spanOf(id);
+    let looked = 0;
+    for (const [[, , , number]] of this.#ranges.scan([queue, kind, span, after], [queue, kind, span + 1, 0])) {
+      const event = this.get(queue, number);
+      if (event !== undefined && covers(event, id)) return event;
+      if (++looked === SPAN_IDS) break;
+    }
+    return undefined;
   }
 
   #newestOf(queue: string, id: number): number {
@@ -165,16 +201,31 @@ export class EventLog {
     else this.#newest.delete(key);
   }
 
-  #index(queue: string, number: number, { date, event, id, value }: StoredEvent): void {
+  #index(queue: string, number: number, stored: StoredEvent): void {
+    const { date, event, id, value } = stored;
     const summary = this.#summaries.get(queue);
-    this.#setNewest(queue, id, number);
+    if (isRange(stored)) this.#ranges.put([queue, event, spanOf(id), number], 0, true);
+    else this.#setNewest(queue, id, number);
     let progress = summary?.progress ?? [];
-    if (progress.length > 0) progress = progress.filter(([at, job]) => job !== id && at >= number - LOOKED_BACK);
+    if (progress.length > 0)
+      progress = progress.filter(([at, job]) => !covers(stored, job) && at >= number - LOOKED_BACK);
     const percent = event === PROGRESS ? percentOf(value) : undefined;
     if (percent !== undefined) progress = [...progress, [number, id, percent]];
     const bytes = (summary?.bytes ?? 0) + (value?.length ?? 0);
     this.#summaries.put(queue, { bytes, oldest: summary?.oldest ?? date, progress });
   }
+}
+
+export function spanOf(id: number): number {
+  return Math.floor(id / SPAN_IDS);
+}
+
+function isRange({ event, value }: StoredEvent): boolean {
+  return isRangeEvent(JOB_EVENTS[event], value);
+}
+
+function covers({ event, id, value }: StoredEvent, job: number): boolean {
+  return isRangeEvent(JOB_EVENTS[event], value) ? hasId(id, value, job) : id === job;
 }
 
 /** The percentage in a progress value, if it is one. Values are opaque bytes from clients, so they may not decode. */

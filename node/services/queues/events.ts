@@ -1,8 +1,9 @@
-/** Records events of jobs (progress, completed, failed, dead) for clients that ask or listen. Only queues with a `keep_ms` have events. */
+/** Records job events for clients that ask or listen. Only queues with a `keep_ms` have events. */
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
+import { encodeIds, isRangeEvent } from '../../../protocol/job-ids.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { JOB_EVENTS, type JobEvent, QUEUES } from '../../../protocol/services/queues.js';
+import { BASIC_EVENTS, JOB_EVENTS, type JobEvent, QUEUES } from '../../../protocol/services/queues.js';
 import { stringKey, tupleKey } from '../keys.js';
 import {
   type Command,
@@ -17,13 +18,13 @@ import {
 } from '../machine.js';
 import { pageOf } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
-import { numberRow, type RowForm } from '../stored-table.js';
+import type { RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
-import { NULL_VALUE } from '../values.js';
 import { EventListeners } from './event-listeners.js';
-import { EventLog } from './event-log.js';
+import { EventLog, spanOf } from './event-log.js';
 import type { QueueLimits } from './limits.js';
+import { UsageRanking } from './usage-ranking.js';
 
 /** Most bytes of values in an answer. A single value may be longer. */
 const ANSWER_BYTES_MAX = 500_000;
@@ -36,6 +37,13 @@ const FORGOTTEN_MAX = 1000;
 const FORGOTTEN_BYTES_MAX = 4 << 20;
 /** After the switch, a new event evicts at most this many old ones at once. `advance` evicts the rest. */
 const EVICTED_MAX = 8;
+/** The stored kind of a marker that no response includes. It makes waiting listeners return and ask again. */
+const WAKE_UP = 255;
+
+/** The last event of a job, as responses have it. */
+export type Report = readonly [event: JobEvent, ago_ms: number, value: Buffer | null];
+
+type EventRow = readonly [id: number, event: JobEvent | undefined, ago_ms: number, value: Buffer | null];
 
 /** How long a queue keeps events, and the numbers of the first and the last one; first > last when there is none. */
 interface Keeping {
@@ -58,31 +66,33 @@ const BY_DATE = tupleKey('number', 'string').compare;
 export class JobEvents {
   private readonly queues: Table<string, Keeping>;
   private readonly log: EventLog;
-  /** Bytes of values that a queue must still evict to make room for events that it has already recorded. */
-  private readonly debts: Table<string, number>;
   private readonly listeners: EventListeners;
   private readonly limits: QueueLimits;
   // Derived from the rows.
   /** (date at which the first event of a queue expires, queue). */
   private readonly expiring: Index<readonly [number, string], null> = makeIndex(BY_DATE);
-  /** Sum of `debts`. */
-  private debt = 0;
+  readonly #byCount = new UsageRanking((queue) => {
+    const { first, last } = this.queues.get(queue) ?? { first: 1, last: 0 };
+    return last - first + 1;
+  });
+  readonly #byBytes = new UsageRanking((queue) => this.log.bytesOf(queue));
 
   constructor(tables: Tables, limits: QueueLimits) {
     this.queues = tables.open('queues.kept', stringKey, KEEPING_ROW);
     this.log = new EventLog(tables);
-    this.debts = tables.open('queues.events.debts', stringKey, { ...numberRow, since: 5 });
     this.listeners = new EventListeners(tables, {
       last: (queue) => this.queues.get(queue)?.last ?? 0,
-      page: (queue, after, most, at) => this.page(queue, after, most, at),
+      page: (queue, after, most, allKinds, at) => this.page(queue, after, most, allKinds, at),
     });
     this.limits = limits;
   }
 
   restored(): void {
     this.listeners.restored();
-    for (const [queue, oldest] of this.log.restored()) this.plan(queue, undefined, endOf(oldest, this.keptBy(queue)));
-    for (const [, bytes] of this.debts.scan()) this.debt += bytes;
+    for (const [queue, oldest] of this.log.restored()) {
+      this.plan(queue, undefined, endOf(oldest, this.keptBy(queue)));
+      this.#usageChanged(queue);
+    }
   }
 
   /** How long a queue keeps events, ms; 0 when it records none. */
@@ -96,7 +106,10 @@ export class JobEvents {
   }
 
   /** Sets how long a queue keeps events. Returns a refusal, or undefined. Numbers go on after a change, because clients may be listening. */
-  keep(queue: string, keep_ms: number): Outcome | undefined {
+  keep(queue: string, keep_ms: number, at: Instant): Outcome | undefined {
+    // Otherwise listeners would learn only at their timeout that no more events will come.
+    if (keep_ms === 0 && at.rules >= RULES_V4 && this.listeners.isWaiting(queue))
+      this.#append(queue, 0, WAKE_UP, null, at);
     const before = this.queues.get(queue);
     if (before === undefined) {
       if (keep_ms === 0) return undefined;
@@ -111,15 +124,38 @@ export class JobEvents {
   }
 
   /** Records an event. `value` is copied. */
-  note(queue: string, id: number, event: JobEvent, value: Buffer | null, { date, rules }: Instant): void {
-    const keeping = this.queues.size === 0 ? undefined : this.queues.get(queue);
+  note(queue: string, id: number, event: JobEvent, value: Buffer | null, at: Instant): void {
+    if (this.queues.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
+  }
+
+  /** Records an event that release 0.2.0 did not record, so only after the switch. */
+  noteV4(queue: string, id: number, event: JobEvent, at: Instant): void {
+    if (at.rules >= RULES_V4) this.note(queue, id, event, null, at);
+  }
+
+  /** Records an event for many jobs after the switch. Neighbouring jobs share a range event, to spare the store. */
+  noteMany(queue: string, ids: readonly number[], event: 'purged' | 'redriven', at: Instant): void {
+    if (at.rules < RULES_V4 || this.keptBy(queue) === 0) return;
+    const sorted = [...ids].sort((a, b) => a - b);
+    for (let from = 0, to = 0; from < sorted.length; from = to) {
+      const first = sorted[from] as number;
+      while (to < sorted.length && spanOf(sorted[to] as number) === spanOf(first)) to++;
+      this.note(queue, first, event, to - from === 1 ? null : encodeIds(sorted.slice(from, to)), at);
+    }
+  }
+
+  #append(queue: string, id: number, event: number, value: Buffer | null, { date, rules }: Instant): void {
+    const keeping = this.queues.get(queue);
     if (keeping === undefined || keeping.keep_ms === 0) return;
     const { keep_ms, first } = keeping;
     const last = keeping.last + 1;
-    this.log.append(queue, last, { date, event: JOB_EVENTS.indexOf(event), id, value: value && Buffer.from(value) });
+    this.log.append(queue, last, { date, event, id, value: value && Buffer.from(value) });
     this.queues.put(queue, { keep_ms, first, last });
+    this.#usageChanged(queue);
     if (first === last) this.plan(queue, undefined, endOf(date, keep_ms));
-    this.evict(queue, rules < RULES_V4 ? Number.POSITIVE_INFINITY : EVICTED_MAX);
+    if (rules >= RULES_V4) this.#evict();
+    // Release 0.2.0 evicted from the queue that records the event.
+    else while (this.#isOverLimit && this.drop(queue));
     this.listeners.wake(queue);
   }
 
@@ -128,6 +164,7 @@ export class JobEvents {
     queue: string,
     who: Command,
     [after, most, wait_ms]: readonly [number | null, number, number],
+    allKinds: boolean,
     at: Position,
     effects: Effects,
   ): Outcome {
@@ -135,20 +172,22 @@ export class JobEvents {
     if (keeping === undefined || keeping.keep_ms === 0)
       return refusal('INVALID', `queue ${queue} keeps no events: set first for how long it is to`);
     if (after === null) return result(encode([keeping.last, 0, []]));
-    if (after !== keeping.last || wait_ms === 0) return this.page(queue, after, most, at);
+    if (after !== keeping.last || wait_ms === 0) return this.page(queue, after, most, allKinds, at);
     if (!effects.mayWait(who.session)) return TOO_MANY_PENDING;
     if (this.listeners.size >= this.limits.waiters_max)
       return refusal('WAIT_LIMIT', 'too many commands wait for events');
     const { session, lane } = who;
-    this.listeners.add({ name: queue, place: at.index, session, lane, deadline: at.time + wait_ms, after, most });
+    const deadline = at.time + wait_ms;
+    this.listeners.add({ name: queue, place: at.index, session, lane, deadline, after, most, allKinds });
     return PENDING;
   }
 
-  /** The last event of a job: [event, ms ago, value], or nil. */
-  find(queue: string, id: number, date: number): Outcome {
+  /** The last event of a job, or null if none is retained. */
+  find(queue: string, id: number, date: number): Report | null {
     const kept = this.keptBy(queue) === 0 ? undefined : this.log.newest(queue, id);
-    if (kept === undefined) return result(NULL_VALUE);
-    return result(encode([JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value]));
+    const event = kept && JOB_EVENTS[kept.event];
+    if (kept === undefined || event === undefined) return null;
+    return [event, Math.max(0, date - kept.date), isRangeEvent(event, kept.value) ? null : kept.value];
   }
 
   /** The progress of jobs that were reported last, in percent, the newest first. */
@@ -167,7 +206,7 @@ export class JobEvents {
     const bytes_min = at.rules < RULES_V4 ? -1 : this.log.bytes - FORGOTTEN_BYTES_MAX;
     for (let i = 0; i < FORGOTTEN_MAX && this.log.bytes > bytes_min; i++) {
       const [end, expired] = this.expiring.first()?.[0] ?? [Number.POSITIVE_INFINITY];
-      const queue = this.debts.first()?.[0] ?? (end <= at.date ? expired : undefined);
+      const queue = end <= at.date ? expired : this.#victim();
       if (queue === undefined) break;
       this.drop(queue);
     }
@@ -183,7 +222,7 @@ export class JobEvents {
   }
 
   deadline(): number {
-    return this.debt > 0 ? 0 : this.listeners.deadline();
+    return this.#isOverLimit ? 0 : this.listeners.deadline();
   }
 
   dateDeadline(): number {
@@ -191,7 +230,7 @@ export class JobEvents {
   }
 
   /** The response to `queue.listen`: [number of its last event, events missed, [[id, event, ms ago, value]...]]. */
-  private page(queue: string, after: number, most: number, { date, rules }: Position): Outcome {
+  private page(queue: string, after: number, most: number, allKinds: boolean, { date, rules }: Position): Outcome {
     const { first, last } = this.queues.get(queue) ?? { first: 1, last: 0 };
     const seen = Math.min(after, last);
     const begin = Math.max(first, seen + 1);
@@ -200,11 +239,12 @@ export class JobEvents {
     let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(most, V3_EVENTS_MAX + 1))] : undefined;
     if (rows === undefined || rows.length > V3_EVENTS_MAX)
       rows = pageOf(rowsUpTo(Math.min(most, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
-    return result(encode([begin - 1 + rows.length, begin - 1 - seen, rows]));
+    const visible = rows.filter(([, event]) => event !== undefined && (allKinds || isBasicEvent(event)));
+    return result(encode([begin - 1 + rows.length, begin - 1 - seen, visible]));
   }
 
   /** The response rows of events `from` to `to` (included), up to ANSWER_BYTES_MAX bytes of values. */
-  private *rows(queue: string, from: number, to: number, date: number): IterableIterator<unknown> {
+  private *rows(queue: string, from: number, to: number, date: number): IterableIterator<EventRow> {
     let bytes = 0;
     for (let number = from; number <= to; number++) {
       const kept = this.log.get(queue, number);
@@ -214,18 +254,28 @@ export class JobEvents {
     }
   }
 
-  /**
-   * Removes the queue's oldest events, at most `most`, while the shard is over its limits. Listeners are told how many
-   * they have missed. One large value can displace thousands of small events: bytes that remain become a debt.
-   */
-  private evict(queue: string, most: number): void {
-    const { job_events_max, job_events_bytes_max } = this.limits;
-    for (let left = most; ; left--) {
-      const excess = this.log.bytes - this.debt - job_events_bytes_max;
-      if (this.log.size <= job_events_max && excess <= 0) return;
-      if (left === 0 && excess > 0) this.owe(queue, excess);
-      if (left === 0 || !this.drop(queue)) return;
+  get #isOverLimit(): boolean {
+    return this.log.size > this.limits.job_events_max || this.log.bytes > this.limits.job_events_bytes_max;
+  }
+
+  /** The queue that must lose its oldest event: it holds the most of the exceeded resource. Undefined within limits. */
+  #victim(): string | undefined {
+    if (this.log.size > this.limits.job_events_max) return this.#byCount.largest();
+    return this.log.bytes > this.limits.job_events_bytes_max ? this.#byBytes.largest() : undefined;
+  }
+
+  /** One large value can displace thousands of small events, so the store can exceed its limit until `advance` runs. */
+  #evict(): void {
+    for (let i = 0; i < EVICTED_MAX; i++) {
+      const queue = this.#victim();
+      if (queue === undefined) return;
+      this.drop(queue);
     }
+  }
+
+  #usageChanged(queue: string): void {
+    this.#byCount.invalidate(queue);
+    this.#byBytes.invalidate(queue);
   }
 
   /** Removes the first event of a queue; false when it has none. */
@@ -234,21 +284,11 @@ export class JobEvents {
     if (keeping === undefined || keeping.first > keeping.last) return false;
     const { keep_ms, first, last } = keeping;
     const was = endOf(this.log.oldest(queue), keep_ms);
-    const bytes = this.log.shift(queue, first, first === last);
+    this.log.shift(queue, first, first === last);
     this.queues.put(queue, { keep_ms, first: first + 1, last });
     this.plan(queue, was, endOf(this.log.oldest(queue), keep_ms));
-    // A queue without events has nothing left to evict.
-    if (this.debt > 0) this.owe(queue, first === last ? -this.debt : -bytes);
+    this.#usageChanged(queue);
     return true;
-  }
-
-  /** Changes the debt of a queue, but not below 0. */
-  private owe(queue: string, bytes: number): void {
-    const before = this.debts.get(queue) ?? 0;
-    const after = Math.max(0, before + bytes);
-    this.debt += after - before;
-    if (after === 0) this.debts.delete(queue);
-    else this.debts.put(queue, after);
   }
 
   /** Moves a queue in `expiring`. Undefined: the queue has no events. */
@@ -257,6 +297,11 @@ export class JobEvents {
     if (was !== undefined) this.expiring.delete([was, queue]);
     if (is !== undefined) this.expiring.put([is, queue], null);
   }
+}
+
+/** True for the kinds of events that clients of release 0.2.0 know. */
+export function isBasicEvent(event: JobEvent): boolean {
+  return (BASIC_EVENTS as readonly JobEvent[]).includes(event);
 }
 
 /** The date at which an event of that date expires. */

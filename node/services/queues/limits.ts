@@ -27,6 +27,8 @@ export interface QueueLimits {
   /** Events of jobs that are kept, and bytes of their values. */
   readonly job_events_max: number;
   readonly job_events_bytes_max: number;
+  /** Message groups that wait for the handler of a removed job. */
+  readonly group_holds_max: number;
 }
 
 const { limits } = QUEUES;
@@ -46,4 +48,5 @@ export const QUEUE_LIMITS: QueueLimits = {
   schedules_max: limits.schedules_max.value,
   job_events_max: limits.job_events_max.value,
   job_events_bytes_max: limits.job_events_bytes_max.value,
+  group_holds_max: limits.group_holds_max.value,
 };

@@ -1,35 +1,41 @@
 /** Queues and their messages for people who look: nothing changes. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { MESSAGE_STATES, QUEUES } from '../../../protocol/services/queues.js';
+import { BASIC_STATES, MESSAGE_STATES, QUEUES } from '../../../protocol/services/queues.js';
 import { fitsGlob } from '../glob.js';
 import { compareStrings } from '../keys.js';
 import type { Instant, Outcome } from '../machine.js';
-import { failuresOf } from '../messages/states.js';
+import { failuresOf, ITS_TURN } from '../messages/states.js';
 import { allOrTooBig, Page } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
 import type { Waiters } from '../waiters.js';
 import type { Schedules } from './schedules.js';
-import { ITS_TURN, SHOWN, type Stock, shownState } from './stock.js';
+import { BASIC, SHOWN, type Stock, shownState, stateAt } from './stock.js';
 
 const ROWS_MAX = QUEUES.limits.messages_per_command_max.value;
 /** Bytes of bodies in one answer, or read back for it, unless a single one is longer. */
 export const ANSWER_BYTES_MAX = 500_000;
 const ALL = MESSAGE_STATES.reduce((states, state) => states | SHOWN[state], 0);
 
-/** [[id, state, body, deliveries, failures, ms until its state changes, reason, priority]...]. */
-export function look(stock: Stock, queue: string, argument: ArgumentOf<'queue.look'>, now: Instant): unknown[] {
+/** [[id, state, body, deliveries, failures, ms until its state changes, reason, priority]...]. Without `allStates`, blocked messages are `delayed`. */
+export function look(
+  stock: Stock,
+  queue: string,
+  argument: ArgumentOf<'queue.peek'>,
+  allStates: boolean,
+  now: Instant,
+): unknown[] {
   const [state, from, id, most] = argument;
+  const states = state === '' ? ALL : (allStates ? SHOWN : BASIC)[state];
   const page = new Page(Math.min(most, ROWS_MAX));
   let bytes = 0;
-  for (const [spot, priority] of stock.messages.find(queue)?.behind(from, id, state === '' ? ALL : SHOWN[state]) ??
-    []) {
+  for (const [spot, priority] of stock.messages.find(queue)?.behind(from, id, states) ?? []) {
     const { chunk } = spot;
     // Bodies come back from the state store by the chunk, and that takes time from everybody.
     bytes += chunk.away && !isLogged(now) ? chunk.bytes : chunk.lengthAt(spot.slot);
     if (page.isFull || (page.rows.length > 0 && bytes > ANSWER_BYTES_MAX)) break;
     const body = spot.backlog.bodyOf(chunk, spot.slot);
     const { word, due } = chunk.fateOf(spot.slot);
-    const shown = shownState(word);
+    const shown = allStates ? stateAt(spot) : shownState(word);
     const left_ms =
       shown === 'ready' || due === ITS_TURN ? 0 : Math.max(0, due - (shown === 'taken' ? now.time : now.date));
     const reason = stock.ends.reasonOf(queue, spot.id);
@@ -43,7 +49,10 @@ export function look(stock: Stock, queue: string, argument: ArgumentOf<'queue.lo
 export interface QueueView {
   readonly name: string;
   readonly ready: number;
+  /** Includes the blocked messages. */
   readonly delayed: number;
+  /** Messages that wait behind their message group. Left out if there are none. */
+  readonly blocked?: number;
   readonly taken: number;
   readonly dead: number;
   /** Messages that ever came into it. */
@@ -55,10 +64,20 @@ export interface QueueView {
 }
 
 export function view(stock: Stock, waiters: Waiters, name: string): QueueView {
-  const [ready = 0, delayed = 0, taken = 0, dead = 0] = MESSAGE_STATES.map((state) => stock.count(name, SHOWN[state]));
+  const [ready = 0, delayed = 0, taken = 0, dead = 0] = BASIC_STATES.map((state) => stock.count(name, BASIC[state]));
   const progress = stock.events.progress(name);
   const sessions = workersOf(stock, waiters, name);
-  const counts = { name, ready, delayed, taken, dead, came: stock.cameTo(name), sessions };
+  const blocked = stock.count(name, SHOWN.blocked);
+  const counts = {
+    name,
+    ready,
+    delayed,
+    ...(blocked > 0 && { blocked }),
+    taken,
+    dead,
+    came: stock.cameTo(name),
+    sessions,
+  };
   return progress.length === 0 ? counts : { ...counts, progress };
 }
 
@@ -85,7 +104,8 @@ export function list(
     .filter((name) => name > after && (glob === '' || fitsGlob(name, glob)))
     .sort(compareStrings);
   const page = new Page(Math.min(most, ROWS_MAX));
-  for (const name of wanted) if (page.isFull || !page.add([name, ...rowOf(stock, waiters, name, now)])) break;
+  for (const name of wanted)
+    if (page.isFull || !page.add([name, ...rowOf(stock, waiters, name, now), ...blockedIn(stock, name, now)])) break;
   return page.rows;
 }
 
@@ -97,9 +117,14 @@ export function stacks(stock: Stock, queue: string, [ids]: ArgumentOf<'queue.sta
 
 /** [ready, delayed, taken, dead, age of the oldest that is ready, workers, settings] of one queue. */
 export function rowOf(stock: Stock, waiters: Waiters, name: string, now: Instant): unknown[] {
-  const counts = MESSAGE_STATES.map((state) => stock.count(name, SHOWN[state]));
+  const counts = BASIC_STATES.map((state) => stock.count(name, BASIC[state]));
   const age = isLogged(now) ? 0 : (stock.messages.find(name)?.age(now.time) ?? 0);
   return [...counts, age, workersOf(stock, waiters, name).length, stock.settings.of(name)];
+}
+
+/** The last field of `queue.list` and `queue.find`. A fenced read stores its response, so it begins at the switch. */
+export function blockedIn(stock: Stock, name: string, { rules }: Instant): number[] {
+  return rules >= RULES_V4 ? [stock.count(name, SHOWN.blocked)] : [];
 }
 
 /** [[name, body, priority, cron, time zone, every_ms, skips, ms until it comes next or null]...] by name, as many as an answer can hold. */

@@ -7,12 +7,13 @@ import type { Spot } from '../messages/backlog.js';
 import { FRESH } from '../messages/chunk.js';
 import { STATES } from '../messages/states.js';
 import type { Load } from '../messages/tally.js';
+import { RULES_V4 } from '../rules.js';
 import { writeInteger } from '../values.js';
 import type { QueueLimits } from './limits.js';
 import { loadOf, Producing } from './producing.js';
 import { full, NO_LOAD, type Room, sum } from './room.js';
 import { BAD_VISIBILITY } from './settings.js';
-import { type Judged, SHOWN, type Stock, shownState } from './stock.js';
+import { BASIC, type Judged, SHOWN, type Stock, shownState, stateAt } from './stock.js';
 import { writeAcked, writeIds } from './wire.js';
 
 /** An order, and when it is carried out. */
@@ -25,6 +26,13 @@ export interface Order {
 }
 
 const { moves_per_command_max, visibility_ms_max } = QUEUES.limits;
+/** The states that a purge without a state removes. */
+const NOT_TAKEN = SHOWN.ready | SHOWN.delayed | SHOWN.blocked | SHOWN.dead;
+/**
+ * A client whose `queue.extend` fails with NOT_FOUND may never settle the delivery. If that delivery holds a message
+ * group, its handler has this long to end, ms.
+ */
+const HOLD_GRACE_MS = 30_000;
 
 export class Orders {
   private readonly stock: Stock;
@@ -84,6 +92,7 @@ export class Orders {
     const answer = receipts.map(([id, delivery]): [number, number] => {
       const { how, delivery: present, spot } = this.judge(queue, id, delivery);
       if (spot !== undefined) stock.acknowledge(queue, spot, at);
+      else stock.endRemovedDelivery(queue, id, delivery);
       return [how, present];
     });
     serve(queue);
@@ -99,6 +108,7 @@ export class Orders {
   finish([id, delivery, value]: ArgumentOf<'queue.finish'>, { queue, at, serve }: Order): Outcome {
     const { how, delivery: present, spot } = this.judge(queue, id, delivery);
     if (spot !== undefined) this.stock.acknowledge(queue, spot, at, value);
+    else this.stock.endRemovedDelivery(queue, id, delivery);
     serve(queue);
     return done([how, present]);
   }
@@ -111,8 +121,8 @@ export class Orders {
     return done(events.keptBy(queue) > 0);
   }
 
-  keep([keep_ms]: ArgumentOf<'queue.keep'>, { queue }: Order): Outcome {
-    return this.stock.events.keep(queue, keep_ms) ?? done(keep_ms);
+  keep([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: Order): Outcome {
+    return this.stock.events.keep(queue, keep_ms, at) ?? done(keep_ms);
   }
 
   rate([rate]: ArgumentOf<'queue.rate'>, { queue, at, serve }: Order): Outcome {
@@ -141,12 +151,15 @@ export class Orders {
   extend([id, delivery, given_ms]: ArgumentOf<'queue.extend'>, { queue, session, at }: Order): Outcome {
     const visibility_ms = given_ms || this.stock.visibilityOf(queue);
     if (visibility_ms > visibility_ms_max.value) return BAD_VISIBILITY;
+    if (this.stock.holds.has(queue, id, delivery)) this.stock.holds.shorten(queue, id, at.time + HOLD_GRACE_MS);
     const receipt = this.receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { spot } = receipt;
     if (spot.chunk.stateAt(spot.slot) === STATES.dead)
       return refusal('NOT_FOUND', `message ${id} of queue ${queue} is dead: redrive it first`, { queue, id });
-    if (receipt.how === ACKED.late && this.stock.open(queue) <= 0)
+    // A redriven job that is blocked must not run next to the job whose turn it is.
+    const isBlocked = at.rules >= RULES_V4 && stateAt(spot) === 'blocked';
+    if (receipt.how === ACKED.late && (isBlocked || this.stock.open(queue) <= 0))
       return refusal('STALE_RECEIPT', `message ${id} of queue ${queue} is back, and no more may be taken now`, {
         queue,
         id,
@@ -157,6 +170,7 @@ export class Orders {
   }
 
   reject([id, delivery, reason]: ArgumentOf<'queue.reject'>, { queue, at, serve }: Order): Outcome {
+    if (this.stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
     const receipt = this.receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { chunk, slot } = receipt.spot;
@@ -176,20 +190,33 @@ export class Orders {
     return done([count, left]);
   }
 
-  purge([state]: ArgumentOf<'queue.purge'>, { queue, serve }: Order): Outcome {
-    const states = state === '' ? SHOWN.ready | SHOWN.delayed | SHOWN.dead : SHOWN[state] & ~(1 << STATES.lent);
-    const count = this.stock.purge(queue, states, moves_per_command_max.value);
-    // Counted before `serve`, which may give out messages in place of those that were taken.
-    const left = this.stock.count(queue, states);
+  purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serve }: Order): Outcome {
+    const states = state === '' ? NOT_TAKEN : BASIC[state] & ~(1 << STATES.lent);
+    const before = this.stock.count(queue, states);
+    const count = this.stock.purge(queue, states, moves_per_command_max.value, at);
+    // Counted before `serve`, which may give out messages in place of those that were taken. After the switch, jobs that
+    // the purge has unblocked do not count as left either, or the client would go on and purge their whole group.
+    const left = at.rules >= RULES_V4 ? before - count : this.stock.count(queue, states);
     serve(queue);
     return done([count, left]);
   }
 
-  remove([id]: ArgumentOf<'queue.remove'>, { queue, serve }: Order): Outcome {
-    const state = this.stock.remove(queue, id);
+  /** Purges from the highest id down, so that later commands of the same purge skip the jobs that it has unblocked. */
+  clear([state, below]: ArgumentOf<'queue.clear'>, { queue, at, serve }: Order): Outcome {
+    const { value: most } = moves_per_command_max;
+    const states = state === '' ? NOT_TAKEN : SHOWN[state];
+    const ids = this.stock.messages.find(queue)?.idsBelow(below || Number.POSITIVE_INFINITY, states, most) ?? [];
+    this.stock.purgeIds(queue, ids, at);
+    serve(queue);
+    return done([ids.length, ids[most - 1] ?? 0]);
+  }
+
+  /** `allStates`: false for `queue.remove`, whose clients do not know the state `blocked`. */
+  remove([id]: ArgumentOf<'queue.remove'>, { queue, at, serve }: Order, allStates: boolean): Outcome {
+    const state = this.stock.remove(queue, id, at);
     if (state === undefined) return notFound(queue, id);
     serve(queue);
-    return done(state);
+    return done(state === 'blocked' && !allStates ? 'delayed' : state);
   }
 
   set(settings: ArgumentOf<'queue.set'>, { queue, serve }: Order): Outcome {
@@ -201,6 +228,7 @@ export class Orders {
 
   /** A worker gives a message back: what has become of it, and in how many ms it is ready. */
   private giveBack({ queue, at, serve }: Order, id: number, delivery: number, how: (spot: Spot) => void): Outcome {
+    if (this.stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
     const receipt = this.receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     // When the time of the worker was up, the message has failed already and is back in its queue.

@@ -20,9 +20,9 @@ export const FOREVER = Number.MAX_SAFE_INTEGER;
 export class Produced {
   /** -> [id of the message, until when it counts]. */
   private readonly table: Table<Key, readonly [id: number, until: number]>;
-  /** Told from the table; and the dedup ids of messages that come again and again, by message. */
+  /** Told from the table; and the dedup ids by message. */
   private readonly byEnd: Index<KeyOf<readonly ['number', 'string', 'string']>, null> = makeIndex(END.compare);
-  private readonly lasting: Index<KeyOf<readonly ['string', 'number']>, string> = makeIndex(MESSAGE.compare);
+  private readonly byMessage: Index<KeyOf<readonly ['string', 'number']>, string> = makeIndex(MESSAGE.compare);
 
   constructor(tables: Tables) {
     this.table = tables.open('queues.produced', KEY, ROW);
@@ -65,15 +65,15 @@ export class Produced {
     }
   }
 
-  /** Forgets the id of a message that comes no more. */
+  /** Frees the deduplication id of a message, if it has one. */
   forget(queue: string, message: number): void {
-    const dedup = this.lasting.get([queue, message]);
+    const dedup = this.byMessage.get([queue, message]);
     if (dedup !== undefined) this.delete(queue, dedup);
   }
 
   private note(queue: string, dedup: string, id: number, until: number): void {
     this.byEnd.put([until, queue, dedup], null);
-    if (until === FOREVER) this.lasting.put([queue, id], dedup);
+    this.byMessage.put([queue, id], dedup);
   }
 
   private delete(queue: string, dedup: string): void {
@@ -81,6 +81,6 @@ export class Produced {
     if (known === undefined) return;
     this.table.delete([queue, dedup]);
     this.byEnd.delete([known[1], queue, dedup]);
-    if (known[1] === FOREVER) this.lasting.delete([queue, known[0]]);
+    this.byMessage.delete([queue, known[0]]);
   }
 }

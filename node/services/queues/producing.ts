@@ -77,7 +77,7 @@ export class Producing {
     const [body, delay_ms, priority, dedup, expire_ms] = product;
     if (every_ms > 0 && at.dated) {
       const before = produced.repeating(queue, dedup);
-      if (before !== undefined) this.stock.remove(queue, before);
+      if (before !== undefined) this.stock.remove(queue, before, at);
     }
     const id = this.stock.produce(queue, { body, delay_ms, priority, expire_ms, every_ms, group }, at);
     if (!isNamed) return id;

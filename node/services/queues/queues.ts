@@ -48,8 +48,19 @@ import {
 } from '../values.js';
 import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
 import { QueueCounts } from './counts.js';
+import { isBasicEvent } from './events.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
-import { ANSWER_BYTES_MAX, list, look, type QueueView, rowOf, schedulesIn, stacks, view } from './listing.js';
+import {
+  ANSWER_BYTES_MAX,
+  blockedIn,
+  list,
+  look,
+  type QueueView,
+  rowOf,
+  schedulesIn,
+  stacks,
+  view,
+} from './listing.js';
 import { FORMS, type Loan, Loans, type Request } from './loans.js';
 import { type Order, Orders } from './orders.js';
 import type { Choice } from './returned.js';
@@ -126,17 +137,32 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.reject': this.on((argument, order) => this.orders.reject(argument, order)),
     'queue.redrive': this.on((argument, order) => this.orders.redrive(argument, order)),
     'queue.purge': this.on((argument, order) => this.orders.purge(argument, order)),
-    'queue.remove': this.on((argument, order) => this.orders.remove(argument, order)),
+    'queue.remove': this.on((argument, order) => this.orders.remove(argument, order, false)),
+    'queue.discard': this.on((argument, order) => this.orders.remove(argument, order, true)),
+    'queue.clear': this.on((argument, order) => this.orders.clear(argument, order)),
     'queue.set': this.on((argument, order) => this.orders.set(argument, order)),
     'queue.size': about((_, queue) => result(writeInteger(this.messages.find(queue)?.ready ?? 0))),
-    'queue.look': about((argument, queue, now) => result(encode(look(this.stock, queue, argument, now)))),
+    'queue.look': about((argument, queue, now) => result(encode(look(this.stock, queue, argument, false, now)))),
+    // Before the switch, counts and purges include blocked messages in `delayed`. The client then uses `queue.look`.
+    'queue.peek': about((argument, queue, now) =>
+      now.rules < RULES_V4 ? refusal('UNKNOWN_COMMAND') : result(encode(look(this.stock, queue, argument, true, now))),
+    ),
+    'queue.missing': about(([ids], queue) => {
+      const messages = this.messages.find(queue);
+      return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
+    }),
     'queue.list': (argument, _asked, now) =>
       result(encode(list(this.stock, this.waiters, this.schedules, argument, now))),
     'queue.find': about((_, queue, now) => {
       const { events, rates } = this.stock;
-      return result(encode([...rowOf(this.stock, this.waiters, queue, now), events.keptBy(queue), rates.of(queue)]));
+      const row = rowOf(this.stock, this.waiters, queue, now);
+      return result(encode([...row, events.keptBy(queue), rates.of(queue), ...blockedIn(this.stock, queue, now)]));
     }),
-    'queue.recall': about(([id], queue, { date }) => this.stock.events.find(queue, id, date)),
+    'queue.recall': about(([id], queue, now) => {
+      const [, report] = this.stock.report(queue, id, now);
+      return result(encode(report !== null && isBasicEvent(report[0]) ? report : null));
+    }),
+    'queue.report': about(([id], queue, now) => result(encode(this.stock.report(queue, id, now)))),
     'queue.keep': this.on((argument, order) => this.orders.keep(argument, order)),
     'queue.batch': this.on((argument, order) => this.orders.batch(argument, order)),
     'queue.line': this.on((argument, order) => this.orders.line(argument, order)),
@@ -149,7 +175,9 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       result(encode(schedulesIn(this.schedules, queue, argument, now))),
     ),
     'queue.listen': (argument, command, at, effects) =>
-      this.stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
+      this.stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, false, at, effects),
+    'queue.events': (argument, command, at, effects) =>
+      this.stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, true, at, effects),
     'queue.stacks': about((argument, queue) => stacks(this.stock, queue, argument)),
   };
 
@@ -180,6 +208,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     this.stock.recent.restored();
     this.stock.returned.restored();
     this.stock.events.restored();
+    this.stock.holds.restored();
     this.stock.rates.restored(time);
     let count = 0;
     for (const { name } of this.messages.filled()) if (count++ < RECENT_MAX) this.recent.touch(name);
@@ -213,6 +242,10 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       touched.add(queue);
       for (const [id, delivery] of pairs(messages)) stock.takeBack(queue, id, delivery, at);
     }
+    for (const [queue, id] of sessions.flatMap((session) => stock.holds.ofSession(session))) {
+      touched.add(queue);
+      stock.endHold(queue, id);
+    }
     const taken = this.messages.takenBy(new Set(sessions));
     const alone = new Set(sessions.filter((session) => this.messages.hands.of(session) === 1));
     for (const [queue, id, session] of taken) {
@@ -245,7 +278,13 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       this.loans.delete(waiter.session, waiter.lane);
       effects.settle(waiter.session, waiter.lane, nothing(request));
     }
-    const { events, rates } = this.stock;
+    const { events, rates, holds } = this.stock;
+    for (let ended = 0; ended < FIRED_MAX; ended++) {
+      const job = holds.firstExpired(at.time);
+      if (job === undefined) break;
+      this.stock.endHold(...job);
+      this.serve(job[0], at, effects);
+    }
     for (let queue = rates.shift(at.time); queue !== undefined; queue = rates.shift(at.time))
       this.serve(queue, at, effects);
     events.advance(at, effects);
@@ -293,9 +332,9 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   }
 
   deadline(): number {
-    const { returned, events, rates } = this.stock;
+    const { returned, events, rates, holds } = this.stock;
     const messages = Math.min(this.messages.wake(CLOCKS.counted), returned.deadline(), rates.deadline());
-    return Math.min(this.waiters.deadline(), messages, events.deadline());
+    return Math.min(this.waiters.deadline(), messages, events.deadline(), holds.deadline());
   }
 
   dateDeadline(): number {
@@ -469,7 +508,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   private received(session: number, { queue, request, messages }: Loan, at: Position): void {
     const { form, visibility_ms } = request;
     for (const [id, delivery] of pairs(messages))
-      if (form !== FORMS.work) this.stock.confirm(queue, id);
+      if (form !== FORMS.work) this.stock.confirm(queue, id, at);
       else if (at.dated) this.stock.receive(queue, id, delivery, { session, visibility_ms }, at);
   }
 

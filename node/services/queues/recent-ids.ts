@@ -98,6 +98,18 @@ export class RecentIds {
     this.ids.prefetch(1);
   }
 
+  /** Frees the deduplication id of a message, if it has one. */
+  free(queue: string, id: number): void {
+    const places = this.places.get(queue);
+    const ids = places && this.ids.find(queue);
+    const message = ids?.message(id);
+    if (places === undefined || ids === undefined || message === undefined) return;
+    places.delete(hashOf(message.body), id);
+    ids.drop(message);
+    this.#shrunk(queue);
+    this.ids.prefetch(1);
+  }
+
   /** The ids of a queue count no more, up to that of its last message. */
   forget(queue: string, last: number): void {
     if (this.places.has(queue)) this.forgotten.put(queue, last);
@@ -130,12 +142,16 @@ export class RecentIds {
       ids.drop(first);
       count++;
     }
-    if (ids.size === 0) {
+    this.#shrunk(queue);
+    return count;
+  }
+
+  #shrunk(queue: string): void {
+    if (this.ids.find(queue)?.size === 0) {
       this.places.delete(queue);
       this.forgotten.delete(queue);
     }
     this.look(queue);
-    return count;
   }
 
   /** Until when an id counts, counted time. */

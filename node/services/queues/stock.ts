@@ -5,7 +5,7 @@
 
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { ACKED, type MessageState, PRIORITY } from '../../../protocol/services/queues.js';
+import { ACKED, type BasicState, type MessageState, PRIORITY } from '../../../protocol/services/queues.js';
 import type { Instant, Outcome } from '../machine.js';
 import { MessageIds } from '../message-ids.js';
 import type { Message, Spot } from '../messages/backlog.js';
@@ -13,9 +13,11 @@ import { type Fate, FRESH } from '../messages/chunk.js';
 import type { MessageQueue } from '../messages/message-queue.js';
 import type { Due, Messages } from '../messages/messages.js';
 import {
+  BLOCKED,
   failed,
   failuresOf,
   given,
+  ITS_TURN,
   isMortal,
   isUnconfirmed,
   mortal,
@@ -32,7 +34,8 @@ import { backOff, shortly } from './back-off.js';
 import type { FailureCause, QueueCounts } from './counts.js';
 import { Deliveries } from './deliveries.js';
 import { type End, Ends } from './ends.js';
-import { JobEvents } from './events.js';
+import { JobEvents, type Report } from './events.js';
+import { GroupHolds } from './group-holds.js';
 import { Groups } from './groups.js';
 import type { QueueLimits } from './limits.js';
 import { Produced } from './produced.js';
@@ -77,10 +80,18 @@ export const SHOWN = {
   delayed: 1 << STATES.delayed,
   taken: (1 << STATES.taken) | (1 << STATES.lent),
   dead: 1 << STATES.dead,
+  blocked: 1 << BLOCKED,
 } as const;
 
+/** The states as the operations of release 0.2.0 define them, as bits. */
+export const BASIC = { ...SHOWN, delayed: SHOWN.delayed | SHOWN.blocked } as const;
+
+export function stateAt({ chunk, slot }: Spot): MessageState {
+  return chunk.countedStateAt(slot) === BLOCKED ? 'blocked' : shownState(chunk.stateAt(slot));
+}
+
 /** The state as people see it. */
-export function shownState(word: number): MessageState {
+export function shownState(word: number): BasicState {
   switch (stateOf(word)) {
     case STATES.ready:
       return 'ready';
@@ -92,9 +103,6 @@ export function shownState(word: number): MessageState {
       return 'taken';
   }
 }
-
-/** In place of a date, where a message is delayed until it is its turn. */
-export const ITS_TURN = Number.MAX_SAFE_INTEGER;
 
 /** Why a message is dead of which no worker has said so. */
 const ENDS: Readonly<Record<FailureCause, End>> = {
@@ -126,6 +134,7 @@ export class Stock {
   readonly events: JobEvents;
   readonly rates: Rates;
   readonly groups: Groups;
+  readonly holds: GroupHolds;
   readonly counts: QueueCounts;
   private readonly ids: MessageIds;
   private readonly deliveries: Deliveries;
@@ -144,6 +153,7 @@ export class Stock {
     this.events = new JobEvents(tables, limits);
     this.rates = new Rates(tables);
     this.groups = new Groups(tables);
+    this.holds = new GroupHolds(tables, limits.group_holds_max);
     this.room = room;
   }
 
@@ -158,10 +168,11 @@ export class Stock {
   }
 
   /** The same, as its producer wants it. */
-  produce(queue: string, product: Product, { date }: Instant): number {
+  produce(queue: string, product: Product, at: Instant): number {
+    const { date } = at;
     const { body, delay_ms, priority, expire_ms, every_ms, group = '' } = product;
     if (group !== '') return this.join(queue, group, product, date);
-    const due = delay_ms > 0 || every_ms > 0 ? later(date, delay_ms || every_ms) : 0;
+    const due = delay_ms > 0 || every_ms > 0 ? dueAfter(at, delay_ms || every_ms) : 0;
     // Counted from when somebody can take it.
     const end = expire_ms === 0 || every_ms > 0 ? expire_ms : later(later(date, delay_ms), expire_ms);
     if (due + end === 0) return this.add(queue, body, priority);
@@ -268,6 +279,7 @@ export class Stock {
     counts.deliveries++;
     counts.acknowledged++;
     counts.times.end(queue.name, first.id, this.messages.time, counts.times.waits);
+    this.events.noteV4(queue.name, first.id, 'completed', at);
     const next = this.forget(queue.name, first.id);
     queue.drop(first);
     this.allow(queue.name, next);
@@ -306,8 +318,9 @@ export class Stock {
   }
 
   /** A message that was lent has come to its taker. */
-  confirm(queue: string, id: number): void {
+  confirm(queue: string, id: number, at: Instant): void {
     if (!this.messages.find(queue)?.remove(id)) return;
+    this.events.noteV4(queue, id, 'completed', at);
     this.allow(queue, this.forget(queue, id));
     this.counts.acknowledged++;
   }
@@ -334,6 +347,7 @@ export class Stock {
 
   /** What was lent, or taken by that delivery, was never received: it is as if it had not been given. */
   takeBack(queue: string, id: number, delivery: number, at: Instant): void {
+    this.endRemovedDelivery(queue, id, delivery);
     const of = this.messages.find(queue);
     const spot = of?.find(id);
     if (of === undefined || spot === undefined) return;
@@ -409,6 +423,7 @@ export class Stock {
     this.returned.lost(queue, { priority: of.priorityOf(spot), id: spot.id }, alone);
     // Shards do not know of each other's messages: those that were with the same worker are not to come back as one.
     const delay_ms = shortly(queue, spot.id, this.deliveries.of(queue, spot.id, word));
+    if (!alone) this.events.noteV4(queue, spot.id, 'released', at);
     if (alone) this.fail(queue, spot, 'lost', delay_ms, at);
     else this.comeBack(of, spot, hadByWorker(word), at, delay_ms);
   }
@@ -416,6 +431,7 @@ export class Stock {
   /** A worker gives a message back without having failed. */
   release(queue: string, spot: Spot, delay_ms: number, at: Instant): void {
     this.returned.forget(queue, spot.id);
+    this.events.noteV4(queue, spot.id, 'released', at);
     this.comeBack(this.messages.of(queue), spot, hadByWorker(spot.chunk.fateOf(spot.slot).word), at, delay_ms);
   }
 
@@ -442,13 +458,13 @@ export class Stock {
   redrive(queue: string, most: number, at: Instant): number {
     const of = this.messages.find(queue);
     if (of === undefined || of.in(STATES.dead) === 0) return 0;
-    let count = 0;
+    const ids: number[] = [];
     for (const id of this.firstIn(of, SHOWN.dead, most)) {
       const spot = of.find(id);
       if (spot === undefined) continue;
       const load = { messages: 1, bytes: spot.chunk.lengthAt(spot.slot) };
       if (at.dated && this.room.whyNot(queue, load, at) !== undefined) break;
-      count++;
+      ids.push(id);
       const { word } = spot.chunk.fateOf(spot.slot);
       this.ends.forget(queue, id);
       const group = this.groups.of(queue, id);
@@ -458,29 +474,58 @@ export class Stock {
       of.turn(spot, { ...FRESH, word: withState(pardoned(word), state), due: waits ? ITS_TURN : 0 });
       this.counts.times.begin(queue, id, this.messages.time);
     }
-    this.counts.redriven += count;
-    return count;
-  }
-
-  /** Removes messages in states that are set as bits, the first so many: how many they were. */
-  purge(queue: string, states: number, most: number): number {
-    const of = this.messages.find(queue);
-    if (of === undefined) return 0;
-    const ids = this.firstIn(of, states, most);
-    for (const id of ids) {
-      const spot = of.find(id);
-      if (spot !== undefined) this.drop(queue, spot);
-    }
+    this.events.noteMany(queue, ids, 'redriven', at);
+    this.counts.redriven += ids.length;
     return ids.length;
   }
 
+  /** Removes messages in states that are set as bits, the first so many: how many they were. */
+  purge(queue: string, states: number, most: number, at: Instant): number {
+    const of = this.messages.find(queue);
+    const ids = of === undefined ? [] : this.firstIn(of, states, most);
+    this.purgeIds(queue, ids, at);
+    return ids.length;
+  }
+
+  purgeIds(queue: string, ids: readonly number[], at: Instant): void {
+    for (const id of ids) {
+      const spot = this.messages.find(queue)?.find(id);
+      if (spot !== undefined) this.#cancel(queue, spot, at);
+    }
+    this.events.noteMany(queue, ids, 'purged', at);
+  }
+
   /** Removes a message: the state that it had, undefined when there is none of that id; what was lent is with somebody already. */
-  remove(queue: string, id: number): MessageState | undefined {
+  remove(queue: string, id: number, at: Instant): MessageState | undefined {
     const spot = this.messages.find(queue)?.find(id);
     if (spot === undefined || spot.chunk.stateAt(spot.slot) === STATES.lent) return undefined;
-    const state = shownState(spot.chunk.fateOf(spot.slot).word);
-    this.drop(queue, spot);
+    const state = stateAt(spot);
+    this.events.noteV4(queue, id, 'removed', at);
+    this.#cancel(queue, spot, at);
     return state;
+  }
+
+  /** A worker has settled a delivery of a job that is gone. Returns true if that unblocks a message group. */
+  endRemovedDelivery(queue: string, id: number, delivery: number): boolean {
+    if (!this.holds.has(queue, id, delivery)) return false;
+    this.endHold(queue, id);
+    return true;
+  }
+
+  /** Passes the turn that a removed job has held to the next job of its message group. */
+  endHold(queue: string, id: number): void {
+    this.holds.delete(queue, id);
+    this.allow(queue, this.groups.leave(queue, id, true));
+  }
+
+  /** Whether a job is dead or gone, and its last retained event. */
+  report(queue: string, id: number, { date, rules }: Instant): readonly [hasEnded: boolean, Report | null] {
+    const spot = this.messages.find(queue)?.find(id);
+    const hasEnded = spot === undefined ? id <= this.ids.last(queue) : stateAt(spot) === 'dead';
+    const report = this.events.find(queue, id, date);
+    // A redrive before the switch recorded no event.
+    const isOutdated = rules >= RULES_V4 && report?.[0] === 'dead' && !hasEnded;
+    return [hasEnded, isOutdated ? null : report];
   }
 
   /** The time has come at which the state of a message changes by itself. */
@@ -499,15 +544,14 @@ export class Stock {
         else this.comeBack(of, spot, fate.word, at, this.returned.wait(queue, id));
         break;
       default:
-        this.drop(queue, spot);
-        this.counts.expired++;
+        this.#expire(queue, spot, at);
     }
   }
 
   /** A message that comes again and again stays delayed, and puts another one like it into the queue; not while that is full. Times that nobody saw pass are left out. */
   private repeat(of: MessageQueue, spot: Spot, fate: Fate, late: number, at: Instant): void {
     const every_ms = fate.holder;
-    of.turn(spot, { ...fate, due: later(at.date, every_ms - (late % every_ms)) });
+    of.turn(spot, { ...fate, due: dueAfter(at, every_ms - (late % every_ms)) });
     const body = spot.backlog.bodyOf(spot.chunk, spot.slot);
     if (this.room.whyNot(of.name, { messages: 1, bytes: body.length }, at) !== undefined) return;
     this.produce(of.name, { body, delay_ms: 0, priority: of.priorityOf(spot), expire_ms: fate.end, every_ms: 0 }, at);
@@ -523,10 +567,9 @@ export class Stock {
     this.returned.leave(of.name, spot.id);
     times.end(of.name, spot.id, at.time);
     if (delay_ms > 0) {
-      of.turn(spot, { word: withState(word, STATES.delayed), due: later(at.date, delay_ms), holder: 0, end });
+      of.turn(spot, { word: withState(word, STATES.delayed), due: dueAfter(at, delay_ms), holder: 0, end });
     } else if (end > 0 && end <= at.date) {
-      this.drop(of.name, spot);
-      this.counts.expired++;
+      this.#expire(of.name, spot, at);
     } else {
       const ready = withState(word, STATES.ready);
       of.turn(spot, { word: keeps ? unconfirmed(ready) : ready, due: end, holder: 0, end });
@@ -542,22 +585,44 @@ export class Stock {
     this.allow(of.name, this.groups.leave(of.name, spot.id, false));
   }
 
-  /** Takes a message out, and what is known of it elsewhere. */
-  private drop(queue: string, spot: Spot): void {
+  #expire(queue: string, spot: Spot, at: Instant): void {
+    this.events.noteV4(queue, spot.id, 'expired', at);
+    this.#cancel(queue, spot, at);
+    this.counts.expired++;
+  }
+
+  /** Drops a job that was not completed. After the switch, the same job can be produced again at once. */
+  #cancel(queue: string, spot: Spot, { rules }: Instant): void {
+    if (rules >= RULES_V4) {
+      this.recent.free(queue, spot.id);
+      this.produced.forget(queue, spot.id);
+    }
+    this.drop(queue, spot, rules >= RULES_V4 && this.#holdGroup(queue, spot));
+  }
+
+  /** If the job is in flight and has a message group, lets its delivery keep the group's turn and returns true. */
+  #holdGroup(queue: string, { id, chunk, slot }: Spot): boolean {
+    if (chunk.stateAt(slot) !== STATES.taken || this.groups.of(queue, id) === '') return false;
+    const { word, holder, due } = chunk.fateOf(slot);
+    return this.holds.add(queue, id, { session: holder, delivery: this.deliveries.of(queue, id, word), until: due });
+  }
+
+  /** Takes a message out, and what is known of it elsewhere. `keepsTurn`: it stays in its message group. */
+  private drop(queue: string, spot: Spot, keepsTurn = false): void {
     const { word, holder } = spot.chunk.fateOf(spot.slot);
     if (stateOf(word) === STATES.dead) this.ends.forget(queue, spot.id);
     if (stateOf(word) === STATES.delayed && holder > 0) this.produced.forget(queue, spot.id);
     this.counts.times.end(queue, spot.id, this.messages.time);
-    const next = this.forget(queue, spot.id);
+    const next = this.forget(queue, spot.id, keepsTurn);
     this.messages.of(queue).drop(spot);
     this.allow(queue, next);
   }
 
   /** A message is gone: the one of its group whose turn it is now, or undefined. */
-  private forget(queue: string, id: number): number | undefined {
+  private forget(queue: string, id: number, keepsTurn = false): number | undefined {
     this.returned.forget(queue, id);
     this.deliveries.forget(queue, id);
-    return this.groups.leave(queue, id, true);
+    return keepsTurn ? undefined : this.groups.leave(queue, id, true);
   }
 
   /** Ids of the first messages in these states, in the order in which they are given out. */
@@ -574,6 +639,11 @@ export class Stock {
 /** The word of a message that a worker has had: somebody has taken it in time, and only workers and people end it from now on. */
 function hadByWorker(word: number): number {
   return mortal(word, false);
+}
+
+/** The date at which a delay ends. After the switch it stays below ITS_TURN, so that the message is not blocked. */
+function dueAfter({ date, rules }: Instant, ms: number): number {
+  return Math.min(date + ms, rules >= RULES_V4 ? ITS_TURN - 1 : ITS_TURN);
 }
 
 /** Times are integers that travel. */

@@ -3,6 +3,7 @@ import { Reminder } from '../../alarms.js';
 import { bodyValue } from '../../body-value.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { Destination } from '../../groups.js';
+import { decodeIds, isRangeEvent } from '../../job-ids.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
 import { Backoff } from '../links/backoff.js';
@@ -12,10 +13,30 @@ import type { ClusterConnection } from '../session/connection.js';
 import { givenUp } from '../session/ending.js';
 import { valueIn } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
+import { withFallback } from './fallback.js';
 import type { JobNews, JobReport } from './types.js';
 
-type Heard = ResultOf<'queue.listen'>;
+type Heard = ResultOf<'queue.events'>;
 type Told = Heard[2][number];
+type Listener = (news: JobNews) => void;
+
+interface JobStatus {
+  /** The job is dead or gone, so waiting is pointless even if no event of it is retained. */
+  readonly hasEnded: boolean;
+  readonly report: JobReport | undefined;
+}
+
+/** In place of a job id: the listener receives the events of all jobs. */
+const ALL_JOBS = -1;
+const ENDINGS: ReadonlySet<JobNews['kind']> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
+/** Programs that log the `reason` of every job that did not complete get a text for these events too. */
+const REASONS = {
+  removed: 'the job was removed',
+  purged: 'the job was purged',
+  expired: 'the job expired before a worker took it',
+  redriven: 'the job was redriven',
+  released: 'the job was returned to the queue without a failure',
+} as const;
 
 /** How long one command waits for news, ms. Then the next one does. */
 const WAIT_MS = 30_000;
@@ -28,7 +49,8 @@ export class JobEvents {
   readonly #connection: ClusterConnection;
   readonly #place: Destination;
   readonly #idle: () => void;
-  readonly #listeners = new Set<(news: JobNews) => void>();
+  /** By job id, so that a purge of many jobs does not call every waiting `result` for each of them. */
+  readonly #listeners = new Map<number, Set<Listener>>();
   /** Number of the last event that was heard; undefined while nobody listens. */
   #last: number | undefined;
   /** Resolves once nothing can be missed any more. */
@@ -44,13 +66,16 @@ export class JobEvents {
   }
 
   /** Calls `listener` with all that happens from when this resolves on. Returns a function that removes the listener. */
-  async listen(listener: (news: JobNews) => void): Promise<() => void> {
+  async listen(listener: Listener, id = ALL_JOBS): Promise<() => void> {
     needFunction('a listener', listener);
     // The same function may listen twice.
     const own = (news: JobNews) => listener(news);
-    this.#listeners.add(own);
+    const listeners = this.#listeners.get(id) ?? new Set();
+    this.#listeners.set(id, listeners.add(own));
     const stop = () => {
-      if (this.#listeners.delete(own) && this.#listeners.size === 0) this.#end();
+      if (!listeners.delete(own) || listeners.size > 0) return;
+      this.#listeners.delete(id);
+      if (this.#listeners.size === 0) this.#end();
     };
     try {
       this.#begun ??= this.#begin();
@@ -71,22 +96,24 @@ export class JobEvents {
     const wait = waitOf(wait_ms, 0);
     const { signal } = this.#connection.check(options);
     const known = await this.#find(id, options);
-    if (wait === 0 || isOver(known)) return known;
+    if (wait === 0 || isOver(known.report)) return known.report;
     let settle = (_: JobReport | ConcordError | undefined) => {};
     const settled = new Promise<JobReport | ConcordError | undefined>((resolve) => {
       settle = resolve;
     });
-    const look = () =>
+    const look = (death?: JobReport) =>
       this.#find(id, options).then(
-        (now) => isOver(now) && settle(now),
-        (error: ConcordError) => settle(error),
+        ({ hasEnded, report }) => hasEnded && settle(report ?? death),
+        (error: ConcordError) => settle(death ?? error),
       );
     const late = new Reminder(() => settle(undefined));
     const unlisten = await this.listen((news) => {
       if (news.kind === 'missed') void look();
       else if (news.kind === 'over') settle(news.error);
-      else if (news.id === id && isOver(news)) settle(news);
-    });
+      // The shared subscription can lag, and deliver the death of a job that has been redriven since.
+      else if (news.kind === 'dead') void look(news);
+      else if (isOver(news)) settle(news);
+    }, id);
     const unheard = onAbort(signal, () => settle(givenUp('CANCELLED', true)));
     this.#connection.alarms.set(late, wait);
     // It may have ended before anybody listened.
@@ -94,7 +121,7 @@ export class JobEvents {
     try {
       const end = await settled;
       if (end instanceof ConcordError) throw end;
-      return end ?? (await this.#find(id, options));
+      return end ?? (await this.#find(id, options)).report;
     } finally {
       this.#connection.alarms.clear(late);
       unheard();
@@ -102,11 +129,18 @@ export class JobEvents {
     }
   }
 
-  #find(id: number, options: CallOptions): Promise<JobReport | undefined> {
-    return this.#connection.askAt(this.#place, 'queue.recall', [id], options, ({ value }) => {
-      const found = value as ResultOf<'queue.recall'>;
-      return found === null ? undefined : reportOf([id, ...found]);
+  #find(id: number, options: CallOptions): Promise<JobStatus> {
+    const current = this.#connection.askAt(this.#place, 'queue.report', [id], options, ({ value }) => {
+      const [hasEnded, found] = value as ResultOf<'queue.report'>;
+      return { hasEnded, report: found === null ? undefined : reportOf([id, ...found]) };
     });
+    return withFallback(current, () =>
+      this.#connection.askAt(this.#place, 'queue.recall', [id], options, ({ value }) => {
+        const found = value as ResultOf<'queue.recall'>;
+        const report = found === null ? undefined : reportOf([id, ...found]);
+        return { hasEnded: isOver(report), report };
+      }),
+    );
   }
 
   async #begin(): Promise<void> {
@@ -135,7 +169,16 @@ export class JobEvents {
         backoff.reset();
         this.#last = last;
         if (missed > 0) this.#tell({ kind: 'missed', count: missed });
-        for (const one of told) this.#tell(reportOf(one));
+        for (const one of told) {
+          const [first, kind, ago_ms, value] = one;
+          if (!isRangeEvent(kind, value)) this.#tell(reportOf(one));
+          else {
+            for (const id of decodeIds(first, value)) this.#tell(reportOf([id, kind, ago_ms, null]));
+            // One response can cover a million jobs. Let the listeners run before more calls are queued.
+            await undefined;
+            if (signal.aborted) return;
+          }
+        }
       } catch (error) {
         if (signal.aborted) return;
         if (error instanceof ConcordError && FINAL.has(error.code)) {
@@ -150,22 +193,30 @@ export class JobEvents {
   #ask(after: number | null, wait_ms: number, signal: AbortSignal): Promise<Heard> {
     const timeout_ms = timeWithWait(undefined, this.#connection.settings.timeout_ms, wait_ms);
     const argument: ArgumentOf<'queue.listen'> = [after, MOST, wait_ms];
-    return this.#connection.runAt(this.#place, 'queue.listen', argument, { timeout_ms, signal }, valueIn<Heard>);
+    const run = (name: 'queue.events' | 'queue.listen') =>
+      this.#connection.runAt(this.#place, name, argument, { timeout_ms, signal }, valueIn<Heard>);
+    return withFallback(run('queue.events'), async () => {
+      const heard = await run('queue.listen');
+      const [last, missed, told] = heard;
+      // If the upgrade of the cluster ended during the wait, the response can skip events of the newer kinds.
+      return after !== null && last - after > missed + told.length ? await run('queue.events') : heard;
+    });
   }
 
   /** Listeners run the program's own code, so call them later. */
   #tell(news: JobNews): void {
-    for (const listener of this.#listeners) queueMicrotask(() => listener(news));
+    for (const id of 'id' in news ? [ALL_JOBS, news.id] : this.#listeners.keys())
+      for (const listener of this.#listeners.get(id) ?? []) queueMicrotask(() => listener(news));
   }
 }
 
 function reportOf([id, kind, ago_ms, value]: Told): JobReport {
   const said = value === null ? undefined : bodyValue(value);
-  return kind === 'failed' || kind === 'dead'
-    ? { kind, id, ago_ms, reason: typeof said === 'string' ? said : '' }
-    : { kind, id, ago_ms, value: said };
+  if (kind === 'progress' || kind === 'completed') return { kind, id, ago_ms, value: said };
+  if (kind === 'failed' || kind === 'dead') return { kind, id, ago_ms, reason: typeof said === 'string' ? said : '' };
+  return { kind, id, ago_ms, reason: REASONS[kind] };
 }
 
 function isOver(news: JobReport | undefined): boolean {
-  return news?.kind === 'completed' || news?.kind === 'dead';
+  return news !== undefined && ENDINGS.has(news.kind);
 }

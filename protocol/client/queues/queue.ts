@@ -1,9 +1,9 @@
 /** Queues as programs see them: a handle for each, which takes and returns values, and the shard that keeps it. */
 import { bodyValue } from '../../body-value.js';
-import { encode } from '../../codec.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { type Destination, placeOfQueue } from '../../groups.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../operations.js';
+import { encodeValue } from '../../user-value.js';
 import {
   invalid,
   nameOf,
@@ -130,7 +130,7 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   }
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
-    promised(() => this.#queues.enqueues.add(this.#place(), encode(value), options));
+    promised(() => this.#queues.enqueues.add(this.#place(), encodeValue(value), options));
 
   readonly dequeue = (
     given?: CallOptions & { readonly wait_ms?: number },
@@ -234,7 +234,7 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
     const [delay, rank, expire] = [spanOf('delay_ms', delay_ms), priorityOf(priority), spanOf('expire_ms', expire_ms)];
     const every = spanOf('every_ms', every_ms);
     const products = messages.map(([body, dedup]): ArgumentOf<'queue.produce'>[0][number] => [
-      encode(body),
+      encodeValue(body),
       delay,
       rank,
       dedupOf(dedup),

@@ -104,7 +104,10 @@ export interface Message<Job = unknown> {
 
 /** A message that a worker has in hand, for as long as the handler runs or up to `limit_ms`. `extend` moves this limit, never to an earlier time. */
 export interface Task<Job = unknown> extends Message<Job> {
-  /** Aborted when the work is in vain: the message may be with somebody else, or the worker has no more time to end. */
+  /**
+   * Aborted if the job was removed or purged (within about 2 s), if another worker may have it, or if the handler has
+   * run out of time.
+   */
   readonly signal: AbortSignal;
   /** Tells whoever listens how far the work is: a percentage, or any other value. Does nothing where the queue keeps no events. @throws ConcordError STALE_RECEIPT */
   progress(value: unknown, options?: CallOptions): Promise<void>;
@@ -161,7 +164,10 @@ export type Handler<Job = unknown> = (job: Job, task: Task<Job>) => unknown;
 /** What is in a queue. */
 export interface QueueCounts {
   readonly ready: number;
+  /** Jobs that wait for a delay or a retry. */
   readonly delayed: number;
+  /** Jobs that wait for an earlier job of their message group. Until all nodes run 0.3.0, they count as delayed. */
+  readonly blocked: number;
   /** Those that workers have. */
   readonly taken: number;
   readonly dead: number;
@@ -228,9 +234,15 @@ export interface QueueUpkeep<Job = unknown> {
   dead(options?: Omit<LookOptions, 'state'>): Promise<DeadLetter<Job>[]>;
   /** Has dead messages tried again, `n` of them or all, as if they had never failed. Returns how many. @throws ConcordError QUEUE_FULL */
   redrive(options?: CallOptions & { readonly n?: number }): Promise<number>;
-  /** Removes all messages in this state; by default all but those that workers have. Returns how many. */
+  /**
+   * Removes the messages that `counts` reports in this state, and frees their deduplication ids. Default: all that are
+   * not taken. Returns the number removed.
+   */
   purge(options?: CallOptions & { readonly state?: MessageState }): Promise<number>;
-  /** Removes one message. Returns the state that it had. @throws ConcordError NOT_FOUND */
+  /**
+   * Removes one message, frees its deduplication id and aborts the signal of its handler. Returns the state that it had.
+   * @throws ConcordError NOT_FOUND
+   */
   remove(id: number, options?: CallOptions): Promise<MessageState>;
   /** From now on nobody is given anything. Who has a message may finish it. */
   pause(options?: CallOptions): Promise<void>;
@@ -276,6 +288,10 @@ export type JobReport = { readonly id: number; readonly ago_ms: number } & (
   /** It comes again. */
   | { readonly kind: 'failed'; readonly reason: string }
   | { readonly kind: 'dead'; readonly reason: string }
+  /** The job has ended without a result: by `remove`, by `purge` or deletion of its queue, or by `expire_ms`. */
+  | { readonly kind: 'removed' | 'purged' | 'expired'; readonly reason: string }
+  /** The job will be delivered again: it was redriven, or its worker returned it without a failure. */
+  | { readonly kind: 'redriven' | 'released'; readonly reason: string }
 );
 
 /** What a listener hears: of each job, in order, once. */
@@ -326,7 +342,8 @@ export interface Queue<Job = unknown> extends QueueUpkeep<Job> {
    */
   listen(listener: (news: JobNews) => void): Promise<() => void>;
   /**
-   * The last that is known of a job; undefined when that is nothing. With `wait_ms` it waits for the end of the job: `completed` or `dead`.
+   * Returns the last retained event of a job, or undefined. With `wait_ms`, waits until the job has ended: `completed`,
+   * `dead`, `removed`, `purged` or `expired`.
    */
   result(id: number, options?: CallOptions & { readonly wait_ms?: number }): Promise<JobReport | undefined>;
 }

@@ -2,18 +2,19 @@
 import { bodyValue } from '../../body-value.js';
 import { isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
-import type { ArgumentOf, ResultOf } from '../../operations.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../operations.js';
 import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUE_DEFAULTS, QUEUES } from '../../services/queues.js';
 import { invalid, optionsOf, shown, spanOf } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
 import type { CallOptions, Receipt } from '../session/types.js';
 import { idOf, wholeOf } from './arguments.js';
+import { withFallback } from './fallback.js';
 import type { DeadLetter, LookOptions, QueueCounts, QueuedMessage, QueueSettings, QueueUpkeep } from './types.js';
 
 type Listed = ResultOf<'queue.list'>[number];
 type Found = ResultOf<'queue.find'>;
-type Looked = ResultOf<'queue.look'>[number];
+type Looked = ResultOf<'queue.peek'>[number];
 type Settings = ResultOf<'queue.set'>;
 type Moved = ResultOf<'queue.purge'>;
 
@@ -34,8 +35,8 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
   }
 
   readonly counts = async (options?: CallOptions): Promise<QueueCounts> => {
-    const [ready, delayed, taken, dead, oldest_ms, workers] = await this.#find(options);
-    return { ready, delayed, taken, dead, oldest_ms, workers };
+    const [ready, delayed, taken, dead, oldest_ms, workers, , , , blocked = 0] = await this.#find(options);
+    return { ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers };
   };
 
   readonly peek = async (given?: LookOptions): Promise<QueuedMessage<Job>[]> =>
@@ -64,15 +65,14 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
 
   readonly purge = async (given?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
     const { state, ...options } = optionsOf(given);
-    for (let count = 0; ; ) {
-      const [moved, left] = await this.#run('queue.purge', [stateOf(state)], options, valueIn<Moved>);
-      count += moved;
-      if (moved === 0 || left === 0) return count;
-    }
+    const which = stateOf(state);
+    return await withFallback(this.#clear(which, options), () => this.#purgeBasic(which, options));
   };
 
   readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
-    await this.#run('queue.remove', [idOf(id)], options, valueIn<MessageState>);
+    await withFallback(this.#run('queue.discard', [idOf(id)], options, valueIn<MessageState>), () =>
+      this.#run('queue.remove', [id], options, valueIn<MessageState>),
+    );
 
   readonly pause = async (options?: CallOptions): Promise<void> =>
     await this.#run('queue.set', [null, null, null, null, true], options, () => {});
@@ -91,6 +91,25 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
     return settingsOf(settings, kept_ms, limit);
   };
 
+  async #clear(state: MessageState | '', options: CallOptions): Promise<number> {
+    for (let count = 0, below = 0; ; ) {
+      const [removed, next] = await this.#run('queue.clear', [state, below], options, valueIn<Moved>);
+      count += removed;
+      if (next === 0) return count;
+      below = next;
+    }
+  }
+
+  /** Purges on release 0.2.0, which counts no message as blocked. */
+  async #purgeBasic(state: MessageState | '', options: CallOptions): Promise<number> {
+    if (state === 'blocked') return 0;
+    for (let count = 0; ; ) {
+      const [moved, left] = await this.#run('queue.purge', [state], options, valueIn<Moved>);
+      count += moved;
+      if (moved === 0 || left === 0) return count;
+    }
+  }
+
   /** Sets what nodes of an earlier release do not know. 0 is what they do anyway. */
   async #newer(name: 'queue.keep' | 'queue.rate', value: number, options: CallOptions | undefined): Promise<void> {
     await this.#run(name, [value], options, () => {}).catch((error: unknown) => {
@@ -98,7 +117,7 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
     });
   }
 
-  #run<T, N extends 'queue.redrive' | 'queue.purge' | 'queue.remove' | 'queue.set' | 'queue.keep' | 'queue.rate'>(
+  #run<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
@@ -133,14 +152,26 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
     const rows: Looked[] = [];
     let [priority, id] = after === undefined || after === null ? [PRIORITY.highest, 0] : [after.priority, after.id];
     for (;;) {
-      const argument: ArgumentOf<'queue.look'> = [stateOf(state), priority, id, most - rows.length];
-      const more = await this.#connection.askAt(this.#place(), 'queue.look', argument, options, valueIn<Looked[]>);
+      const argument: ArgumentOf<'queue.peek'> = [stateOf(state), priority, id, most - rows.length];
+      const more = await peekPage(argument, (name) =>
+        this.#connection.askAt(this.#place(), name, argument, options, valueIn<Looked[]>),
+      );
       rows.push(...more);
       const last = more.at(-1);
       if (last === undefined || rows.length >= most) return rows;
       [id, priority] = [last[0], last[7]];
     }
   }
+}
+
+/** Reads one page of messages with the operation that the state needs and the cluster knows. */
+export function peekPage(
+  [state]: ArgumentOf<'queue.peek'>,
+  read: (name: 'queue.peek' | 'queue.look') => Promise<Looked[]>,
+): Promise<Looked[]> {
+  if (state === 'ready' || state === 'taken' || state === 'dead') return read('queue.look');
+  // Release 0.2.0 counts no message as blocked.
+  return withFallback(read('queue.peek'), async () => (state === 'blocked' ? [] : await read('queue.look')));
 }
 
 /** This many stacks of the maximum length fit one response. */

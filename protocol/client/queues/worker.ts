@@ -10,6 +10,7 @@ import type { Receipt } from '../session/types.js';
 import { Acks } from './acks.js';
 import { countOf } from './arguments.js';
 import type { Given, Source } from './message.js';
+import { RemovalPoller } from './removals.js';
 import { TaskInHand, visibilityFor } from './task.js';
 import { termination } from './termination.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
@@ -50,6 +51,7 @@ export class Worker<Job> {
   /** Aborted when the worker is to take no more messages. */
   readonly #stop = new AbortController();
   readonly #backoff: Backoff;
+  readonly #removals: RemovalPoller<Job>;
   readonly #again = new Reminder(() => this.#look());
   readonly #late = new Reminder(() => this.#giveBack());
   /** Why the cluster refuses for good to give messages. */
@@ -79,6 +81,7 @@ export class Worker<Job> {
     this.#hearsSignals = options.signals ?? true;
     this.#onProgress = options.onProgress ?? undefined;
     this.#onFailure = options.onFailure ?? ((failure) => warn(source.place.name, failure));
+    this.#removals = new RemovalPoller(source, this.#running);
     this.#backoff = new Backoff(source.connection.random, PAUSE_MS.first, PAUSE_MS.last);
     const { signal } = termsOf(options.signal === undefined ? {} : { signal: options.signal }, 1);
     this.#forget.push(onAbort(signal, () => this.stop()));
@@ -172,6 +175,7 @@ export class Worker<Job> {
         // Many handlers end at once, and their messages need not be extended.
         alarms.defer(() => {
           for (const task of tasks) task.keep();
+          this.#removals.watch();
         });
       }
     } catch (error) {
@@ -251,6 +255,8 @@ export class Worker<Job> {
   }
 
   #leave(task: TaskInHand<Job>): void {
+    // If the job was removed, its message group waits until the cluster learns that the handler has ended.
+    if (task.ended === 'lost' && !task.isDecided) task.nack({ release: true }).catch(() => undefined);
     task.letGo();
     this.#tasks.delete(task);
     if (this.#onProgress !== undefined) this.#call(this.#onProgress, this.#progress);
@@ -280,6 +286,7 @@ export class Worker<Job> {
   }
 
   #end(): void {
+    this.#removals.stop();
     this.#source.connection.alarms.clear(this.#late);
     this.#source.connection.alarms.clear(this.#again);
     this.#ignore();
@@ -315,5 +322,6 @@ function warn(queue: string, { error, task, outcome }: WorkFailure): void {
 function nextOf(queue: string, task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {
   if (outcome?.state === 'dead') return `it is among the dead now: concord dead ${queue}`;
   if (outcome !== undefined) return `it comes again in ${Math.ceil(outcome.again_ms / 1000)} s`;
+  if (task instanceof TaskInHand && task.isRemoved) return 'it was removed and is not retried';
   return task instanceof TaskInHand && task.ended === 'done' ? 'it was acknowledged before' : 'it is tried again';
 }

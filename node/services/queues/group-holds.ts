@@ -1,0 +1,95 @@
+/**
+ * Deliveries of removed jobs whose handlers may still run. Each keeps the turn of its message group until the worker
+ * settles the delivery, its visibility timeout passes or its session ends, so that two jobs of a group never overlap.
+ */
+import { tuple, u53 } from '../../../protocol/fields.js';
+import { type KeyOf, tupleKey } from '../keys.js';
+import type { RowForm } from '../stored-table.js';
+import { type Index, makeIndex, type Table } from '../table.js';
+import type { Tables } from '../tables.js';
+
+export interface GroupHold {
+  readonly session: number;
+  readonly delivery: number;
+  /** Cluster time at which the delivery times out, ms. */
+  readonly until: number;
+}
+
+const JOB = tupleKey('string', 'number');
+type Job = KeyOf<readonly ['string', 'number']>;
+const BY_NUMBER = tupleKey('number', 'string', 'number').compare;
+type ByNumber = KeyOf<readonly ['number', 'string', 'number']>;
+
+const HOLD = tuple(u53, u53, u53);
+const HOLD_ROW: RowForm<unknown, GroupHold> = {
+  since: 5,
+  pack: ({ session, delivery, until }) => [session, delivery, until],
+  unpack(packed) {
+    const [session, delivery, until] = HOLD.check(packed);
+    return { session, delivery, until };
+  },
+};
+
+export class GroupHolds {
+  readonly #table: Table<Job, GroupHold>;
+  readonly #holds_max: number;
+  // Derived from the rows.
+  readonly #byDeadline: Index<ByNumber, Job> = makeIndex(BY_NUMBER);
+  readonly #bySession: Index<ByNumber, Job> = makeIndex(BY_NUMBER);
+
+  constructor(tables: Tables, holds_max: number) {
+    this.#table = tables.open('queues.groups.holds', JOB, HOLD_ROW);
+    this.#holds_max = holds_max;
+  }
+
+  restored(): void {
+    for (const [job, hold] of this.#table.scan()) this.#index(job, hold);
+  }
+
+  /** Returns false if the shard has the maximum number of holds. */
+  add(queue: string, id: number, hold: GroupHold): boolean {
+    if (this.#table.size >= this.#holds_max) return false;
+    this.#table.put([queue, id], hold);
+    this.#index([queue, id], hold);
+    return true;
+  }
+
+  /** True if that delivery of a removed job holds its message group. */
+  has(queue: string, id: number, delivery: number): boolean {
+    return this.#table.size > 0 && this.#table.get([queue, id])?.delivery === delivery;
+  }
+
+  /** Makes a hold end at `until`, unless it ends earlier. */
+  shorten(queue: string, id: number, until: number): void {
+    const hold = this.#table.get([queue, id]);
+    if (hold === undefined || hold.until <= until) return;
+    this.delete(queue, id);
+    this.add(queue, id, { ...hold, until });
+  }
+
+  delete(queue: string, id: number): void {
+    const hold = this.#table.get([queue, id]);
+    if (hold === undefined) return;
+    this.#table.delete([queue, id]);
+    this.#byDeadline.delete([hold.until, queue, id]);
+    this.#bySession.delete([hold.session, queue, id]);
+  }
+
+  ofSession(session: number): Job[] {
+    return Array.from(this.#bySession.scan([session, '', 0], [session + 1, '', 0]), ([, job]) => job);
+  }
+
+  /** The job whose hold timed out first, if any has. */
+  firstExpired(time: number): Job | undefined {
+    return this.deadline() <= time ? this.#byDeadline.first()?.[1] : undefined;
+  }
+
+  deadline(): number {
+    return this.#byDeadline.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+  }
+
+  #index(job: Job, { session, until }: GroupHold): void {
+    this.#byDeadline.put([until, ...job], job);
+    this.#bySession.put([session, ...job], job);
+  }
+}

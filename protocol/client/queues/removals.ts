@@ -1,0 +1,75 @@
+/**
+ * Aborts the handlers of a worker whose jobs were removed or purged. It polls, because a queue need not keep events.
+ * Only jobs that have run for a whole interval are included, so a worker with short jobs sends nothing.
+ */
+import { Reminder, UNSET } from '../../alarms.js';
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { QUEUES } from '../../services/queues.js';
+import { valueIn } from '../session/receipts.js';
+import type { Source } from './message.js';
+import type { TaskInHand } from './task.js';
+
+const INTERVAL_MS = 1000;
+/** The interval while the nodes run release 0.2.0, which cannot answer. */
+const OLD_RELEASE_MS = 30_000;
+const IDS_MAX = QUEUES.limits.messages_per_command_max.value;
+
+export class RemovalPoller<Job> {
+  readonly #source: Source;
+  readonly #running: ReadonlySet<TaskInHand<Job>>;
+  readonly #timer = new Reminder(() => void this.#poll());
+  /** The tasks that were running when the timer was set. */
+  #candidates: TaskInHand<Job>[] = [];
+  #isPolling = false;
+  #isStopped = false;
+
+  /** `running`: the worker's own set of tasks whose handlers are running. */
+  constructor(source: Source, running: ReadonlySet<TaskInHand<Job>>) {
+    this.#source = source;
+    this.#running = running;
+  }
+
+  /** Must be called after handlers have started. The timer then runs until no handler does. */
+  watch(interval_ms = INTERVAL_MS): void {
+    if (this.#timer.slot !== UNSET || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
+    this.#candidates = [...this.#running];
+    this.#source.connection.alarms.set(this.#timer, interval_ms);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#source.connection.alarms.clear(this.#timer);
+  }
+
+  async #poll(): Promise<void> {
+    const tasks = this.#candidates.splice(0).filter((task) => this.#isOpen(task));
+    let interval_ms = INTERVAL_MS;
+    this.#isPolling = true;
+    try {
+      while (tasks.length > 0) await this.#check(tasks.splice(0, IDS_MAX));
+    } catch (error) {
+      // Any other failure is retried by the next poll.
+      if (isUnknownCommand(error)) interval_ms = OLD_RELEASE_MS;
+    }
+    this.#isPolling = false;
+    this.watch(interval_ms);
+  }
+
+  async #check(tasks: readonly TaskInHand<Job>[]): Promise<void> {
+    const { connection, place } = this.#source;
+    const ids = tasks.map(({ id }) => id);
+    const missing = new Set(await connection.askAt(place, 'queue.missing', [ids], undefined, valueIn<number[]>));
+    for (const task of tasks)
+      if (missing.has(task.id) && this.#isOpen(task)) {
+        const details = { queue: place.name, id: task.id };
+        const message = `message ${task.id} was removed from queue ${place.name} while its handler was running`;
+        task.cancel(new ConcordError('NOT_FOUND', message, { details }));
+      }
+  }
+
+  /** False once the handler has settled the job itself: its own acknowledgement also removes the message. */
+  #isOpen(task: TaskInHand<Job>): boolean {
+    const isSettled = task.isDecided || task.saying !== undefined || task.ended === 'done' || task.ended === 'back';
+    return this.#running.has(task) && !task.isAborted && !isSettled;
+  }
+}
