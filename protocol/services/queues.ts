@@ -431,7 +431,8 @@ export const QUEUES = {
       since: 3,
       about: QUEUE,
       needs: TO_WRITE,
-      grows: true,
+      // While disks are nearly full, a worker can still store the reason why a larger result was rejected.
+      grows: (argument) => argument.length > 1024,
       argument: tuple(id, delivery, said),
       result: tuple(u32, delivery),
       meaning:

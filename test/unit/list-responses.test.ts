@@ -21,6 +21,8 @@ const LIMITED_BY_HANDLER: readonly OperationName[] = [
   'queue.look',
   'queue.stacks',
   'queue.listen',
+  'queue.events',
+  'queue.peek',
   'queue.schedules',
   'lock.find',
   'member.list',
@@ -46,8 +48,9 @@ function largest({ shape }: Field<unknown>): readonly [items: number, bytes: num
       const [items, bytes] = largest(shape.item);
       return [1 + shape.max * items, 3 + shape.max * bytes];
     }
-    case 'tuple':
     case 'either':
+      return shape.items.map(largest).reduce((a, b) => [Math.max(a[0], b[0]), Math.max(a[1], b[1])]);
+    case 'tuple':
       return shape.items.map(largest).reduce((sum, [items, bytes]) => [sum[0] + items, sum[1] + bytes], [1, 1]);
     default:
       return [1, 9];

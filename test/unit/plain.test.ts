@@ -278,7 +278,7 @@ describe('line mode', () => {
   it('cuts long cells where people look at what is there, and never the only copy', async () => {
     const body = encode(`${'x'.repeat(300)} THE END`);
     const cluster = new FakeCluster({
-      'queue.look': ({ argument }: Asked) =>
+      'queue.peek': ({ argument }: Asked) =>
         (argument as number[])[2] === 0 ? [[1, 'ready', body, 0, 0, 0, '', 4]] : [],
       'queue.consume': [[1, body, 1, 0]],
     });

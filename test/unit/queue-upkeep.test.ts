@@ -15,6 +15,7 @@ describe('client: a queue as people care for it', () => {
       isOld = true;
     };
     const failing = (answer: unknown) => {
+      if (answer === 'UNKNOWN_COMMAND') throw new ConcordError(answer);
       if (typeof answer === 'string' && /^[A-Z_]+$/.test(answer)) throw new Error(answer);
       return { value: answer };
     };
@@ -46,11 +47,27 @@ describe('client: a queue as people care for it', () => {
 
   it('counts what is in it, by state', async () => {
     const { queue, produce, consume, replica } = kept();
-    expect(await queue.counts()).to.deep.equal({ ready: 0, delayed: 0, taken: 0, dead: 0, oldest_ms: 0, workers: 0 });
+    expect(await queue.counts()).to.deep.equal({
+      ready: 0,
+      delayed: 0,
+      blocked: 0,
+      taken: 0,
+      dead: 0,
+      oldest_ms: 0,
+      workers: 0,
+    });
     for (const delay_ms of [0, 0, 5000]) produce('a', { delay_ms });
     consume(ANN);
     replica.wait(700);
-    expect(await queue.counts()).to.deep.equal({ ready: 1, delayed: 1, taken: 1, dead: 0, oldest_ms: 700, workers: 1 });
+    expect(await queue.counts()).to.deep.equal({
+      ready: 1,
+      delayed: 1,
+      blocked: 0,
+      taken: 1,
+      dead: 0,
+      oldest_ms: 700,
+      workers: 1,
+    });
   });
 
   it('is known to nodes of an earlier release too, but for the stacks of errors', async () => {

@@ -68,7 +68,7 @@ describe('the words of work queues', () => {
   });
 
   it('queue jobs delete takes away messages, settings and the ids by which producers called them', async () => {
-    const answers = { 'queue.purge': [3, 0], 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.list': [] };
+    const answers = { 'queue.clear': [3, 0], 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.list': [] };
     expect(
       (await asked('queue jobs delete --yes', { ...answers, 'queue.schedules': [] })).map(([name, argument]) => [
         name,
@@ -76,8 +76,8 @@ describe('the words of work queues', () => {
       ]),
     ).to.deep.equal([
       ['queue.schedules', ['', 1000]],
-      ['queue.purge', ['']],
-      ['queue.purge', ['taken']],
+      ['queue.clear', ['', 0]],
+      ['queue.clear', ['taken', 0]],
       ['queue.set', [null, null, null, 0, null]],
       ['queue.find', []],
       ['queue.keep', [0]],
@@ -147,19 +147,22 @@ describe('the words of work queues', () => {
       left -= 10_000;
       return [10_000, left];
     };
-    const cluster = new FakeCluster({ 'queue.redrive': some, 'queue.purge': [3, 0] });
+    const cluster = new FakeCluster({ 'queue.redrive': some, 'queue.clear': [3, 0] });
     expect(await result(contextOf(cluster), 'redrive jobs')).to.deep.equal({ queue: 'jobs', count: 20_000 });
     expect(await code(contextOf(cluster), 'purge jobs')).to.equal('CONFIRM');
     expect(await result(contextOf(cluster), 'purge jobs --yes')).to.deep.equal({ queue: 'jobs', count: 3 });
     expect(await result(contextOf(cluster), 'purge jobs dead --yes')).to.deep.equal({ queue: 'jobs', count: 3 });
-    const purged = cluster.asked.filter(({ name }) => name === 'queue.purge');
-    expect(purged.map(({ argument }) => argument)).to.deep.equal([[''], ['dead']]);
+    const purged = cluster.asked.filter(({ name }) => name === 'queue.clear');
+    expect(purged.map(({ argument }) => argument)).to.deep.equal([
+      ['', 0],
+      ['dead', 0],
+    ]);
   });
 
   it('peek shows as many as are asked for, though one answer does not hold them', async () => {
     let id = 0;
     const look = () => (++id > 3 ? [] : [[id, 'ready', encode(`job ${id}`), 0, 0, 0, '', 10 - id]]);
-    const cluster = new FakeCluster({ 'queue.look': look, 'queue.stacks': ['at a.js:7', ''] });
+    const cluster = new FakeCluster({ 'queue.peek': look, 'queue.look': look, 'queue.stacks': ['at a.js:7', ''] });
     const ids = async (line: string) =>
       ((await result(contextOf(cluster), line)) as { id: number }[]).map((row) => row.id);
     expect(await ids('peek jobs')).to.deep.equal([1, 2, 3]);
@@ -178,20 +181,20 @@ describe('the words of work queues', () => {
   });
 
   it('queues asks every shard, and shows what is in each queue', async () => {
-    const cluster = new FakeCluster({ 'queue.list': [['jobs', 5, 1, 2, 0, 1200, 3, SETTINGS]] });
+    const cluster = new FakeCluster({ 'queue.list': [['jobs', 5, 8, 2, 0, 1200, 3, SETTINGS, 7]] });
     const settings = { concurrency: null, maxDeliver: 5, visibility: 30_000, dedupWindow: 300_000, paused: false };
-    const counts = { ready: 5, delayed: 1, taken: 2, dead: 0, oldest: 1200, workers: 3 };
+    const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
     const answer = await reply(contextOf(cluster), 'queues jo*');
     expect(answer.result).to.deep.equal([{ queue: 'jobs', ...counts, group: 's0', settings }]);
-    expect(renderText(answer, 'queues')).to.match(/^queue +ready.*\njobs +5 +1 +2 +0 +1s +3 +s0/);
+    expect(renderText(answer, 'queues')).to.match(/^queue +ready.*\njobs +5 +1 +7 +2 +0 +1s +3 +s0/);
     expect(cluster.asked[0]).to.deep.include({ name: 'queue.list', argument: ['jo*', '', 1000] });
     expect(cluster.asked[0]?.options?.group).to.equal('s0');
   });
 
   it('queue tells all that is set for one queue', async () => {
-    const cluster = new FakeCluster({ 'queue.find': [5, 1, 2, 0, 1200, 3, [3, 0, 30_000, 0, true], 3_600_000, 10] });
+    const cluster = new FakeCluster({ 'queue.find': [5, 8, 2, 0, 1200, 3, [3, 0, 30_000, 0, true], 3_600_000, 10, 7] });
     const limits = { concurrency: 3, maxDeliver: null, visibility: 30_000, dedupWindow: 0, paused: true };
-    const counts = { ready: 5, delayed: 1, taken: 2, dead: 0, oldest: 1200, workers: 3 };
+    const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
     const settings = { ...limits, keep: 3_600_000, rate: 10 };
     expect(await result(contextOf(cluster), 'queue jobs')).to.deep.equal({
       queue: 'jobs',
@@ -230,7 +233,7 @@ describe('the words of work queues', () => {
   });
 
   it('queue pauses a queue, changes its settings, and takes one message away', async () => {
-    const answers = { 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.remove': 'delayed', 'queue.list': [] };
+    const answers = { 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.discard': 'delayed', 'queue.list': [] };
     const first = async (line: string) => (await asked(line, answers))[0];
     expect(await first('queue jobs pause')).to.deep.equal(['queue.set', [null, null, null, null, true], 'jobs']);
     expect(await first('queue jobs set concurrency=3 visibility=2m')).to.deep.equal([
@@ -244,7 +247,7 @@ describe('the words of work queues', () => {
       'jobs',
     ]);
     expect(await first('queue jobs set keep=1h')).to.deep.equal(['queue.keep', [3_600_000], 'jobs']);
-    expect(await first('queue jobs remove 17 --yes')).to.deep.equal(['queue.remove', [17], 'jobs']);
+    expect(await first('queue jobs remove 17 --yes')).to.deep.equal(['queue.discard', [17], 'jobs']);
     for (const line of [
       'queue jobs set',
       'queue jobs set speed=3',

@@ -99,7 +99,8 @@ export function list(
   const [glob, after, most] = argument;
   const names = new Set([...waiters.names(), ...stock.settings.names()]);
   for (const { name } of stock.messages.filled()) names.add(name);
-  if (now.rules >= RULES_V4) for (const name of [...schedules.queues(), ...stock.events.names()]) names.add(name);
+  if (now.rules >= RULES_V4)
+    for (const name of [...schedules.queues(), ...stock.events.names(), ...stock.rates.names()]) names.add(name);
   const wanted = [...names]
     .filter((name) => name > after && (glob === '' || fitsGlob(name, glob)))
     .sort(compareStrings);

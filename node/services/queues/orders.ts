@@ -129,7 +129,7 @@ export class Orders {
     const { rates, settings } = this.stock;
     if (rate > 0 && rates.of(queue) === 0 && rates.size >= settings.queues_max)
       return refusal('QUEUE_LIMIT', `${settings.queues_max} queues of this shard have a rate, and no more may`);
-    rates.set(queue, rate, at.time);
+    rates.set(queue, rate, at.time, at.rules);
     serve(queue);
     return done(rate);
   }

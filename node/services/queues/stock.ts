@@ -168,11 +168,10 @@ export class Stock {
   }
 
   /** The same, as its producer wants it. */
-  produce(queue: string, product: Product, at: Instant): number {
-    const { date } = at;
+  produce(queue: string, product: Product, { date, rules }: Instant): number {
     const { body, delay_ms, priority, expire_ms, every_ms, group = '' } = product;
     if (group !== '') return this.join(queue, group, product, date);
-    const due = delay_ms > 0 || every_ms > 0 ? dueAfter(at, delay_ms || every_ms) : 0;
+    const due = delay_ms > 0 || every_ms > 0 ? dueAfter({ date, rules }, delay_ms || every_ms) : 0;
     // Counted from when somebody can take it.
     const end = expire_ms === 0 || every_ms > 0 ? expire_ms : later(later(date, delay_ms), expire_ms);
     if (due + end === 0) return this.add(queue, body, priority);
@@ -275,7 +274,7 @@ export class Stock {
   /** The first message is gone to somebody for good. */
   give(queue: MessageQueue, first: Message, at: Instant): void {
     const { counts } = this;
-    this.rates.take(queue.name, this.#rateTime(at));
+    this.rates.take(queue.name, this.#rateTime(at), at.rules);
     counts.deliveries++;
     counts.acknowledged++;
     counts.times.end(queue.name, first.id, this.messages.time, counts.times.waits);
@@ -295,7 +294,7 @@ export class Stock {
     const { counts } = this;
     const { name } = queue;
     const { id } = first;
-    this.rates.take(name, at.time);
+    this.rates.take(name, at.time, at.rules);
     const fate = first.chunk.fateOf(first.slot);
     const before = at.dated ? this.deliveries.makeRoom(name, id, fate.word) : fate.word;
     const word = given(before, taking === undefined ? STATES.lent : STATES.taken);
@@ -642,7 +641,7 @@ function hadByWorker(word: number): number {
 }
 
 /** The date at which a delay ends. After the switch it stays below ITS_TURN, so that the message is not blocked. */
-function dueAfter({ date, rules }: Instant, ms: number): number {
+function dueAfter({ date, rules }: Pick<Instant, 'date' | 'rules'>, ms: number): number {
   return Math.min(date + ms, rules >= RULES_V4 ? ITS_TURN - 1 : ITS_TURN);
 }
 

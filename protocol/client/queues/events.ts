@@ -6,6 +6,7 @@ import type { Destination } from '../../groups.js';
 import { decodeIds, isRangeEvent } from '../../job-ids.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
+import { callListener } from '../callbacks.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import { needFunction, optionsOf, timeWithWait, waitOf } from '../session/arguments.js';
@@ -14,6 +15,7 @@ import { givenUp } from '../session/ending.js';
 import { valueIn } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 import { withFallback } from './fallback.js';
+import { decodeResult } from './results.js';
 import type { JobNews, JobReport } from './types.js';
 
 type Heard = ResultOf<'queue.events'>;
@@ -205,14 +207,16 @@ export class JobEvents {
 
   /** Listeners run the program's own code, so call them later. */
   #tell(news: JobNews): void {
+    const name = `queue ${this.#place.name}: a listener`;
     for (const id of 'id' in news ? [ALL_JOBS, news.id] : this.#listeners.keys())
-      for (const listener of this.#listeners.get(id) ?? []) queueMicrotask(() => listener(news));
+      for (const listener of this.#listeners.get(id) ?? []) queueMicrotask(() => callListener(name, listener, news));
   }
 }
 
 function reportOf([id, kind, ago_ms, value]: Told): JobReport {
+  if (kind === 'completed') return { kind, id, ago_ms, ...decodeResult(value) };
   const said = value === null ? undefined : bodyValue(value);
-  if (kind === 'progress' || kind === 'completed') return { kind, id, ago_ms, value: said };
+  if (kind === 'progress') return { kind, id, ago_ms, value: said };
   if (kind === 'failed' || kind === 'dead') return { kind, id, ago_ms, reason: typeof said === 'string' ? said : '' };
   return { kind, id, ago_ms, reason: REASONS[kind] };
 }

@@ -109,7 +109,12 @@ export interface Task<Job = unknown> extends Message<Job> {
    * run out of time.
    */
   readonly signal: AbortSignal;
-  /** Tells whoever listens how far the work is: a percentage, or any other value. Does nothing where the queue keeps no events. @throws ConcordError STALE_RECEIPT */
+  /**
+   * Reports the job's progress to listeners: a percentage, or any other value of up to 64 KiB. It need not be awaited:
+   * reports arrive in order and before the job's end, and an ignored failure is a process warning. If more than 8
+   * reports wait to be sent, only the latest is sent. Does nothing if the queue keeps no events or the job has ended.
+   * @throws ConcordError STALE_RECEIPT, INVALID, TOO_BIG
+   */
   progress(value: unknown, options?: CallOptions): Promise<void>;
 }
 
@@ -130,6 +135,8 @@ export interface WorkFailure<Job = unknown> {
   readonly task?: Task<Job>;
   /** What became of the message. Missing when the handler had acknowledged it, or when the cluster has not answered yet. */
   readonly outcome?: GivenBack;
+  /** True if the job has completed and is not retried, but its result was not stored. `error` is the reason. */
+  readonly completed?: true;
 }
 
 /** How a worker works. Times in ms. */
@@ -191,7 +198,7 @@ export interface QueueSettings {
   readonly paused: boolean;
   /** For how long the queue keeps what becomes of its jobs, and their results; 0, as at first: not at all. */
   readonly keep_ms: number;
-  /** Messages that all workers together are given in a second; 0, as at first: any number. */
+  /** Maximum number of deliveries in any one second, over all workers. Default: 0 (no limit). */
   readonly rate: number;
 }
 
@@ -283,8 +290,13 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
 /** What has become of a job, and so long ago. */
 export type JobReport = { readonly id: number; readonly ago_ms: number } & (
   | { readonly kind: 'progress'; readonly value: unknown }
-  /** `value`: what the handler has returned. */
-  | { readonly kind: 'completed'; readonly value: unknown }
+  | {
+      readonly kind: 'completed';
+      /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
+      readonly value: unknown;
+      /** Present only if the handler returned a value that could not be stored, such as one over 64 KiB: the reason. */
+      readonly resultError?: string;
+    }
   /** It comes again. */
   | { readonly kind: 'failed'; readonly reason: string }
   | { readonly kind: 'dead'; readonly reason: string }

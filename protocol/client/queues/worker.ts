@@ -2,6 +2,7 @@
 import { Reminder } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { QUEUES } from '../../services/queues.js';
+import { callListener, warnOfError } from '../callbacks.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import { invalid, needFunction, shown, spanOf, termsOf, timeWithWait } from '../session/arguments.js';
@@ -15,7 +16,6 @@ import { TaskInHand, visibilityFor } from './task.js';
 import { termination } from './termination.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
 
-const { emitWarning } = process;
 // Tests of a program may replace the global.
 const { queueMicrotask } = globalThis;
 
@@ -218,13 +218,14 @@ export class Worker<Job> {
     this.#lookSoon();
   }
 
-  /** Acknowledges a message with what its handler has returned, if the queue keeps that and it can be carried. */
+  /** Acknowledges a message with its handler's result, if the queue keeps results. */
   async #keep(task: TaskInHand<Job>, result: unknown): Promise<void> {
     if (!(await this.#source.keeping.isOn())) return;
     try {
-      await task.ack({ result, timeout_ms: PATIENCE_MS });
+      await task.finishWith(result, { timeout_ms: PATIENCE_MS });
     } catch (error) {
-      if (task.ended !== 'lost') this.#tell({ error, task });
+      if (task.ended === 'done') this.#tell({ error, task, completed: true });
+      else if (task.ended !== 'lost') this.#tell({ error, task });
     }
   }
 
@@ -259,7 +260,7 @@ export class Worker<Job> {
     if (task.ended === 'lost' && !task.isDecided) task.nack({ release: true }).catch(() => undefined);
     task.letGo();
     this.#tasks.delete(task);
-    if (this.#onProgress !== undefined) this.#call(this.#onProgress, this.#progress);
+    if (this.#onProgress !== undefined) this.#call('onProgress', this.#onProgress, this.#progress);
     this.#lookSoon();
   }
 
@@ -299,12 +300,12 @@ export class Worker<Job> {
   }
 
   #tell(failure: WorkFailure<Job>): void {
-    this.#call(this.#onFailure, failure);
+    this.#call('onFailure', this.#onFailure, failure);
   }
 
   /** Listeners run the program's own code, so call them later. */
-  #call<T>(listener: (news: T) => void, news: T): void {
-    queueMicrotask(() => listener(news));
+  #call<T>(name: string, listener: (news: T) => void, news: T): void {
+    queueMicrotask(() => callListener(`queue ${this.#source.place.name}: ${name}`, listener, news));
   }
 }
 
@@ -313,10 +314,10 @@ function noMoreTime(): ConcordError {
 }
 
 /** For programs without `onFailure`: otherwise nobody would see a job that always fails. */
-function warn(queue: string, { error, task, outcome }: WorkFailure): void {
+function warn(queue: string, { error, task, outcome, completed }: WorkFailure): void {
   const what = task === undefined ? 'no message could be taken' : `message ${task.id} failed`;
-  const why = error instanceof ConcordError ? `${error.message}. ${error.hint}` : String(error);
-  emitWarning(`queue ${queue}: ${what}, ${nextOf(queue, task, outcome)}: ${why}`, { type: 'ConcordWarning' });
+  if (completed) warnOfError(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
+  else warnOfError(`queue ${queue}: ${what}, ${nextOf(queue, task, outcome)}`, error);
 }
 
 function nextOf(queue: string, task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {

@@ -165,8 +165,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: STOCK,
-        before: 'produce(queue: string, product: Product, { date }: Instant)',
-        after: 'produce(queue: string, product: Product, { time: date }: Instant)',
+        before: 'produce(queue: string, product: Product, { date, rules }: Instant)',
+        after: 'produce(queue: string, product: Product, { time: date, rules }: Instant)',
       },
       {
         file: 'node/services/messages/chunk.ts',
