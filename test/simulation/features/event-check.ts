@@ -6,6 +6,7 @@ import { EARLY_MS_MAX } from '../date-watch.js';
 import { BrokenPromise } from '../promise.js';
 import type { Answer, LogPoint } from './answers.js';
 import { completionsIn } from './group-check.js';
+import type { Affected } from './removal-check.js';
 
 /** What one listener received. */
 export interface Subscription {
@@ -28,7 +29,10 @@ export interface Lookup {
 interface LoggedEvent {
   readonly key: string;
   readonly at: LogPoint;
-  /** True for a failure: if the visibility timeout had already passed, the command succeeds but records no event. */
+  /**
+   * True for a failure: if the visibility timeout had already passed, the command succeeds but records no event. Also
+   * true for all jobs of a range event but the first, because a missed event counts once.
+   */
   readonly isOptional: boolean;
 }
 
@@ -36,22 +40,30 @@ interface LoggedEvent {
 export class EventLog {
   readonly #queue: string;
   readonly #events: LoggedEvent[] = [];
-  /** Only failures can repeat: the library words some reasons itself. */
+  /** Only failures and redrives can repeat: they have no value that the workload chooses. */
   readonly #positions = new Map<string, number[]>();
+  /** The last event of each job that has left the queue. `delivery` is 0 unless the job was completed. */
   readonly #completed = new Map<number, LoggedEvent & { readonly delivery: number }>();
   readonly #deliveries = new Map<number, number>();
+  /** By the key of a death: the log index of the redrive that followed it. */
+  readonly #redriven = new Map<string, number>();
 
-  constructor(queue: string, answers: readonly Answer[]) {
+  constructor(queue: string, answers: readonly Answer[], affected: Affected = new Map()) {
     this.#queue = queue;
-    const dead = new Set<number>();
+    const dead = new Map<number, string>();
     for (const answer of answers) {
       const { operation, argument, result, at } = answer;
       if (operation === 'queue.consume') for (const [id, , delivery] of result) this.#deliveries.set(id, delivery);
       if (operation === 'queue.progress') this.#add(keyOf(argument[0], 'progress', decodeValue(argument[2])), at);
       if (operation === 'queue.fail') this.#add(keyOf(argument[0], 'failed', argument[3]), at, true);
-      if (operation === 'queue.reject' && !dead.has(argument[0])) {
-        dead.add(argument[0]);
-        this.#add(keyOf(argument[0], 'dead', argument[2]), at);
+      if (operation === 'queue.reject' && !dead.has(argument[0]))
+        dead.set(argument[0], this.#add(keyOf(argument[0], 'dead', argument[2]), at).key);
+      for (const [i, id] of (affected.get(answer) ?? []).entries()) {
+        const kind = operation === 'queue.redrive' ? 'redriven' : operation === 'queue.clear' ? 'purged' : 'removed';
+        const event = this.#add(keyOf(id, kind, ''), at, i > 0);
+        if (kind === 'redriven') this.#redriven.set(dead.get(id) ?? '', at.index);
+        else this.#completed.set(id, { ...event, delivery: 0 });
+        dead.delete(id);
       }
       for (const { id, delivery, value } of completionsIn(answer))
         if (!this.#completed.has(id))
@@ -74,10 +86,10 @@ export class EventLog {
       const key = keyOfReport(one);
       const positions = this.#positions.get(key);
       if (positions === undefined) {
-        // The cluster itself fails a delivery whose visibility timeout passes or whose session ends.
+        // The cluster itself fails or releases a delivery whose visibility timeout passes or whose session ends.
         const count = (timeouts.get(one.id) ?? 0) + 1;
         timeouts.set(one.id, count);
-        if (one.kind === 'failed' && count <= (this.#deliveries.get(one.id) ?? 0)) continue;
+        if (isUnlogged(one) && count <= (this.#deliveries.get(one.id) ?? 0)) continue;
         throw broken(`received "${key}", which is not in the log`);
       }
       const position = positions.find((candidate) => candidate >= next);
@@ -85,7 +97,8 @@ export class EventLog {
       const skipped = this.#events.slice(next, position).filter(({ at, isOptional }) => at.index > from && !isOptional);
       if (skipped.length > missed)
         throw broken(`skipped ${skipped.length} events before "${key}", and ${missed} were reported as missed`);
-      [next, missed] = [position + 1, 0];
+      // A repeated key may have matched too early a position, so the rest of the gap can still lie ahead.
+      [next, missed] = [position + 1, positions.length > 1 ? missed - skipped.length : 0];
     }
   }
 
@@ -93,8 +106,10 @@ export class EventLog {
   checkLookup({ id, from, date, report }: Lookup, keep_ms: number): void {
     const key = report && keyOfReport(report);
     const broken = (what: string) => new BrokenPromise(`Job results: job ${id} of ${this.#queue} ${what}`);
-    if (key !== undefined && report?.kind !== 'failed' && (report?.id !== id || !this.#positions.has(key)))
+    if (key !== undefined && !isUnlogged(report) && (report?.id !== id || !this.#positions.has(key)))
       throw broken(`has the result "${key}", which is not in the log`);
+    if (key !== undefined && (this.#redriven.get(key) ?? Number.POSITIVE_INFINITY) <= from)
+      throw broken(`has the result "${key}", although it was redriven before the call`);
     const completed = this.#completed.get(id);
     if (completed === undefined || completed.at.index > from || key === completed.key) return;
     const { made = Number.NEGATIVE_INFINITY } = completed.at;
@@ -124,7 +139,13 @@ function keyOf(id: number, kind: JobReport['kind'], value: unknown): string {
 }
 
 function keyOfReport(report: JobReport): string {
-  return keyOf(report.id, report.kind, 'value' in report ? report.value : report.reason);
+  if (report.kind === 'failed' || report.kind === 'dead') return keyOf(report.id, report.kind, report.reason);
+  return keyOf(report.id, report.kind, 'value' in report ? report.value : '');
+}
+
+/** True for the kinds of events that the cluster also records without a command. */
+function isUnlogged(report: JobReport | undefined): boolean {
+  return report?.kind === 'failed' || report?.kind === 'released';
 }
 
 function decodeValue(encoded: Buffer | null): unknown {

@@ -1,13 +1,17 @@
-/** Checks message groups: a job is delivered only after all earlier jobs of its group are completed or dead. */
+/** Checks message groups: a job is delivered only after all earlier jobs of its group have ended. */
 import { ACKED } from '../../../protocol/services/queues.js';
 import { BrokenPromise } from '../promise.js';
 import type { Answer } from './answers.js';
 
 /**
- * `answers`: those of one queue, in which a job dies only by `reject` and is never redriven. Returns the number of
- * deliveries that had later jobs of their group waiting. @throws BrokenPromise
+ * `answers`: those of one queue, in which a job dies only by `reject`. `affected`: the jobs of each removal, purge and
+ * redrive; the order of redriven jobs is not checked. Returns the number of deliveries that had later jobs of their
+ * group waiting. @throws BrokenPromise
  */
-export function checkGroups(answers: readonly Answer[]): number {
+export function checkGroups(
+  answers: readonly Answer[],
+  affected: ReadonlyMap<Answer, readonly number[]> = new Map(),
+): number {
   /** The ids of unfinished jobs in order, by message group and by job. */
   const byGroup = new Map<string, Set<number>>();
   const byJob = new Map<number, Set<number>>();
@@ -21,6 +25,9 @@ export function checkGroups(answers: readonly Answer[]): number {
     }
     for (const { id } of completionsIn(answer)) byJob.get(id)?.delete(id);
     if (operation === 'queue.reject') byJob.get(argument[0])?.delete(argument[0]);
+    for (const id of affected.get(answer) ?? [])
+      if (operation === 'queue.redrive') byJob.delete(id);
+      else byJob.get(id)?.delete(id);
     if (operation !== 'queue.consume') continue;
     for (const [id] of result) {
       const open = byJob.get(id);

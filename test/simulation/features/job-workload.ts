@@ -1,6 +1,7 @@
 /** Producers, workers and listeners on queues that combine rate limits, message groups, job events and results. */
 import type { Cluster, JobNews, Message, Task } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { MESSAGE_STATES } from '../../../protocol/services/queues.js';
 import type { Calls } from '../calls.js';
 import { BrokenPromise } from '../promise.js';
 import type { Work } from '../workload.js';
@@ -8,6 +9,7 @@ import { type FeatureContext, PATIENT_MS } from './context.js';
 import { EventLog, type Lookup, type Subscription } from './event-check.js';
 import { checkGroups } from './group-check.js';
 import { checkRate } from './rate-check.js';
+import { RemovalCheck } from './removal-check.js';
 
 /** Errors for a receipt whose job was redelivered or completed meanwhile. */
 const STALE = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
@@ -27,6 +29,8 @@ class QueueRecord {
   readonly workers = new Set<Cluster>();
   readonly lookups: Lookup[] = [];
   readonly returned: (readonly [id: number, delivery: number, value: string])[] = [];
+  /** See `WorkEnds`. */
+  readonly workEnds = new Map<string, number>();
   /** The job that was delivered last. */
   lastId = 1;
 
@@ -65,6 +69,9 @@ export class JobWork implements Work {
     if (choice < 0.005) return this.#changeRate(client);
     if (choice < 0.08 && !queue.listeners.has(client)) return this.#listen(client, queue);
     if (choice < 0.12 && !queue.workers.has(client)) return this.#work(client, queue);
+    if (choice < 0.17) return this.#remove(client, queue);
+    if (choice < 0.18) return this.#purge(client, queue);
+    if (choice < 0.2) return this.#redrive(client, queue);
     if (choice < 0.35) return this.#lookUp(client, queue);
     if (choice < 0.65) return this.#produce(client, queue);
     return this.#consume(client, queue);
@@ -95,12 +102,12 @@ export class JobWork implements Work {
       for (;;) {
         const messages = await queue.consume({ n: 100, wait_ms: POLL_MS });
         await Promise.all(messages.map((message) => message.ack()));
-        const { ready, delayed, taken } = await queue.counts();
+        const { ready, delayed, blocked, taken } = await queue.counts();
         const behind = [...listeners.values()].filter(isBehind).length;
-        if (ready + delayed + taken + behind === 0) break;
+        if (ready + delayed + blocked + taken + behind === 0) break;
         if (time.now() > end)
           throw new BrokenPromise(
-            `${name} is stuck: ${ready} jobs ready, ${delayed} delayed, ${taken} in flight, ${behind} listeners behind`,
+            `${name} is stuck: ${ready} jobs ready, ${delayed} delayed, ${blocked} blocked, ${taken} in flight, ${behind} listeners behind`,
           );
       }
     }
@@ -108,16 +115,20 @@ export class JobWork implements Work {
 
   check(): void {
     const context = this.#context;
-    for (const { name, keep_ms, subscriptions, lookups, returned } of this.#queues) {
-      const answers = context.answers(context.groupOf(name)).filter((answer) => answer.name === name);
+    for (const { name, keep_ms, subscriptions, lookups, returned, workEnds } of this.#queues) {
+      const removals = new RemovalCheck(name, workEnds);
+      const answers = context.answers(context.groupOf(name), removals.visit).filter((answer) => answer.name === name);
       context.exercised('delivery at the rate limit', checkRate(answers));
-      context.exercised('delivery ahead of its message group', checkGroups(answers));
-      const log = new EventLog(name, answers);
+      context.exercised('delivery ahead of its message group', checkGroups(answers, removals.affected));
+      context.exercised('removal of a running job of a message group', removals.removedWhileRunning);
+      const log = new EventLog(name, answers, removals.affected);
       for (const subscription of subscriptions) log.checkSubscription(subscription);
       for (const lookup of lookups) log.checkLookup(lookup, keep_ms);
       for (const result of returned) log.checkHandler(...result);
       const news = subscriptions.flatMap((subscription) => subscription.news);
       context.exercised('job event', news.length);
+      for (const kind of ['removed', 'purged', 'redriven'])
+        context.exercised(`event of a ${kind} job`, news.filter((one) => one.kind === kind).length);
       context.exercised('gap in job events', news.filter(({ kind }) => kind === 'missed').length);
       context.exercised('job result', lookups.filter(({ report }) => report?.kind === 'completed').length);
       context.exercised('result of a handler', returned.length);
@@ -134,6 +145,32 @@ export class JobWork implements Work {
     return this.#context.call(client, `set the rate of ${name} to ${rate}`, (options) =>
       client.command('queue.rate', [rate], { ...options, queue: name }),
     );
+  }
+
+  #remove(client: Cluster, { name, lastId }: QueueRecord): Promise<unknown> {
+    const id = lastId + this.#context.dice.one([0, 0, 0, 3]);
+    const remove = (options: { readonly timeout_ms: number }) =>
+      client.command('queue.discard', [id], { ...options, queue: name });
+    return this.#context.call(client, `remove ${id} of ${name}`, remove, { allowed: ['NOT_FOUND'] });
+  }
+
+  #purge(client: Cluster, { name }: QueueRecord): Promise<unknown> {
+    const state = this.#context.dice.one(MESSAGE_STATES);
+    return this.#context.call(client, `purge ${state} of ${name}`, (options) =>
+      client.command('queue.clear', [state, 0], { ...options, queue: name }),
+    );
+  }
+
+  #redrive(client: Cluster, { name }: QueueRecord): Promise<unknown> {
+    return this.#context.call(client, `redrive ${name}`, (options) =>
+      client.command('queue.redrive', [0], { ...options, queue: name }),
+    );
+  }
+
+  /** Works on a job for a while, and records until which log index that lasted. */
+  async #run(client: Cluster, { name, workEnds }: QueueRecord, { id, deliveries }: Message): Promise<void> {
+    await this.#context.pause(this.#context.dice.between(0, 400), client);
+    workEnds.set(`${id}.${deliveries}`, this.#committed(name));
   }
 
   async #produce(client: Cluster, { name }: QueueRecord, timeout_ms?: number): Promise<string> {
@@ -166,7 +203,7 @@ export class JobWork implements Work {
     const call = (what: string, run: (options: { readonly timeout_ms: number }) => Promise<unknown>) =>
       context.call(client, `${what} ${message.id} of ${queue.name} with ${value}`, run, STALE);
     queue.lastId = message.id;
-    await context.pause(dice.between(0, 400), client);
+    await this.#run(client, queue, message);
     const choice = dice.chance();
     // In the remaining cases the visibility timeout passes.
     if (choice < 0.7) await call('ack', (options) => message.ack({ ...options, result: value }));
@@ -181,7 +218,7 @@ export class JobWork implements Work {
     const handler = async (_: unknown, task: Task) => {
       queue.lastId = task.id;
       if (dice.happens(0.5)) await task.progress(this.#unique());
-      await context.pause(dice.between(0, 400), client);
+      await this.#run(client, queue, task);
       const value = this.#unique();
       if (dice.happens(0.1)) throw new Error(value);
       queue.returned.push([task.id, task.deliveries, value]);

@@ -28,6 +28,10 @@ const SEEDS: Readonly<Record<FeatureName, { readonly seeds: readonly number[]; r
         'gap in job events',
         'job result',
         'result of a handler',
+        'removal of a running job of a message group',
+        'event of a removed job',
+        'event of a purged job',
+        'event of a redriven job',
       ],
     },
     schedules: {

@@ -1,0 +1,110 @@
+/** Removed, purged and redriven jobs as workers and waiting callers see them, with the real library. */
+import { expect } from 'chai';
+import type { Cluster, JobNews, Queue, Task } from '../../protocol/client/types.js';
+import type { SimulatedCluster } from './cluster.js';
+import { running } from './words.js';
+
+const HOUR_MS = 3_600_000;
+const QUIET = { signals: false, onFailure() {} };
+
+describe('removed jobs in a simulated cluster', () => {
+  let cluster: SimulatedCluster;
+  let client: Cluster;
+  let jobs: Queue;
+  let queues = 0;
+
+  before(async () => {
+    cluster = await running();
+    client = await cluster.result(cluster.client('client'));
+  });
+  beforeEach(() => {
+    jobs = client.queue(`jobs${queues++}`);
+  });
+  after(() => cluster.dismiss());
+
+  /** Starts a worker on two jobs of one message group. Its handlers run until `finish` is called. */
+  async function startWorker(options = {}) {
+    const tasks: Task[] = [];
+    let finish = () => {};
+    await cluster.result(jobs.produceMany([1, 2], { group: 'g' }));
+    const handler = (_: unknown, task: Task) =>
+      new Promise<void>((resolve) => {
+        tasks.push(task);
+        finish = resolve;
+      });
+    void jobs.work(handler, { ...QUIET, concurrency: 2, ...options });
+    await cluster.until(() => tasks.length > 0, 5000);
+    return { tasks, first: tasks[0] as Task, finish };
+  }
+
+  it('abort the signal in a queue without events, and the group waits for the handler', async () => {
+    const { tasks, first, finish } = await startWorker();
+    await cluster.result(jobs.remove(first.id));
+    await cluster.pass(2500);
+    expect(first.signal.reason).to.include({ code: 'NOT_FOUND' });
+    expect(await cluster.result(jobs.counts())).to.include({ ready: 0, delayed: 0, blocked: 1, taken: 0 });
+    finish();
+    await cluster.until(() => tasks.length === 2, 1000);
+  });
+
+  it('unblock the group when a handler ends whose extension was rejected', async () => {
+    const { tasks, first, finish } = await startWorker();
+    await cluster.result(jobs.purge({ state: 'taken' }));
+    expect(await cluster.result(first.extend().catch(({ code }) => code))).to.equal('NOT_FOUND');
+    finish();
+    await cluster.until(() => tasks.length === 2, 1000);
+  });
+
+  it('free the worker at limit_ms if the handler ignores the signal', async () => {
+    const { tasks, first } = await startWorker({ concurrency: 1, limit_ms: 3000 });
+    await cluster.result(jobs.remove(first.id));
+    await cluster.until(() => tasks.length === 2, 3500);
+  });
+
+  it('do not include a job that its own handler has acknowledged', async () => {
+    const { first } = await startWorker();
+    await cluster.result(first.ack());
+    await cluster.pass(2500);
+    expect(first.signal.aborted).to.equal(false);
+  });
+
+  it('end the wait for their results, and reach a listener one by one', async () => {
+    await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
+    const news: JobNews[] = [];
+    await cluster.result(jobs.listen((one) => news.push(one)));
+    const ids = (await cluster.result(jobs.produceMany([1, 2, 3]))).map(({ id }) => id);
+    const results = Promise.all(ids.map((id) => jobs.result(id, { wait_ms: HOUR_MS })));
+    await cluster.pass(200);
+    await cluster.result(jobs.remove(ids[1] as number));
+    await cluster.result(jobs.purge());
+    expect((await cluster.result(results)).map((report) => report?.kind)).to.deep.equal([
+      'purged',
+      'removed',
+      'purged',
+    ]);
+    expect(news.map((one) => 'id' in one && one.id)).to.deep.equal([ids[1], ids[0], ids[2]]);
+  });
+
+  it('do not make a caller wait if their events are no longer retained', async () => {
+    await cluster.result(jobs.settings({ keep_ms: 100 }));
+    const { id } = await cluster.result(jobs.produce(1));
+    await cluster.result(jobs.remove(id));
+    await cluster.pass(500);
+    const began = cluster.time.now();
+    expect(await cluster.result(jobs.result(id, { wait_ms: 5000 }))).to.equal(undefined);
+    expect(cluster.time.now() - began).to.be.below(5000);
+  });
+
+  it('differ from a redriven job, whose callers get the new result and not the old failure', async () => {
+    await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
+    const { id } = await cluster.result(jobs.produce(1));
+    const [message] = await cluster.result(jobs.consume());
+    const early = jobs.result(id, { wait_ms: HOUR_MS });
+    await cluster.pass(200);
+    await cluster.result(Promise.all([message?.reject('bad'), jobs.redrive()]));
+    const late = jobs.result(id, { wait_ms: HOUR_MS });
+    await cluster.pass(200);
+    void jobs.work(() => 'good', QUIET);
+    for (const report of await cluster.result(Promise.all([early, late]))) expect(report).to.include({ value: 'good' });
+  });
+});

@@ -1,0 +1,329 @@
+/** Removal, purge, expiry and redrive of jobs in the state machine: events, message groups, deduplication and counts. */
+import { expect } from 'chai';
+import { tickEntry } from '../../node/services/entry.js';
+import { shardMachine } from '../../node/services/machines.js';
+import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
+import { RULES_V4 } from '../../node/services/rules.js';
+import { encode } from '../../protocol/codec.js';
+import { decodeIds } from '../../protocol/job-ids.js';
+import type { ResultOf } from '../../protocol/operations.js';
+import { MESSAGE_STATES } from '../../protocol/services/queues.js';
+import { answer, Replica } from './replica.js';
+import { feedRows, rowsOf } from './strict-tables.js';
+import { ANN, BEN, P, served, shard } from './work-shard.js';
+
+const EAR = 100;
+const HOUR_MS = 3_600_000;
+
+function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
+  const jobs = shard(limits);
+  const { ask, replica } = jobs;
+  const switchRules = () =>
+    replica.machine.applyEntry(tickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
+  if (isSwitched) switchRules();
+  ask(P, 'queue.keep', [HOUR_MS]);
+  const page = (name = 'jobs') => ask(EAR, 'queue.events', [0, 1000, 0], name) as ResultOf<'queue.events'>;
+  return {
+    ...jobs,
+    switchRules,
+    page,
+    events: () => page()[2].map(([id, kind]) => `${id} ${kind}`),
+    lastOf: (id: number) => (replica.look('queue.report', [id], 'jobs') as ResultOf<'queue.report'>)[1]?.[0],
+    inGroup: (group: string, count: number, priority = 4) =>
+      ask(P, 'queue.line', [group, new Array(count).fill([encode(0), 0, priority, '', 0])]),
+    idsIn: (state: (typeof MESSAGE_STATES)[number]) =>
+      (replica.look('queue.peek', [state, 9, 0, 1000], 'jobs') as number[][]).map(([id]) => id),
+    /** Completes `count` jobs in a queue that keeps events, each with a result of `bytes`. */
+    complete(name: string, count: number, bytes = 0) {
+      ask(P, 'queue.keep', [HOUR_MS], name);
+      for (let i = 0; i < count; i++) {
+        const id = ask(P, 'queue.enqueue', [encode(0)], name) as number;
+        ask(ANN, 'queue.consume', [1, 0, 0, false], name);
+        ask(ANN, 'queue.finish', [id, 1, bytes === 0 ? null : Buffer.alloc(bytes)], name);
+      }
+    },
+    restore() {
+      const copy = new Replica(shardMachine('s0', undefined, { queue: { ...QUEUE_LIMITS, ...limits } }));
+      feedRows(rowsOf(jobs.tables), copy.machine);
+      copy.machine.restored(replica.time);
+      return Object.assign(copy, { time: replica.time, index: replica.index });
+    },
+  };
+}
+
+describe('a full event store', () => {
+  it('evicts from the queue with the most events', () => {
+    const { complete, page } = setUp({ job_events_max: 10 });
+    complete('large', 1, 5000);
+    complete('busy', 9);
+    complete('quiet', 3);
+    expect(['large', 'busy', 'quiet'].map((name) => page(name)[2].length)).to.deep.equal([1, 6, 3]);
+  });
+
+  it('evicts from the queue with the most bytes, over several entries if one result displaces many', () => {
+    const { complete, page, replica } = setUp({ job_events_bytes_max: 1000 });
+    complete('many', 200);
+    complete('busy', 100, 10);
+    complete('quiet', 1, 300);
+    expect(replica.machine.deadline()).to.equal(0);
+    expect(['many', 'busy', 'quiet'].map((name) => page(name)[2].length)).to.deep.equal([200, 70, 1]);
+  });
+
+  it('chooses the same of several equal queues on a restored replica', () => {
+    const { complete, produce, restore, replica, page } = setUp({ job_events_max: 6 });
+    for (const name of ['c', 'a', 'b']) complete(name, 2);
+    produce(0, { expire_ms: 10 });
+    const copy = restore();
+    for (const one of [replica, copy]) one.wait(10);
+    expect(copy.machine.fingerprint()).to.equal(replica.machine.fingerprint());
+    expect(page('a')[2]).to.have.length(1);
+  });
+
+  it('evicts from the recording queue before the switch', () => {
+    const { complete, page } = setUp({ job_events_max: 5 }, false);
+    complete('busy', 5);
+    complete('quiet', 1);
+    expect(page('quiet')[2]).to.have.length(0);
+  });
+});
+
+describe('job events', () => {
+  function endInEveryWay({ ask, produce, consume, confirm, nack, end, replica }: ReturnType<typeof setUp>): void {
+    for (let i = 0; i < 6; i++) produce(i);
+    ask(P, 'queue.remove', [1]);
+    ask(ANN, 'queue.dequeue', [0]);
+    ask(ANN, 'queue.take', [0]);
+    confirm(ANN);
+    consume(ANN);
+    ask(ANN, 'queue.reject', [4, 1, 'bad']);
+    ask(P, 'queue.redrive', [0]);
+    consume(ANN);
+    nack(ANN, 4, 2, null, true);
+    consume(BEN, 2);
+    end(BEN);
+    ask(P, 'queue.purge', ['ready']);
+    produce(0, { expire_ms: 5 });
+    replica.wait(5);
+  }
+
+  it('are recorded for every way in which a job ends or restarts', () => {
+    const jobs = setUp();
+    endInEveryWay(jobs);
+    expect(jobs.events()).to.deep.equal([
+      ...['1 removed', '2 completed', '3 completed', '4 dead', '4 redriven', '4 released'],
+      ...['4 released', '5 released', '6 purged', '7 expired'],
+    ]);
+  });
+
+  it('are those of release 0.2.0 before the switch', () => {
+    const jobs = setUp({}, false);
+    endInEveryWay(jobs);
+    expect(jobs.events()).to.deep.equal(['4 dead']);
+  });
+
+  it('of newer kinds are hidden from the operations of release 0.2.0', () => {
+    const jobs = setUp();
+    endInEveryWay(jobs);
+    const [last, missed, events] = jobs.ask(EAR, 'queue.listen', [0, 100, 0]) as ResultOf<'queue.listen'>;
+    expect([last, missed, events.map(([, kind]) => kind)]).to.deep.equal([10, 0, ['completed', 'completed', 'dead']]);
+    for (const id of [1, 4, 6, 7]) expect(jobs.replica.look('queue.recall', [id], 'jobs')).to.equal(null);
+  });
+
+  it('cover a large purge with one event per 1,024 ids, and only the purged jobs', () => {
+    const { ask, page, lastOf, restore } = setUp();
+    const products = Array.from({ length: 1000 }, (_, i) => [encode(0), i % 2 === 0 ? 0 : HOUR_MS, 4, '', 0] as const);
+    for (let i = 0; i < 3; i++) ask(P, 'queue.produce', [products, 0]);
+    expect(ask(P, 'queue.clear', ['delayed', 0])).to.deep.equal([1500, 0]);
+    const [, , events] = page();
+    expect(events).to.have.length(3);
+    const ids = events.flatMap(([id, , , bitmap]) => [...decodeIds(id, bitmap as Buffer)]);
+    expect(ids).to.deep.equal(Array.from({ length: 1500 }, (_, i) => 2 * i + 2));
+    expect([1, 1024, 2999, 3000].map(lastOf)).to.deep.equal([undefined, 'purged', undefined, 'purged']);
+    expect(restore().look('queue.report', [2048], 'jobs')).to.deep.equal([true, ['purged', 0, null]]);
+  });
+
+  it('report the latest of several deaths, redrives and a purge', () => {
+    const { ask, produce, consume, lastOf, replica } = setUp();
+    for (const value of [1, 2]) produce(value);
+    for (const delivery of [1, 2]) {
+      consume(ANN, 2);
+      for (const id of [1, 2]) ask(ANN, 'queue.reject', [id, delivery, '']);
+      expect(lastOf(2)).to.equal('dead');
+      ask(P, 'queue.redrive', [0]);
+      expect(lastOf(2)).to.equal('redriven');
+    }
+    ask(P, 'queue.purge', ['']);
+    expect(lastOf(2)).to.equal('purged');
+    replica.wait(HOUR_MS);
+    expect(replica.look('queue.report', [2], 'jobs')).to.deep.equal([true, null]);
+  });
+
+  it('omit the death of a job that was redriven before the switch', () => {
+    const { ask, produce, consume, lastOf, switchRules } = setUp({}, false);
+    produce(0);
+    consume(ANN);
+    ask(ANN, 'queue.reject', [1, 1, '']);
+    ask(P, 'queue.redrive', [0]);
+    switchRules();
+    expect(lastOf(1)).to.equal(undefined);
+  });
+
+  it('end the wait of a listener when the queue stops keeping them', () => {
+    const { ask, run } = setUp();
+    expect(ask(EAR, 'queue.events', [0, 10, HOUR_MS])).to.equal('PENDING');
+    expect(run(P, 'queue.keep', [0]).settled.map(({ outcome }) => answer(outcome))).to.deep.equal([[1, 0, []]]);
+  });
+});
+
+describe('the message group of a job that is removed while in flight', () => {
+  function removed(limits = {}, isSwitched = true) {
+    const jobs = setUp(limits, isSwitched);
+    jobs.inGroup('g', 2);
+    jobs.consume(ANN, 1, 60_000);
+    jobs.ask(P, 'queue.remove', [1]);
+    return jobs;
+  }
+  type Jobs = ReturnType<typeof removed>;
+
+  for (const [how, end] of Object.entries({
+    'an acknowledgement': ({ run }: Jobs) => run(ANN, 'queue.ack', [[[1, 1]], []]),
+    'a result': ({ run }: Jobs) => run(ANN, 'queue.finish', [1, 1, null]),
+    'a failure': ({ run }: Jobs) => run(ANN, 'queue.fail', [1, 1, null, '', '']),
+    'a rejection': ({ run }: Jobs) => run(ANN, 'queue.reject', [1, 1, '']),
+    'the visibility timeout': ({ replica }: Jobs) => replica.wait(1),
+    'the end of the session': ({ end }: Jobs) => end(ANN),
+  }))
+    it(`stays blocked until ${how}`, () => {
+      const jobs = removed();
+      expect(jobs.ask(BEN, 'queue.consume', [1, HOUR_MS, 0, false])).to.equal('PENDING');
+      expect(served(jobs.replica.wait(59_999))).to.deep.equal([]);
+      expect(served(jobs.run(P, 'queue.ack', [[[1, 2]], []])), 'another receipt').to.deep.equal([]);
+      expect(served(end(jobs))).to.deep.equal([[BEN, [[2, 0, 1, 0]]]]);
+    });
+
+  it('is unblocked 30 s after a rejected extension, because that client may never settle the delivery', () => {
+    const { ask, replica, idsIn } = removed();
+    expect(ask(ANN, 'queue.extend', [1, 1, HOUR_MS])).to.equal('NOT_FOUND');
+    replica.wait(29_999);
+    expect(idsIn('blocked')).to.deep.equal([2]);
+    replica.wait(1);
+    expect(idsIn('ready')).to.deep.equal([2]);
+  });
+
+  it('blocks a job that is produced after a purge', () => {
+    const { inGroup, consume, ask, idsIn } = setUp();
+    inGroup('g', 1);
+    consume(ANN);
+    ask(P, 'queue.clear', ['taken', 0]);
+    inGroup('g', 1);
+    expect(idsIn('blocked')).to.deep.equal([2]);
+  });
+
+  it('times out on a restored replica', () => {
+    const copy = removed().restore();
+    expect(copy.machine.deadline()).to.equal(copy.time + 60_000);
+    copy.wait(60_000);
+    expect(copy.look('queue.size', [], 'jobs')).to.equal(1);
+  });
+
+  it('is unblocked at once at the limit of holds, and before the switch', () => {
+    for (const { states } of [removed({ group_holds_max: 0 }), removed({}, false)])
+      expect(states()).to.deep.equal([1, 0, 0, 0]);
+  });
+});
+
+describe('the deduplication id of a job', () => {
+  type Jobs = ReturnType<typeof setUp>;
+  const kill = ({ consume, ask }: Jobs) => [consume(ANN), ask(ANN, 'queue.reject', [1, 1, ''])];
+  const cases: [what: string, isFree: boolean, act: (jobs: Jobs) => unknown][] = [
+    ['removed', true, ({ ask }) => ask(P, 'queue.remove', [1])],
+    ['purged', true, ({ ask }) => ask(P, 'queue.purge', [''])],
+    ['expired', true, ({ replica }) => replica.wait(100)],
+    ['dead and purged', true, (jobs) => [kill(jobs), jobs.ask(P, 'queue.clear', ['dead', 0])]],
+    ['dead', false, kill],
+    ['completed', false, ({ consume, ack }) => [consume(ANN), ack(ANN, 1, 1)]],
+  ];
+  for (const [what, isFree, act] of cases)
+    it(`${isFree ? 'is free' : 'stays in use'} once the job is ${what}`, () => {
+      const jobs = setUp();
+      jobs.produce(0, { dedup: 'a', expire_ms: 100 });
+      act(jobs);
+      expect(jobs.produce(0, { dedup: 'a' })).to.deep.equal(isFree ? [[2, false]] : [[1, true]]);
+    });
+
+  it('is freed without those of other jobs, also for a recurring job', () => {
+    const { produce, ask } = setUp();
+    const all = () => [
+      ...['a', 'b', 'c'].map((dedup) => produce(0, { dedup })),
+      produce(0, { dedup: 'r', every_ms: 9 }),
+    ];
+    all();
+    for (const id of [2, 4]) ask(P, 'queue.remove', [id]);
+    expect(all().flat()).to.deep.equal([
+      [1, true],
+      [5, false],
+      [3, true],
+      [6, false],
+    ]);
+  });
+
+  it('stays in use after a removal before the switch', () => {
+    const { produce, ask } = setUp({}, false);
+    produce(0, { dedup: 'a' });
+    ask(P, 'queue.remove', [1]);
+    expect(produce(0, { dedup: 'a' })).to.deep.equal([[1, true]]);
+  });
+});
+
+describe('the states of jobs', () => {
+  function mixed() {
+    const jobs = setUp();
+    jobs.produce(0);
+    jobs.inGroup('a', 2);
+    jobs.consume(ANN, 2);
+    jobs.ask(ANN, 'queue.reject', [1, 1, '']);
+    jobs.inGroup('b', 3);
+    jobs.produce(0, { delay_ms: Number.MAX_SAFE_INTEGER });
+    return jobs;
+  }
+  const IDS = { dead: [1], taken: [2], blocked: [3, 5, 6], ready: [4], delayed: [7] };
+
+  for (const state of MESSAGE_STATES)
+    it(`let a purge of ${state} jobs remove exactly those that peek shows`, () => {
+      const { ask, idsIn, replica } = mixed();
+      expect(idsIn(state)).to.deep.equal(IDS[state]);
+      expect(ask(P, 'queue.clear', [state, 0])).to.deep.equal([IDS[state].length, 0]);
+      expect(replica.look('queue.missing', [[1, 2, 3, 4, 5, 6, 7]], 'jobs')).to.deep.equal(IDS[state]);
+    });
+
+  it('include blocked jobs in `delayed` for clients of release 0.2.0', () => {
+    const { ask, states, restore } = mixed();
+    expect(states()).to.deep.equal([1, 4, 1, 1]);
+    expect((restore().look('queue.find', [], 'jobs') as unknown[]).at(-1)).to.equal(3);
+    expect([ask(P, 'queue.remove', [3]), ask(P, 'queue.discard', [6])]).to.deep.equal(['delayed', 'blocked']);
+    expect(ask(P, 'queue.purge', ['delayed'])).to.deep.equal([2, 0]);
+  });
+
+  it('do not make a client of release 0.2.0 purge the jobs that its purge has unblocked', () => {
+    expect(mixed().ask(P, 'queue.purge', ['ready'])).to.deep.equal([1, 0]);
+  });
+
+  it('keep unblocked jobs out of the later commands of a large purge', () => {
+    const { ask, inGroup, idsIn } = setUp();
+    inGroup('a', 2, 0);
+    for (let i = 0; i < 10; i++) ask(P, 'queue.batch', [new Array(1000).fill(encode(0))]);
+    inGroup('b', 2, 9);
+    expect(ask(P, 'queue.clear', ['ready', 0])).to.deep.equal([10_000, 4]);
+    expect(ask(P, 'queue.clear', ['ready', 4])).to.deep.equal([2, 0]);
+    expect(idsIn('ready')).to.deep.equal([10_004, 2]);
+  });
+
+  it('keep a redriven job blocked if its former worker extends the old receipt', () => {
+    const { ask, inGroup, consume } = setUp();
+    inGroup('g', 2);
+    consume(ANN);
+    ask(ANN, 'queue.reject', [1, 1, '']);
+    ask(P, 'queue.redrive', [0]);
+    expect(ask(ANN, 'queue.extend', [1, 1, 0])).to.equal('STALE_RECEIPT');
+  });
+});
