@@ -21,6 +21,8 @@ export interface LogPoint {
   readonly date: number;
   /** The true date at which the leader created the entry, ms since 1970; undefined if that was not observed. */
   readonly made: number | undefined;
+  /** The apply behaviour that was active for the entry (node/services/rules.ts); undefined stands for the newest. */
+  readonly rules?: number;
 }
 
 /** A command that succeeded. `at` is the entry that produced its result: for a wait, the entry that ended it. */
@@ -29,6 +31,7 @@ export type Answer = {
     readonly operation: N;
     /** The queue or key. */
     readonly name: string;
+    readonly session: number;
     readonly argument: ArgumentOf<N>;
     readonly result: ResultOf<N>;
     readonly at: LogPoint;
@@ -53,7 +56,8 @@ export function replayAnswers(
   for (const { entry, at: position, made } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
     const applied = machine.applyEntry(entry, position);
-    const at = { index: position.index, time: position.time, date: machine.dates.at(position.time), made };
+    const { index, time } = position;
+    const at = { index, time, date: machine.dates.at(time), made, rules: machine.rules.version };
     const decoded = decodeEntry(entry);
     const own = `${applied.session}/${applied.lane}`;
     // A `lane.void` reuses the sequence number of the command that it cancels, and can return that command's result.
@@ -77,6 +81,17 @@ function isVoid({ operation }: Envelope): boolean {
   return operationOf(operation)?.name === 'lane.void';
 }
 
-function answerOf({ operation, name, body }: Envelope, { bytes }: Outcome & { form: 'result' }, at: LogPoint): Answer {
-  return { operation: operationOf(operation)?.name, name, argument: decode(body), result: decode(bytes), at } as Answer;
+function answerOf(
+  { operation, name, session, body }: Envelope,
+  { bytes }: Outcome & { form: 'result' },
+  at: LogPoint,
+): Answer {
+  return {
+    operation: operationOf(operation)?.name,
+    name,
+    session,
+    argument: decode(body),
+    result: decode(bytes),
+    at,
+  } as Answer;
 }

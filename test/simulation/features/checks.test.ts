@@ -38,6 +38,13 @@ describe('the check of rate limits', () => {
     expect(() => checkRate([limit, deliver(1000, 1, 2, 3)])).to.throw('job 3 of q exceeds 10 per second');
     expect(() => checkRate([limit, deliver(1000, 1, 2), deliver(1099, 3)])).to.throw('job 3 of q exceeds');
   });
+
+  it('rejects one delivery too many in a second, even at an even pace or after the rate was lowered', () => {
+    const paced = Array.from({ length: 10 }, (_, i) => deliver(1000 + 100 * i, i + 2));
+    expect(() => checkRate([limit, deliver(1000, 1), ...paced])).to.throw('job 11 of q exceeds 10 per second');
+    const lowered = [limit, deliver(1000, 1, 2), answer(1001, 'queue.rate', [2], 2), deliver(1900, 3)];
+    expect(() => checkRate(lowered)).to.throw('job 3 of q exceeds 2 per second');
+  });
 });
 
 describe('the check of message groups', () => {

@@ -1,10 +1,12 @@
 /**
- * Checks the rate limit of a queue: deliveries are spread evenly, with bursts of at most a tenth of a second's
- * allowance. So `t` ms of cluster time contain at most `rate * (t + 100) / 1000 + 1` deliveries.
+ * Checks the rate limit of a queue. No second of cluster time contains more than `rate` deliveries, and deliveries are
+ * spread evenly: `t` ms contain at most `rate * (t + 100) / 1000 + 1`. Before the switch only the latter holds.
  */
+import { RULES_V4 } from '../../../node/services/rules.js';
 import { BrokenPromise } from '../promise.js';
 import type { Answer } from './answers.js';
 
+const SECOND_MS = 1000;
 const BURST_MS = 100;
 /** Allows for floating-point error, ms. */
 const ROUNDING_MS = 1e-6;
@@ -15,16 +17,25 @@ export function checkRate(answers: readonly Answer[]): number {
   let changedAt = 0;
   /** Cluster time at which the deliveries so far would have ended at an even pace, ms. */
   let paidUntil = 0;
+  /** Cluster times of the deliveries in the last second, including those under a previous rate. */
+  let lastSecond: number[] = [];
   let limited = 0;
   for (const { operation, name, result, at } of answers) {
     if (operation === 'queue.rate') [rate, changedAt, paidUntil] = [result, at.index, 0];
-    // The entry that changes the rate can deliver under either rate.
-    if (operation !== 'queue.consume' || rate === 0 || at.index === changedAt) continue;
+    if (rate === 0) lastSecond = [];
+    if (operation !== 'queue.consume' || rate === 0) continue;
     for (const [id] of result) {
-      if (paidUntil > at.time + BURST_MS + ROUNDING_MS)
+      if ((at.rules ?? RULES_V4) >= RULES_V4)
+        lastSecond = [...lastSecond.filter((time) => time >= at.time - SECOND_MS), at.time];
+      // The entry that changes the rate can deliver under either rate.
+      if (at.index === changedAt) continue;
+      if (lastSecond.length > rate || paidUntil > at.time + BURST_MS + ROUNDING_MS)
         throw new BrokenPromise(`Rate limit: job ${id} of ${name} exceeds ${rate} per second (entry ${at.index})`);
-      paidUntil = Math.max(paidUntil, at.time) + 1000 / rate;
-      if (paidUntil > at.time + BURST_MS && paidUntil > at.time + 1000 / rate) limited++;
+      // The limiter rounds the interval down to whole microseconds.
+      const interval_ms = Math.floor(1_000_000 / rate) / 1000;
+      paidUntil = Math.max(paidUntil, at.time) + interval_ms;
+      if (paidUntil > at.time + BURST_MS && paidUntil > at.time + interval_ms) limited++;
+      else if (lastSecond.length === rate) limited++;
     }
   }
   return limited;
