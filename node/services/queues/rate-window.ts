@@ -1,12 +1,12 @@
 /** The recent deliveries of a rate-limited queue, counted in slots so that the state is bounded whatever the rate. */
 
 /**
- * How long a delivery counts against the limit, ms. The 50 ms beyond one second absorb differences in the time that
+ * How long a delivery counts against the limit, ms. The 40 ms beyond one second absorb differences in the time that
  * deliveries take to be committed and to reach their workers.
  */
-const WINDOW_MS = 1050;
+const WINDOW_MS = 1040;
 /** Longer slots would lower the sustained throughput. */
-const SLOT_MS = 15;
+const SLOT_MS = 16;
 export const SLOTS_MAX = WINDOW_MS / SLOT_MS + 1;
 
 /** All deliveries of a slot count as if they had happened at `last_ms` (cluster time), which errs on the safe side. */

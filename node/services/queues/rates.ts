@@ -5,7 +5,7 @@
  */
 import { list, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { stringKey, tupleKey } from '../keys.js';
-import { RULES_V3, RULES_V4 } from '../rules.js';
+import { RULES_V4 } from '../rules.js';
 import { plainRow, type RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -70,7 +70,7 @@ export class Rates {
   }
 
   /** Sets how many a second; 0 for any number. */
-  set(queue: string, rate: number, time: number, rules = RULES_V3): void {
+  set(queue: string, rate: number, time: number, rules: number): void {
     const before = this.table.get(queue);
     if (before !== undefined) this.held.delete([opens(before.next), queue]);
     const next = before?.next ?? 0;
@@ -98,7 +98,7 @@ export class Rates {
   }
 
   /** One was given out. */
-  take(queue: string, time: number, rules = RULES_V3): void {
+  take(queue: string, time: number, rules: number): void {
     const known = this.table.size === 0 ? undefined : this.table.get(queue);
     if (known === undefined) return;
     this.held.delete([opens(known.next), queue]);

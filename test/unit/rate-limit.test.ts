@@ -1,0 +1,107 @@
+import { expect } from 'chai';
+import { SLOTS_MAX, withDelivery } from '../../node/services/queues/rate-window.js';
+import { Rates } from '../../node/services/queues/rates.js';
+import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
+import { Tables } from '../../node/services/tables.js';
+
+/** The limiter of one queue, and the times of the deliveries that it allowed. */
+class Limiter {
+  readonly rates = new Rates(new Tables());
+  readonly times: number[] = [];
+  time = 5003;
+  readonly #rules: number;
+
+  constructor(rate: number, rules = RULES_V4) {
+    this.#rules = rules;
+    this.set(rate);
+  }
+
+  set(rate: number): void {
+    this.rates.set('q', rate, this.time, this.#rules);
+  }
+
+  /** Takes all that is allowed for `ms`. The worker asks again `pause_ms` after each delivery, and then waits. */
+  drain(ms: number, pause_ms = 1): number {
+    const [before, end] = [this.times.length, this.time + ms];
+    while (this.time < end) {
+      while (this.rates.shift(this.time) !== undefined);
+      const free = this.rates.free('q', this.time);
+      for (let i = 0; i < free; i++) {
+        this.rates.take('q', this.time, this.#rules);
+        this.times.push(this.time);
+      }
+      // Only the deadline wakes a waiting worker.
+      this.time = free > 0 ? this.time + pause_ms : this.rates.deadline();
+      if (this.time === Number.POSITIVE_INFINITY) throw new Error('a waiting worker is never served');
+    }
+    return this.times.length - before;
+  }
+
+  /** The most deliveries in a second that ends at or after the delivery with index `from`. */
+  peak(from = 0): number {
+    let [first, peak] = [0, 0];
+    for (const [last, time] of this.times.entries()) {
+      while ((this.times[first] as number) < time - 1000) first++;
+      if (last >= from) peak = Math.max(peak, last - first + 1);
+    }
+    return peak;
+  }
+}
+
+describe('a rate limit', () => {
+  for (const rate of [1, 2, 3, 7, 10, 100, 1001])
+    it(`of ${rate} is never exceeded in a sliding second, and is nearly sustained`, () => {
+      for (const pause_ms of [1, 7, 80]) {
+        const limiter = new Limiter(rate);
+        // Each `rate` deliveries take the window and at most one slot and one round trip of the worker.
+        expect(limiter.drain(5 * (1056 + pause_ms), pause_ms)).to.be.at.least(5 * rate);
+        for (const idle_ms of [130, 990, 5000]) {
+          limiter.time += idle_ms;
+          limiter.drain(1100, pause_ms);
+        }
+        expect(limiter.peak()).to.be.at.most(rate);
+      }
+    });
+
+  it('is reached for a large rate whose interval is not a whole number of microseconds', () => {
+    const limiter = new Limiter(99_999);
+    limiter.drain(950);
+    expect(limiter.peak()).to.equal(99_999);
+  });
+
+  it('counts the deliveries under the previous rate when it is lowered', () => {
+    const limiter = new Limiter(100);
+    const before = limiter.drain(500);
+    limiter.set(10);
+    expect(limiter.drain(3000)).to.be.above(15);
+    expect(limiter.peak(before)).to.equal(10);
+  });
+
+  it('applies at once when it is raised', () => {
+    const limiter = new Limiter(1);
+    limiter.drain(1);
+    limiter.set(100);
+    expect(limiter.drain(500)).to.be.within(45, 55);
+  });
+
+  it('allows nothing extra when it is set again and again', () => {
+    const limiter = new Limiter(20);
+    for (let i = 0; i < 300; i++) {
+      limiter.set(20);
+      limiter.drain(10);
+    }
+    expect(limiter.peak()).to.equal(20);
+  });
+
+  it('has a bounded window', () => {
+    let window = withDelivery([], 0);
+    for (let time = 1; time < 3000; time++) {
+      window = withDelivery(window, time);
+      if (window.length > SLOTS_MAX) expect.fail(`${window.length} slots at ${time} ms`);
+    }
+  });
+
+  it('allows a tenth more after idle time before the switch, as release 0.2.0 did', () => {
+    expect(new Limiter(100, RULES_V3).drain(1000)).to.equal(110);
+  });
+});
