@@ -155,6 +155,7 @@ export class Node {
         forgotten: (version) => this.files.forgotten(version),
         row: (group, key) => store.get(this.#keeper.checkpoints.of(group)?.space ?? 0, key),
         rowsBehind: (group, key) => rowsBehind(store, this.#keeper.checkpoints.of(group)?.space ?? 0, key),
+        scheduleProblem: (facts) => handlers.event('schedule problem', facts),
         integrity: {
           failed,
           stopped: (one, error) => this.integrity.stops.stopped(one, error),

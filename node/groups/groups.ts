@@ -7,7 +7,7 @@ import { Slowest } from '../counts/slowest.js';
 import { Tally } from '../counts/tally.js';
 import { FenceFloor } from '../leader/fence-floor.js';
 import { OutOfTouch } from '../leader/out-of-touch.js';
-import { Planner } from '../leader/planner.js';
+import { Planner, type ProblemReporter } from '../leader/planner.js';
 import { SessionWatch } from '../leader/session-expiry.js';
 import { Sweeper } from '../leader/sweeper.js';
 import type { RaftGroup } from '../raft/group.js';
@@ -94,6 +94,7 @@ export interface GroupsHost {
   /** Called when a version of a file was removed. */
   forgotten(version: Version): void;
   readonly integrity?: IntegrityHooks;
+  readonly scheduleProblem?: ProblemReporter;
 }
 
 /** A replica has a new role, term or leader. */
@@ -186,7 +187,7 @@ export class Groups {
       this.#add(id, this.#shardMachine(id), options, (shard) => {
         const sweeper = new Sweeper(shard, this.#coordination, this);
         this.#sweepers.push(sweeper);
-        return [sweeper, new FenceFloor(shard, () => this.#lowestFence()), new Planner(shard)];
+        return [sweeper, new FenceFloor(shard, () => this.#lowestFence()), new Planner(shard, host.scheduleProblem)];
       });
   }
 

@@ -1,105 +1,220 @@
-/** Plans the schedules of a shard that have a cron expression. When such a schedule is new or has just come, the leader proposes an entry with its next time. */
+/**
+ * Plans the cron schedules of a shard. When a schedule is new or has just run, the leader proposes an entry with its
+ * next time. A new leader, or one whose clocks were set back, also reviews all existing plans.
+ */
+import { clip } from '../../protocol/fields.js';
+import { LIMITS } from '../../protocol/limits.js';
 import { proposalOf, type Replica } from '../replicas/replica.js';
-import { PLANS_MAX, type Plan, planEntry } from '../services/entry.js';
+import { PLANS_MAX, planEntry, WALL_PLANS_MAX, type WallPlan, wallPlanEntry } from '../services/entry.js';
 import { compareStrings } from '../services/keys.js';
 import type { Unplanned } from '../services/machine.js';
-import { nextTime } from './cron.js';
+import { Queues } from '../services/queues/queues.js';
+import type { Schedules, Times } from '../services/queues/schedules.js';
+import { RULES_V4 } from '../services/rules.js';
+import { type NextRun, planRun, reviewRun } from './next-run.js';
 
 /** The version of entries that introduced plans. */
 const SINCE = 3;
 /** Delay before a plan is proposed again, ms: if the leader was transferring its leadership, the first proposal may have been lost. */
 const LOOK_AGAIN_MS = 2000;
-/** The planner stops computing after this time and continues when its entry is applied, ms. */
+/** Delay before the next attempt if the time is unknown, or if no waiting schedule can be planned, ms. */
+const RETRY_MS = 100;
+/** The planner stops computing after this time and continues in a later turn, ms. */
 const WORK_MS_MAX = 5;
+/** An entry is closed when its names and problems have this many characters. */
+const ENTRY_CHARACTERS_MAX = 100_000;
+/** Plans are reviewed if the logged wall time falls behind by more than this, ms. */
+const SET_BACK_MS = 1000;
+/** Problems that a leader logs in one term. `queue.schedules` shows all of them. */
+const REPORTS_MAX = 100;
+const FIRST: Times = [0, '', ''];
+
+/** Logs that a schedule cannot run, or may run at unintended times. */
+export type ProblemReporter = (facts: { group: string; queue: string; schedule: string; problem: string }) => void;
+
+/** The plans of one entry. */
+class Batch {
+  readonly plans: WallPlan[] = [];
+  #characters = 0;
+  readonly #plans_max: number;
+  readonly #shard: Replica;
+  readonly #until: number;
+
+  constructor(shard: Replica, plans_max: number) {
+    this.#shard = shard;
+    this.#plans_max = plans_max;
+    this.#until = shard.time + WORK_MS_MAX;
+  }
+
+  get isClosed(): boolean {
+    const isFull = this.plans.length >= this.#plans_max || this.#characters >= ENTRY_CHARACTERS_MAX;
+    return isFull || this.#shard.time >= this.#until;
+  }
+
+  add({ queue, name, made, last }: Unplanned, { next, problem }: NextRun): void {
+    this.plans.push([queue, name, made, last, next, clip(problem, LIMITS.message_length_max)]);
+    this.#characters += queue.length + name.length + problem.length;
+  }
+}
 
 export class Planner {
   readonly #shard: Replica;
-  /** Index of the last applied entry when the leader last looked for schedules without a next time. */
+  readonly #report: ProblemReporter;
+  /** The term to which the other fields belong. */
+  #term: number | undefined;
+  /** Index of the last applied entry when the leader last looked for work. */
   #seen = -1;
   #lookAt = Number.POSITIVE_INFINITY;
-  /** The last schedule of the last proposed entry. */
+  /** The counters of the schedules when the entry in flight was proposed, and where its review began. */
+  #inFlight: { readonly applied: number; readonly cut: number; readonly review: Times | undefined } | undefined;
+  /** The last unplanned schedule that was visited. */
   #previous: Unplanned | undefined;
+  /** The key at which the review continues; undefined if all plans are reviewed. */
+  #review: Times | undefined;
+  /** True if the next entry begins with the review. Alternating keeps either kind of work from starving the other. */
+  #reviewsFirst = false;
+  /** The highest difference between logged wall time and cluster time since the review began, ms. */
+  #offset = Number.NEGATIVE_INFINITY;
+  /** The schedules whose problem was logged, by `made`. */
+  readonly #reported = new Set<number>();
 
-  constructor(shard: Replica) {
+  constructor(shard: Replica, report: ProblemReporter = () => {}) {
     this.#shard = shard;
+    this.#report = report;
   }
 
   /** Called at the end of each turn. */
   turn(now: number): void {
-    if (!this.#shard.raft.settled) {
-      this.#seen = -1;
-      this.#lookAt = Number.POSITIVE_INFINITY;
-    } else if (now >= this.deadline()) this.#look(now);
+    const schedules = now >= this.deadline() ? this.#schedules : undefined;
+    if (schedules !== undefined) this.#look(schedules, now);
   }
 
   /** Entries are applied after `turn`, so this also notices schedules that have lost their next time since. */
   deadline(): number {
-    const { raft, applied, machine } = this.#shard;
-    if (raft.settled && applied !== this.#seen) {
-      this.#seen = applied;
-      if (!this.#isInFlight()) {
-        const [first] = machine.unplanned();
-        this.#lookAt = first === undefined ? Number.POSITIVE_INFINITY : 0;
-      }
-    }
+    const { raft, applied, suspended } = this.#shard;
+    if (!raft.settled || suspended) return Number.POSITIVE_INFINITY;
+    if (raft.term !== this.#term) this.#begin(raft.term);
+    const schedules = applied === this.#seen ? undefined : this.#schedules;
+    if (schedules === undefined) return this.#lookAt;
+    this.#seen = applied;
+    const inFlight = this.#inFlight;
+    if (inFlight?.applied === schedules.plansApplied) return this.#lookAt;
+    if (inFlight !== undefined) this.#endFlight(inFlight.cut === schedules.plansCut);
+    this.#watchClock();
+    if (this.#lookAt === Number.POSITIVE_INFINITY && (schedules.hasUnplanned || this.#isReviewing)) this.#lookAt = 0;
     return this.#lookAt;
   }
 
-  /** True until the last proposed entry is applied. */
-  #isInFlight(): boolean {
-    if (this.#lookAt === Number.POSITIVE_INFINITY) return false;
-    const previous = this.#previous;
-    if (previous === undefined) return true;
-    for (const schedule of this.#shard.machine.unplanned()) {
-      const order = compareNames(schedule, previous);
-      if (order >= 0) return order === 0 && schedule.made === previous.made && schedule.last === previous.last;
-    }
-    return false;
+  /** Not cached, because a snapshot replaces the machine. */
+  get #schedules(): Schedules | undefined {
+    return this.#shard.machine.service(Queues)?.schedules;
   }
 
-  #look(now: number): void {
-    const shard = this.#shard;
-    const batch = this.#nextBatch();
-    this.#lookAt = batch.length === 0 ? Number.POSITIVE_INFINITY : now + LOOK_AGAIN_MS;
-    this.#previous = undefined;
-    if (batch.length === 0) return;
-    const { wall, time: start } = shard;
-    // As long as the date is not known, nothing can be planned.
+  get #isByWall(): boolean {
+    return this.#shard.machine.rules.version >= RULES_V4;
+  }
+
+  get #isReviewing(): boolean {
+    return this.#review !== undefined && this.#isByWall;
+  }
+
+  #begin(term: number): void {
+    this.#term = term;
+    this.#seen = -1;
+    this.#lookAt = Number.POSITIVE_INFINITY;
+    this.#inFlight = undefined;
+    this.#review = FIRST;
+    this.#offset = Number.NEGATIVE_INFINITY;
+    this.#reported.clear();
+  }
+
+  /** `isComplete`: false if the entry was lost or applied only in part, so that its part of the review is repeated. */
+  #endFlight(isComplete: boolean): void {
+    if (!isComplete) this.#review = this.#inFlight?.review;
+    this.#inFlight = undefined;
+    this.#lookAt = Number.POSITIVE_INFINITY;
+  }
+
+  /** After a jump forward, plans simply become due. After a jump back, an earlier time can be the next one. */
+  #watchClock(): void {
+    const { dates, time } = this.#shard.machine;
+    const wall = dates.wallAt(time);
     if (wall === 0) return;
-    const plans: Plan[] = [];
-    for (const schedule of batch) {
-      const { queue, name, made, cron, timezone, last } = schedule;
-      plans.push([queue, name, made, nextOf(cron, timezone, Math.max(wall, last))]);
-      this.#previous = schedule;
-      if (shard.time - start >= WORK_MS_MAX) break;
-    }
-    shard.propose(proposalOf(planEntry(wall, plans), SINCE), null);
+    const isSetBack = wall - time < this.#offset - SET_BACK_MS;
+    if (isSetBack) this.#review = FIRST;
+    if (isSetBack || wall - time > this.#offset) this.#offset = wall - time;
   }
 
-  /** Continues after the previous entry and wraps around, so that frequent schedules cannot starve later names. */
-  #nextBatch(): Unplanned[] {
-    const previous = this.#previous;
-    const [after, wrapped]: [Unplanned[], Unplanned[]] = [[], []];
-    for (const schedule of this.#shard.machine.unplanned()) {
-      const part = previous === undefined || compareNames(schedule, previous) > 0 ? after : wrapped;
-      if (part.length < PLANS_MAX) part.push(schedule);
-      if (after.length === PLANS_MAX) break;
+  #look(schedules: Schedules, now: number): void {
+    if (this.#inFlight !== undefined) this.#endFlight(false);
+    if (this.#isReviewing && !schedules.hasPlanned) this.#review = undefined;
+    this.#lookAt = schedules.hasUnplanned || this.#isReviewing ? now + RETRY_MS : Number.POSITIVE_INFINITY;
+    const shard = this.#shard;
+    const { wall } = shard;
+    if (wall === 0 || this.#lookAt === Number.POSITIVE_INFINITY) return;
+    const review = this.#review;
+    const batch = new Batch(shard, this.#isByWall ? WALL_PLANS_MAX : PLANS_MAX);
+    this.#reviewsFirst = this.#isReviewing && !this.#reviewsFirst;
+    if (this.#reviewsFirst) this.#reviewPlans(schedules, wall, batch);
+    if (!this.#reviewsFirst || !batch.isClosed) this.#planUnplanned(schedules, wall, batch);
+    if (batch.plans.length === 0) {
+      if (this.#isReviewing || (this.#isByWall && schedules.hasUnplanned)) this.#lookAt = now + 1;
+      else if (!schedules.hasUnplanned) this.#lookAt = Number.POSITIVE_INFINITY;
+      return;
     }
-    return [...after, ...wrapped].slice(0, PLANS_MAX);
+    this.#inFlight = { applied: schedules.plansApplied, cut: schedules.plansCut, review };
+    this.#lookAt = now + LOOK_AGAIN_MS;
+    if (this.#isByWall) shard.propose(proposalOf(wallPlanEntry(batch.plans), RULES_V4), null);
+    else {
+      const plans = batch.plans.map(([queue, name, made, , next]) => [queue, name, made, next] as const);
+      shard.propose(proposalOf(planEntry(wall, plans), SINCE), null);
+    }
+  }
+
+  #planUnplanned(schedules: Schedules, wall: number, batch: Batch): void {
+    const isByWall = this.#isByWall;
+    for (const schedule of inTurn(schedules, this.#previous)) {
+      this.#previous = schedule;
+      // A `plan` entry has no way to express an overdue run, and would end a blocked schedule for good.
+      const run = planRun(isByWall || schedule.last > wall ? schedule : { ...schedule, last: 0 }, wall);
+      if (isByWall || !run.isBlocked) batch.add(schedule, run);
+      this.#reportProblem(schedule, run.problem);
+      if (batch.isClosed) return;
+    }
+  }
+
+  #reviewPlans(schedules: Schedules, wall: number, batch: Batch): void {
+    let isFirst = true;
+    for (const [key, state] of schedules.planned(this.#review)) {
+      this.#review = key;
+      if (!isFirst && batch.isClosed) return;
+      isFirst = false;
+      const run = reviewRun(state, wall);
+      if (run !== undefined) batch.add(state, run);
+      this.#reportProblem(state, (run ?? state).problem);
+    }
+    this.#review = undefined;
+  }
+
+  #reportProblem({ queue, name, made }: Unplanned, problem: string): void {
+    if (problem === '' || this.#reported.has(made) || this.#reported.size >= REPORTS_MAX) return;
+    this.#reported.add(made);
+    this.#report({ group: this.#shard.raft.id, queue, schedule: name, problem });
+  }
+}
+
+/** Continues after `previous` and wraps around, so that frequent schedules cannot starve later names. */
+function* inTurn(schedules: Schedules, previous: Unplanned | undefined): IterableIterator<Unplanned> {
+  if (previous !== undefined)
+    for (const schedule of schedules.unplanned([previous.queue, previous.name]))
+      if (compareNames(schedule, previous) > 0) yield schedule;
+  for (const schedule of schedules.unplanned()) {
+    if (previous !== undefined && compareNames(schedule, previous) > 0) return;
+    yield schedule;
   }
 }
 
 /** The order of `unplanned()`. */
 function compareNames(a: Unplanned, b: Unplanned): number {
   return compareStrings(a.queue, b.queue) || compareStrings(a.name, b.name);
-}
-
-/** The next time of a schedule, ms since 1970; 0 when it never comes. */
-function nextOf(cron: string, timezone: string, wall: number): number {
-  try {
-    return nextTime(cron, timezone, wall) ?? 0;
-  } catch {
-    // A node of another release has accepted an expression that is invalid here.
-    return 0;
-  }
 }

@@ -5,12 +5,12 @@ import type { MessageOf } from '../../protocol/messages.js';
 import { OPERATIONS, operationOf } from '../../protocol/operations.js';
 import { whyInvalid } from '../../protocol/validate.js';
 import { OUTCOMES } from '../counts/tally.js';
-import { whyNever } from '../leader/cron.js';
 import { type Client, fail } from '../network/client.js';
 import { proposalOf, type Replica } from '../replicas/replica.js';
 import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
 import { type Directory, LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
 import { readArgument } from '../services/values.js';
+import { whyBadCron } from './cron-check.js';
 import { withLeader } from './redirects.js';
 import { encodeVoidFor, reportingVoidAs } from './rejection.js';
 import { WorkBudget } from './work-budget.js';
@@ -194,13 +194,14 @@ export class Commands {
   }
 
   /** Only the leader checks a cron expression, and never a state machine: time zone data differs between nodes. */
-  #whyNoSchedule({ operation, body }: Envelope, replica: Replica): ConcordError | undefined {
+  #whyNoSchedule({ operation, name, body }: Envelope, replica: Replica): ConcordError | undefined {
     if (operation !== SCHEDULE || !replica.raft.leads) return undefined;
-    const [, , , cron = '', timezone = ''] = readArgument('queue.schedule', body) ?? [];
-    if (cron === '') return undefined;
+    const argument = readArgument('queue.schedule', body);
+    const [, , , cron] = argument ?? [];
+    if (argument === undefined || cron === '') return undefined;
     if (this.#cronBudget.isExhausted)
       return new ConcordError('OVERLOADED', 'too many cron expressions to check at once: retry shortly');
-    const why = this.#cronBudget.spend(() => whyNever(cron, timezone, replica.wall));
+    const why = this.#cronBudget.spend(() => whyBadCron(replica, name, argument));
     return why === undefined ? undefined : new ConcordError('INVALID', why);
   }
 

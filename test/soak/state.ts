@@ -20,6 +20,7 @@ import { MILLION, type MillionPlan, runMillion } from './million.js';
 import { POWER, type PowerPlan, powerFindings, runPower } from './power.js';
 import { PUTS, type PutsPlan, putsFindings, runPuts } from './puts.js';
 import { RESTARTS, type RestartsPlan, runRestarts } from './restarts.js';
+import { runSchedules, SCHEDULES, type SchedulesPlan } from './schedules.js';
 
 const program = new Command('soak').description('What a real cluster holds, beyond memory and log.');
 
@@ -149,6 +150,14 @@ program
   .addOption(inMib('--log <MiB>', 'on each node', RESTARTS.log))
   .option('--rounds <n>', 'restarts of each node', wholeNumber, RESTARTS.rounds)
   .action((plan: RestartsPlan) => judged((tell) => runRestarts(plan, tell)));
+
+program
+  .command('schedules')
+  .description('run many cron schedules on an idle cluster, kill the leader, and check that each job is produced once')
+  .option('--schedules <n>', 'number of schedules, all in one shard', wholeNumber, SCHEDULES.schedules)
+  .option('--seconds <n>', 'duration of the measurement', wholeNumber, SCHEDULES.seconds)
+  .option('--period <n>', 'seconds between two runs of a schedule; must divide 60', wholeNumber, SCHEDULES.period)
+  .action((plan: SchedulesPlan) => judged((tell) => runSchedules(plan, tell)));
 
 program
   .command('costs')

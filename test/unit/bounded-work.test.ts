@@ -2,13 +2,13 @@
 import { expect } from 'chai';
 import { Cron } from 'croner';
 import fc from 'fast-check';
-import { nextTime } from '../../node/leader/cron.js';
 import { Planner } from '../../node/leader/planner.js';
-import { TimeZone } from '../../node/leader/time-zone.js';
 import { WorkBudget } from '../../node/requests/work-budget.js';
 import { decodeEntry } from '../../node/services/entry.js';
 import { fitsGlob } from '../../node/services/glob.js';
 import { shardMachine } from '../../node/services/machines.js';
+import { nextTime } from '../../protocol/cron/search.js';
+import { TimeZone } from '../../protocol/cron/time-zone.js';
 import { Replica } from './replica.js';
 
 const NOW = Date.parse('2026-12-01T00:00:00Z');
@@ -56,7 +56,7 @@ describe('the planner', () => {
     const proposals: Buffer[] = [];
     let clock = 0;
     const planner = new Planner({
-      raft: { settled: true },
+      raft: { settled: true, term: 1 },
       machine: replica.machine,
       wall: NOW,
       get applied() {

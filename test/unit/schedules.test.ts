@@ -1,6 +1,5 @@
 /** Schedules: one for each name, by a span or by a calendar, also through stops of the cluster. */
 import { expect } from 'chai';
-import { whyNever } from '../../node/leader/cron.js';
 import { Planner } from '../../node/leader/planner.js';
 import { decodeEntry, type Plan, planEntry } from '../../node/services/entry.js';
 import { shardMachine } from '../../node/services/machines.js';
@@ -23,7 +22,7 @@ describe('schedules', () => {
     const clock = { wall };
     const proposals: Buffer[] = [];
     const leader = {
-      raft: { settled: true },
+      raft: { settled: true, term: 1 },
       get applied() {
         return jobs.replica.index;
       },
@@ -142,12 +141,7 @@ describe('schedules', () => {
     expect(decodeEntry(planEntry(7, []))).to.deep.equal({ kind: 'plan', wall: 7, plans: [] });
   });
 
-  it('are refused when they would never come', async () => {
-    const now = Date.parse('2026-03-28T12:00:00Z');
-    expect(whyNever('0 3 * * *', 'Europe/Berlin', now)).to.equal(undefined);
-    expect(whyNever('0 0 30 2 *', '', now)).to.equal('0 0 30 2 * names no time that will come');
-    expect(whyNever('every day', '', now)).to.be.a('string');
-    expect(whyNever('0 3 * * *', 'Mars/Base', now)).to.contain('Mars/Base');
+  it('are rejected without exactly one of `cron` and `every_ms`, or with an unknown `missed`', async () => {
     const { set } = planned();
     for (const wrong of [{}, { cron: '@daily', every_ms: 5 }, { every_ms: 5, missed: 'twice' as never }])
       expect(await set('a', 1, wrong).catch(({ code }) => code)).to.equal('INVALID');

@@ -17,9 +17,9 @@ export const SCHEDULE_WORDS = {
     arguments: [queue],
     flags: [],
     effect: 'reads',
-    returns: '[{schedule, until, cron, timezone, every, missed, priority, body}]',
+    returns: '[{schedule, until, cron, timezone, every, missed, priority, body, problem}]',
     help: 'what a queue is given at certain times',
-    text: 'until: ms until it comes next; null for a moment after it was made, or has come.',
+    text: 'until: ms until it comes next; null for a moment after it was made, or has come. problem: why it cannot run, or may run at unintended times; otherwise null.',
     examples: ['schedules jobs'],
     shown: 'rows',
     async run({ arguments: { queue } }, call) {
@@ -27,6 +27,7 @@ export const SCHEDULE_WORDS = {
       const { entry, answer } = await receipted(call, (options) => cluster.queue(queue).schedules(options));
       return answer(entry.map(rowOf));
     },
+    screen: (rows) => (rows.some(({ problem }) => problem) ? rows : rows.map(({ problem: _, ...row }) => row)),
     values: (schedules) => schedules.map(({ body }) => body),
   }),
   schedule: row({
@@ -35,7 +36,11 @@ export const SCHEDULE_WORDS = {
     arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'what to put in', insteadFlag: 'file' }],
     flags: [
       { name: 'cron', kind: 'text', help: '"0 3 * * *" for every night at three, @daily; seconds may stand in front' },
-      { name: 'timezone', kind: 'text', help: 'Europe/Berlin for instance; UTC when not said' },
+      {
+        name: 'timezone',
+        kind: 'text',
+        help: 'an IANA name such as Europe/Berlin, or an offset such as +02:00 (default: UTC)',
+      },
       { name: 'every', kind: 'span', help: 'the time between one and the next, in place of --cron' },
       {
         name: 'missed',
@@ -51,9 +56,9 @@ export const SCHEDULE_WORDS = {
     ],
     fenced: true,
     effect: 'changes',
-    returns: '{queue, schedule}',
+    returns: '{queue, schedule, next}',
     help: 'put a message into a queue again and again',
-    text: 'The cluster does it, whether a program runs or not. One of the same name is changed.',
+    text: 'The cluster does it, whether a program runs or not. One of the same name is changed. next: the next three runs as ISO 8601 times, by the clock of this machine.',
     examples: [
       'schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin',
       'schedule jobs pulse 1 --every 1m --missed skip',
@@ -73,10 +78,16 @@ export const SCHEDULE_WORDS = {
       const { answer } = await receipted(call, (options) =>
         cluster.queue(queue).schedule(schedule, value, { ...options, ...times }),
       );
-      return answer({ queue, schedule });
+      // Loaded here, so that other commands do not load the cron parser.
+      const { cronRuns, intervalRuns } = await import('./next-runs.js');
+      const next =
+        cron === undefined
+          ? await intervalRuns(cluster, { ...call.asking(call.node), queue }, schedule)
+          : cronRuns(cron, timezone ?? '');
+      return answer({ queue, schedule, next });
     },
-    said: ({ queue, schedule }, { flags: { cron, every = 0 } }) =>
-      `${queue} is given ${schedule} ${cron === undefined ? `every ${spell(every)}` : `by ${cron}`} from now on`,
+    said: ({ queue, schedule, next }, { flags: { cron, every = 0 } }) =>
+      `${queue} is given ${schedule} ${cron === undefined ? `every ${spell(every)}` : `by ${cron}`} from now on${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
   }),
   unschedule: row({
     section: 'queue',
@@ -111,7 +122,7 @@ export async function deleteSchedules(queue: Queue, options: CallOptions): Promi
   return count;
 }
 
-function rowOf({ name, next_ms, cron, timezone, every_ms, missed, priority, body }: Schedule) {
+function rowOf({ name, next_ms, cron, timezone, every_ms, missed, priority, body, problem }: Schedule) {
   return {
     schedule: name,
     until: next_ms,
@@ -121,5 +132,6 @@ function rowOf({ name, next_ms, cron, timezone, every_ms, missed, priority, body
     missed,
     priority,
     body,
+    problem: problem ?? null,
   };
 }

@@ -184,6 +184,14 @@ export class Schedules {
     return this.table.delete([queue, name]);
   }
 
+  get hasUnplanned(): boolean {
+    return this.toPlan.size > 0;
+  }
+
+  get hasPlanned(): boolean {
+    return this.#byWall.size > 0;
+  }
+
   get(queue: string, name: string): Schedule | undefined {
     return this.table.get([queue, name]);
   }

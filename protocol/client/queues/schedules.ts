@@ -65,7 +65,16 @@ function scheduleOf<Job>([
   every_ms,
   skips,
   next_ms,
+  problem,
 ]: Listed[number]): Schedule<Job> {
   const times = cron === '' ? { every_ms } : { cron, timezone: timezone || 'UTC' };
-  return { name, body: bodyValue(body) as Job, priority, ...times, missed: skips ? 'skip' : 'once', next_ms };
+  return {
+    name,
+    body: bodyValue(body) as Job,
+    priority,
+    ...times,
+    missed: skips ? 'skip' : 'once',
+    next_ms,
+    ...(problem && { problem }),
+  };
 }

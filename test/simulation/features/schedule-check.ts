@@ -4,7 +4,9 @@ import { BrokenPromise } from '../promise.js';
 import type { LogPoint } from './answers.js';
 
 /** A run that is later than this counts as missed, ms. */
-const MISSED_MS = 60_000;
+export const MISSED_MS = 60_000;
+/** After the rules switch, runs that are at most this late are each produced, ms. Intervals below a second are exempt. */
+export const CATCH_UP_MS = 5000;
 
 /** When a schedule is due. */
 export interface Timing {
@@ -40,13 +42,16 @@ export class ScheduleCheck {
   }
 
   /** The entry at `at` has produced `runs` jobs. Call this before `set` for the same entry. @throws BrokenPromise */
-  applied(runs: number, at: LogPoint): void {
+  applied(runs: number, at: LogPoint, isSwitched = false): void {
     const timing = this.#timing;
     const { index, made } = at;
     const broken = (what: string) => new BrokenPromise(`Schedules: ${this.#name} ${what} (entry ${index})`);
     const isDue = timing?.isCron === false && at.date >= this.#due;
     const isSkipped = timing?.skipsMissed === true && at.date - this.#due > MISSED_MS;
-    const expected = timing?.isCron ? Math.min(runs, 1) : Number(isDue && !isSkipped);
+    const late = at.date - this.#due;
+    const catchesUp = isSwitched && isDue && late <= CATCH_UP_MS && timing.period_ms >= 1000;
+    const overdue = catchesUp ? after(late, timing.period_ms) / timing.period_ms : Number(isDue && !isSkipped);
+    const expected = timing?.isCron ? Math.min(runs, 1) : overdue;
     if (runs !== expected) throw broken(`produced ${runs} jobs, expected ${expected}`);
     if (timing === undefined || (runs === 0 && !isDue)) return;
     const { isCron, period_ms } = timing;
@@ -54,12 +59,13 @@ export class ScheduleCheck {
       throw broken(`ran ${(this.#earliest - made).toFixed(0)} ms early, or twice`);
     this.runs[isCron ? 'cron' : 'interval'] += runs;
     if (isCron) {
-      const planned = Math.max(this.#earliest, (made ?? Number.NEGATIVE_INFINITY) - this.#lag_ms);
+      // CronRuns checks the exact sequence of runs after the switch.
+      const lag_ms = this.#lag_ms + (isSwitched ? CATCH_UP_MS : 0);
+      const planned = Math.max(this.#earliest, (made ?? Number.NEGATIVE_INFINITY) - lag_ms);
       this.#earliest = after(planned, period_ms);
       return;
     }
-    // One run replaces all that were missed.
-    const step = after(at.date - this.#due, period_ms);
+    const step = after(late, period_ms);
     this.#due += step;
     this.#earliest += step;
   }

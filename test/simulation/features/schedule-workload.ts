@@ -1,4 +1,5 @@
 /** Clients that use everything that depends on dates: interval and cron schedules, delayed jobs and expiring keys. */
+import { RULES_V4 } from '../../../node/services/rules.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/codec.js';
 import { type ArgumentOf, OPERATIONS } from '../../../protocol/operations.js';
@@ -10,9 +11,13 @@ import type { Swarm } from '../swarm.js';
 import type { Work } from '../workload.js';
 import { type FeatureContext, PATIENT_MS } from './context.js';
 import { ScheduleCheck, type Timing } from './schedule-check.js';
+import { CronRuns } from './schedule-runs.js';
 
 /** Each has one schedule and no consumer, so that its size counts the runs. */
 const SCHEDULED = ['hourglass', 'calendar', 'pulse'] as const;
+/** A queue with many cron schedules, most of which are due together. */
+const CROWDED = 'crowded';
+const CROWD = Array.from({ length: 12 }, (_, i) => [`s${i}`, `*/${i % 3 === 0 ? 4 : 20} * * * * *`] as const);
 const DELAYED = 'delayed';
 /** Delays and TTLs, ms. The longest ones outlast most clock errors. */
 const SPANS_MS = [1500, 4000, 12_000, 45_000] as const;
@@ -38,6 +43,13 @@ export class ScheduleWork implements Work {
 
   async prepare(client: Cluster): Promise<void> {
     for (const [i, queue] of SCHEDULED.entries()) await this.#schedule(client, queue, this.#drawTiming(i % 2 === 1));
+    await Promise.all(
+      CROWD.map(([name, cron]) =>
+        this.#context.call(client, `schedule ${CROWDED} ${name}`, (options) =>
+          client.queue(CROWDED).schedule(name, 0, { ...options, cron }),
+        ),
+      ),
+    );
   }
 
   act(client: Cluster): Promise<unknown> {
@@ -83,19 +95,23 @@ export class ScheduleWork implements Work {
       }
       await queue.unschedule('s');
     }
+    await Promise.all(CROWD.map(([name]) => client.queue(CROWDED).unschedule(name)));
     await client.queue(DELAYED).purge();
   }
 
   check(): void {
     const context = this.#context;
-    for (const queue of SCHEDULED) {
+    for (const queue of [...SCHEDULED, CROWDED]) {
       const check = new ScheduleCheck(queue, this.#lag_ms);
+      const cronRuns = new CronRuns(queue);
       let size = 0;
       context.answers(context.groupOf(queue), (at, answers, machine) => {
         const outcome = machine.read(OPERATIONS['queue.size'].number, NO_ARGUMENT, queue);
         const before = size;
         size = outcome.form === 'result' ? Number(decode(outcome.bytes)) : Number.NaN;
-        check.applied(size - before, at);
+        cronRuns.applied(size - before, at.index, machine);
+        if (queue === CROWDED) return;
+        check.applied(size - before, at, machine.rules.version >= RULES_V4);
         for (const { operation, name, argument } of answers) {
           if (name === queue && operation === 'queue.schedule') check.set(timingOf(argument), at);
           if (name === queue && operation === 'queue.unschedule') check.set(undefined, at);
@@ -103,6 +119,7 @@ export class ScheduleWork implements Work {
       });
       context.exercised('run of an interval schedule', check.runs.interval);
       context.exercised('run of a cron schedule', check.runs.cron);
+      context.exercised('cron run in sequence', cronRuns.runs);
     }
   }
 

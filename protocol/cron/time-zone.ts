@@ -4,11 +4,26 @@
 const CACHED_MAX = 1024;
 const cached = new Map<string, TimeZone>();
 
+/** Intl accepts offsets only from Node.js 22 on, and all nodes must know the same ones. */
+const OFFSET = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/;
+
+export class UnknownTimeZone extends RangeError {
+  override readonly name = 'UnknownTimeZone';
+
+  constructor(zone: string) {
+    const data = `Node.js ${process.versions.node}`;
+    super(
+      `time zone ${zone} is unknown to ${data}: use an IANA name such as Europe/Berlin or an offset such as +02:00, or upgrade Node.js if the zone is new`,
+    );
+  }
+}
+
 export class TimeZone {
-  /** Undefined for UTC. */
+  /** The offset of UTC or of a zone such as +02:00, ms; undefined for a named zone. */
+  readonly fixed_ms: number | undefined;
   readonly #format: Intl.DateTimeFormat | undefined;
 
-  /** '' is UTC. @throws RangeError if the zone is unknown */
+  /** '' is UTC. @throws UnknownTimeZone */
   static named(name: string): TimeZone {
     const key = name.toLowerCase();
     let zone = cached.get(key);
@@ -21,14 +36,22 @@ export class TimeZone {
   }
 
   private constructor(name: string) {
-    this.#format =
-      name === '' ? undefined : new Intl.DateTimeFormat('en-US', { timeZone: name, timeZoneName: 'longOffset' });
+    const [, sign, hours, minutes = '0'] = OFFSET.exec(name || '+00') ?? [];
+    if (sign !== undefined) {
+      this.fixed_ms = (sign === '+' ? 60_000 : -60_000) * (Number(hours) * 60 + Number(minutes));
+      return;
+    }
+    try {
+      this.#format = new Intl.DateTimeFormat('en-US', { timeZone: name, timeZoneName: 'longOffset' });
+    } catch {
+      throw new UnknownTimeZone(name);
+    }
   }
 
   /** Local time minus UTC at `instant`, ms. */
   offsetAt(instant: number): number {
     const match = /GMT([^\d])(\d+):(\d+)(?::(\d+))?/.exec(this.#format?.format(instant) ?? '');
-    if (match === null) return 0;
+    if (match === null) return this.fixed_ms ?? 0;
     const [, sign, hours, minutes, seconds = '0'] = match;
     return (sign === '+' ? 1000 : -1000) * (Number(hours) * 3600 + Number(minutes) * 60 + Number(seconds));
   }

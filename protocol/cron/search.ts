@@ -1,12 +1,13 @@
 /**
  * Computes the next time of a cron expression. Nodes may have different data on time zones, so only the leader of a shard computes it, and tells the others by
- * an entry.
+ * an entry. The CLI uses it for a preview.
  *
  * Croner parses the expression and matches it against the calendar. Its own search is not used, because it visits each
  * matching second of each skipped hour for up to 8,000 years. This search takes at most a few steps per year, in at
  * most 17 years, and returns the same times.
  */
-import { Cron, CronDate, CronPattern } from 'croner';
+import { Cron, CronDate, type CronPattern } from 'croner';
+import { isSingleDate, patternToSearch } from './pattern.js';
 import { TimeZone } from './time-zone.js';
 
 const SECOND_MS = 1000;
@@ -17,42 +18,13 @@ const REPEAT_MS_MAX = 3 * 3_600_000;
 /** The first time of an expression after `wall`, both ms since 1970; null when there is none. @throws Error when the expression or the time zone is invalid */
 export function nextTime(expression: string, timezone: string, wall: number): number | null {
   const zone = TimeZone.named(timezone);
-  // A date such as 2030-01-01T08:00 needs no search.
-  if (expression.indexOf(':') > 0) {
-    const once = new Cron(expression, { timezone: timezone.toLowerCase() || 'UTC', paused: true });
-    return once.nextRun(new Date(wall))?.getTime() ?? null;
+  if (isSingleDate(expression)) {
+    const place =
+      zone.fixed_ms === undefined ? { timezone: timezone.toLowerCase() } : { utcOffset: zone.fixed_ms / 60_000 };
+    return new Cron(expression, { ...place, paused: true }).nextRun(new Date(wall))?.getTime() ?? null;
   }
-  const pattern = new CronPattern(expression);
-  keepDistinctYears(pattern, new Date(wall).getUTCFullYear());
+  const pattern = patternToSearch(expression, new Date(wall).getUTCFullYear());
   return search(pattern, zone, (Math.floor(wall / SECOND_MS) + 1) * SECOND_MS);
-}
-
-/** Why this expression never has a next time, or undefined when it has one. */
-export function whyNever(expression: string, timezone: string, wall: number): string | undefined {
-  try {
-    return nextTime(expression, timezone, wall) === null ? `${expression} names no time that will come` : undefined;
-  } catch (error) {
-    return (error as Error).message.split('Original error: ').at(-1);
-  }
-}
-
-/**
- * There are only 14 calendars: a year begins on one of seven weekdays, and is a leap year or not. If a pattern does not
- * match in a year, it does not match in a later year with the same calendar, so such years are removed from it.
- */
-function keepDistinctYears(pattern: CronPattern, present: number): void {
-  const calendars = new Set<number>();
-  // The years around the present one are searched in part only, so they stand for no other year.
-  let year = present + 2;
-  for (; year < pattern.year.length && calendars.size < 14; year++) {
-    if (pattern.year[year] === 0) continue;
-    const first = Date.UTC(year, 0, 1) / DAY_MS;
-    const calendar = 7 * (Date.UTC(year + 1, 0, 1) / DAY_MS - first) + (first % 7);
-    if (calendars.has(calendar)) pattern.year[year] = 0;
-    calendars.add(calendar);
-  }
-  pattern.year.fill(0, year);
-  pattern.starYear = false;
 }
 
 /**

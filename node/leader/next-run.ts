@@ -1,0 +1,79 @@
+/** Decides the next run of a cron schedule from its last run and the wall clock, which may have been corrected since. */
+import { whyMisread, whyUnreadable } from '../../protocol/cron/dialect.js';
+import { nextTime } from '../../protocol/cron/search.js';
+import type { Unplanned } from '../services/machine.js';
+import type { CronState } from '../services/queues/schedules.js';
+
+/** If the clock is at most this far behind the last run, no run is repeated, ms. Clocks can differ by this much. */
+const SMALL_CORRECTION_MS = 60_000;
+/** If the clock is further behind the last run than this, it was wrong then, and that run does not count, ms. */
+const LARGE_CORRECTION_MS = 3 * 3_600_000;
+/** Somewhat more than the schedules of one shard. An entry takes about 200 bytes. */
+const CACHED_MAX = 16_384;
+
+/** The result of planning: see `CronState`. */
+export interface NextRun extends Pick<CronState, 'next' | 'problem'> {
+  /** True if this node cannot compute the times, for example because its time zone data is too old. */
+  readonly isBlocked: boolean;
+}
+
+/** The last search for an expression and a time zone. Schedules that are due together usually share it. */
+interface Search {
+  readonly misread: string;
+  after: number;
+  next: number;
+}
+
+const searches = new Map<string, Search>();
+
+/** The plan for a schedule that is new or has just run. The next run can be overdue. */
+export function planRun({ cron, timezone, last }: Unplanned, wall: number): NextRun {
+  try {
+    const search = searchOf(cron, timezone);
+    const timeAfter = (after: number) => {
+      if (after < search.after || after >= search.next) {
+        search.next = nextTime(cron, timezone, after) ?? 0;
+        search.after = after;
+      }
+      return search.next;
+    };
+    return { next: chooseRun(timeAfter, last, wall), problem: search.misread, isBlocked: false };
+  } catch (error) {
+    const problem = `the schedule is suspended until a leader can compute its times: ${whyUnreadable(cron, error)}`;
+    return { next: 0, problem, isBlocked: true };
+  }
+}
+
+/** The plan that must replace the present one after a leader change or a clock correction; undefined if none. */
+export function reviewRun(state: CronState, wall: number): NextRun | undefined {
+  const { next, problem, isByDate } = state;
+  // The last run of a plan by date is unknown, and a slow clock must not repeat it.
+  const plan = planRun(state, isByDate && next !== 0 ? wall + SMALL_CORRECTION_MS : wall);
+  const isKept = next !== 0 && (plan.isBlocked || next <= wall || (isByDate && (plan.next === 0 || next <= plan.next)));
+  if (isKept) return isByDate ? { next, problem: plan.isBlocked ? '' : plan.problem, isBlocked: false } : undefined;
+  if (isByDate) return planRun(state, wall);
+  return plan.next === next && plan.problem === problem ? undefined : plan;
+}
+
+/** `timeAfter` returns the first matching time after its argument, or 0. */
+function chooseRun(timeAfter: (after: number) => number, last: number, wall: number): number {
+  const setBack = last - wall;
+  if (last === 0 || setBack > LARGE_CORRECTION_MS) return timeAfter(wall);
+  if (setBack <= SMALL_CORRECTION_MS) return timeAfter(last);
+  // A nightly job must not run twice, but a frequent one must not pause for hours: only a single repeat is left out.
+  const first = timeAfter(wall);
+  if (first === 0 || first > last) return first;
+  const second = timeAfter(first);
+  return second === 0 || second > last ? second : first;
+}
+
+function searchOf(cron: string, timezone: string): Search {
+  const key = `${timezone.length} ${timezone}${cron}`;
+  let search = searches.get(key);
+  if (search === undefined) {
+    search = { misread: whyMisread(cron, timezone) ?? '', after: 0, next: 0 };
+    if (searches.size === CACHED_MAX) searches.clear();
+    searches.set(key, search);
+  }
+  return search;
+}

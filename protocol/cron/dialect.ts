@@ -1,0 +1,173 @@
+/**
+ * Recognizes cron expressions and time zones that come from another dialect. Stored schedules keep their meaning, so an
+ * expression that Concord would misread is rejected, never reinterpreted. Each reason names the equivalent, if any.
+ */
+import type { CronPattern } from 'croner';
+import { isSingleDate, parsePattern } from './pattern.js';
+import { nextTime } from './search.js';
+import { UnknownTimeZone } from './time-zone.js';
+
+const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
+const MONTHS = ['JAN', 'FEB', 'MAR', 'APR', 'MAY', 'JUN', 'JUL', 'AUG', 'SEP', 'OCT', 'NOV', 'DEC'];
+/** Second to weekday. `names` begins at `min`. */
+const FIELDS: readonly { readonly min: number; readonly max: number; readonly names?: readonly string[] }[] = [
+  { min: 0, max: 59 },
+  { min: 0, max: 59 },
+  { min: 0, max: 23 },
+  { min: 1, max: 31 },
+  { min: 1, max: 12, names: MONTHS },
+  { min: 0, max: 6, names: WEEKDAYS },
+];
+const DAY = 3;
+const WEEKDAY = 5;
+const SYNTAX = 'the fields are `[second] minute hour day month weekday [year]`, and a year requires the second';
+const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** Abbreviations that Intl accepts, but resolves to a zone that many users do not mean: [that zone, alternatives]. */
+const AMBIGUOUS_ZONES: ReadonlyMap<string, readonly [string, string]> = new Map([
+  ['ACT', ['Australia/Darwin', 'America/Rio_Branco or Australia/Sydney']],
+  ['ART', ['Africa/Cairo', 'America/Argentina/Buenos_Aires']],
+  ['AST', ['America/Anchorage', 'America/Halifax or Asia/Riyadh']],
+  ['BST', ['Asia/Dhaka', 'Europe/London']],
+  ['CST', ['America/Chicago', 'Asia/Shanghai']],
+  ['ECT', ['Europe/Paris', 'America/Guayaquil']],
+  ['EST', ['America/Panama', 'America/New_York']],
+  ['IST', ['Asia/Kolkata', 'Europe/Dublin or Asia/Jerusalem']],
+  ['MST', ['America/Phoenix', 'America/Denver']],
+  ['NST', ['Pacific/Auckland', 'America/St_Johns']],
+  ['SST', ['Pacific/Guadalcanal', 'Pacific/Pago_Pago or Asia/Singapore']],
+]);
+
+/** Why a new schedule cannot have this expression and time zone at `wall`, ms since 1970; undefined if it can. */
+export function whyRejected(expression: string, timezone: string, wall: number): string | undefined {
+  const misread = whyMisread(expression, timezone);
+  if (misread !== undefined) return misread;
+  try {
+    if (nextTime(expression, timezone, wall) !== null) return undefined;
+    return `cron expression \`${expression}\` matches no future time: check its day, month and year`;
+  } catch (error) {
+    return whyUnreadable(expression, error);
+  }
+}
+
+/** Why a schedule may run at other times than its author meant; undefined if it is unambiguous. */
+export function whyMisread(expression: string, timezone: string): string | undefined {
+  const [resolved, others] = AMBIGUOUS_ZONES.get(timezone.toUpperCase()) ?? [];
+  if (resolved !== undefined)
+    return `time zone ${timezone} is ambiguous and resolves to ${resolved}: use that name, or another such as ${others}`;
+  const reason = misreadingOf(fieldsOf(expression));
+  return reason && `cron expression \`${expression}\` ${reason}`;
+}
+
+/** Explains an exception of `nextTime`. */
+export function whyUnreadable(expression: string, error: unknown): string {
+  const { message } = error as Error;
+  if (error instanceof UnknownTimeZone) return message;
+  const detail = message.replace(/^.*Original error: |^Cron\w+: /s, '').replace(/\.$/, '');
+  return `cron expression \`${expression}\` ${foreignSyntaxOf(expression.trim()) ?? `is invalid (${detail}): ${SYNTAX}`}`;
+}
+
+/** True if release 0.2.0 cannot parse this valid expression. A leader of that release would end the schedule. */
+export function isNewSyntax(expression: string): boolean {
+  return !isSingleDate(expression) && tryPattern(expression, false) === undefined;
+}
+
+function misreadingOf(fields: readonly string[]): string | undefined {
+  // AWS requires a `?` as the day or the weekday. With seconds first, it would be the hour or the month.
+  if (fields.length === 6 && (fields[2] === '?' || fields[4] === '?'))
+    return `has the six fields of AWS (minute to year), but Concord reads six fields as second to weekday: use \`${fromAws(fields)}\``;
+  if (fields.length < 5 || fields.length > 7) return undefined;
+  const first = fields.length === 5 ? 1 : 0;
+  const [day = '', weekday = ''] = [fields[DAY - first], fields[WEEKDAY - first]];
+  if (fields.length > 5 && day === '?' && isQuartzWeekdayDifferent(weekday)) {
+    const [quartz, spring] = [1, 0].map((sunday) => unwrapRanges(fields.with(WEEKDAY, nameWeekdays(weekday, sunday))).join(' '));
+    return `has an ambiguous weekday number: use \`${quartz}\` (Quartz, 1 is Sunday) or \`${spring}\` (Spring, 1 is Monday)`;
+  }
+  const isDayStepped = day.startsWith('*/');
+  if (!isDayStepped && !weekday.startsWith('*/')) return undefined;
+  const pattern = tryPattern(fields.join(' '));
+  if (pattern === undefined || pattern.starDOM || pattern.starDOW || pattern.useAndLogic) return undefined;
+  if (pattern.day.every(Boolean) && pattern.dayOfWeek.every(Boolean) && !/[#L]/i.test(weekday)) return undefined;
+  const both = fields.with(WEEKDAY - first, `+${weekday}`);
+  const either = fields
+    .with(DAY - first, day.replace(/^\*/, '1-31'))
+    .with(WEEKDAY - first, weekday.replace(/^\*/, '0-6'));
+  return `combines a day and a weekday of which one is a step: use \`${both.join(' ')}\` if both must match, as in Vixie cron, or \`${either.join(' ')}\` if either may match`;
+}
+
+/** Advice for an expression that cannot be parsed, if its dialect is recognizable. */
+function foreignSyntaxOf(expression: string): string | undefined {
+  const [, zone, rest] = /^(?:CRON_)?TZ=(\S+)\s+(.*)$/i.exec(expression) ?? [];
+  if (zone !== undefined) return `has a time zone prefix: use \`${rest}\` with the time zone ${zone}`;
+  const [, inner] = /^cron\((.*)\)$/i.exec(expression) ?? [];
+  if (inner !== undefined) {
+    const fields = fieldsOf(inner);
+    return `has the wrapper of AWS: use \`${fields.length === 6 ? fromAws(fields) : inner}\``;
+  }
+  const [, date] = /^at\((.*)\)$/i.exec(expression) ?? [];
+  if (date !== undefined) return `has the wrapper of AWS: use \`${date}\``;
+  if (/^(rate\(|@every\b)/i.test(expression)) {
+    const parts = [...expression.matchAll(/([\d.]+)\s*(ms|[smhd])/g)];
+    const ms = parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 1), 0);
+    return `is an interval: use a schedule with an interval${ms > 0 ? ` of ${ms} ms` : ''} instead of a cron expression`;
+  }
+  if (/^@reboot$/i.test(expression)) return 'names no time: produce the job when your program starts';
+  if (expression.startsWith('@'))
+    return 'is unknown: use @yearly, @annually, @monthly, @weekly, @daily, @midnight or @hourly';
+  if (/(^|[\s,])H(?![a-z])|~/i.test(expression))
+    return 'has a hashed or random value (`H` of Jenkins, `~` of OpenBSD): choose a number, such as `7` or `7/15`';
+  const fields = fieldsOf(expression);
+  if (fields.length === 6 && /^\d{4}/.test(fields[5] ?? ''))
+    return `has a year but no second: use \`0 ${fields.join(' ')}\``;
+  const unwrapped = unwrapRanges(fields).join(' ');
+  return tryPattern(unwrapped) && `has a range that wraps around: use \`${unwrapped}\``;
+}
+
+/** Translates the six fields of AWS, which numbers weekdays like Quartz. */
+function fromAws(fields: readonly string[]): string {
+  const five = fields
+    .slice(0, 5)
+    .map((field, i) => (field === '?' ? '*' : i === 4 ? nameWeekdays(field.replace(/^L$/i, '7'), 1) : field));
+  return unwrapRanges(fields[5] === '*' ? five : ['0', ...five, fields[5] ?? '']).join(' ');
+}
+
+/** True if the field is valid in Quartz, which has no weekday 0, and selects other days there. */
+function isQuartzWeekdayDifferent(weekday: string): boolean {
+  if (/(^|[,-])0|^\+/.test(weekday) || !/(^|[,-])[1-7]/.test(weekday)) return false;
+  const [ours, theirs] = [weekday, nameWeekdays(weekday, 1)].map((field) => tryPattern(`0 0 * * ${field}`)?.dayOfWeek);
+  return ours === undefined || `${ours}` !== `${theirs}`;
+}
+
+/** Replaces weekday numbers by names, but not a step or the number after `#`. `sunday`: the number of Sunday. */
+function nameWeekdays(field: string, sunday: number): string {
+  return field.replace(/(?<![/#\d])[1-7](?!\d)/g, (digit) => WEEKDAYS[(Number(digit) - sunday) % 7] ?? digit);
+}
+
+/** Splits each range such as `22-2` into two. */
+function unwrapRanges(fields: readonly string[]): string[] {
+  return fields.map((field, i) => {
+    const { min, max, names = [] } = FIELDS[fields.length === 5 ? i + 1 : i] ?? { min: 0, max: 0 };
+    const numberOf = (text: string) => (/^\d+$/.test(text) ? Number(text) : min + names.indexOf(text.toUpperCase()));
+    const span = (from: number, to: number) => {
+      const [first, last] = [from, to].map((value) => names[value - min] ?? value);
+      return from === to ? `${first}` : `${first}-${last}`;
+    };
+    return field.replace(/(?<=^|,)(\w+)-(\w+)(?=,|$)/g, (range, first: string, last: string) => {
+      const [from, to] = [numberOf(first), numberOf(last)];
+      return to >= min && from > to && from <= max ? `${span(from, max)},${span(min, to)}` : range;
+    });
+  });
+}
+
+function fieldsOf(expression: string): string[] {
+  // The parentheses of a wrapper are no part of a field.
+  return expression.includes('(') || expression.includes('=') ? [] : expression.trim().split(/\s+/);
+}
+
+function tryPattern(expression: string, sloppyRanges = true): CronPattern | undefined {
+  try {
+    return parsePattern(expression, sloppyRanges);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,119 @@
+/** The cron dialect, and daylight-saving changes. */
+import { expect } from 'chai';
+import { isNewSyntax, whyRejected } from '../../protocol/cron/dialect.js';
+import { cronRuns } from '../../tui/words/next-runs.js';
+
+/** A Monday. */
+const NOW = Date.parse('2027-01-04T20:00:00Z');
+
+describe('the cron dialect', () => {
+  const accepted = [
+    ['0/15 * * * *', '01-04T20:15 01-04T20:30 01-04T20:45'],
+    ['0 5/20 * 1/1 * ? *', '01-04T20:05 01-04T20:25 01-04T20:45'],
+    ['@weekly', '01-10T00:00 01-17T00:00 01-24T00:00'],
+    ['0 0 * * 7', '01-10T00:00 01-17T00:00 01-24T00:00'],
+    ['0 0 * * FRI-SUN', '01-08T00:00 01-09T00:00 01-10T00:00'],
+    ['0 0 12 * 1', '01-11T00:00 01-12T00:00 01-18T00:00'],
+    ['0 0 */2 * +1', '01-11T00:00 01-25T00:00 02-01T00:00'],
+    ['0 0 */2 * *', '01-05T00:00 01-07T00:00 01-09T00:00'],
+    ['0 12 ? * 2', '01-05T12:00 01-12T12:00 01-19T12:00'],
+    ['0 0 12 ? * MON#2', '01-11T12:00 02-08T12:00 03-08T12:00'],
+    ['0 0 12 ? * FRIL', '01-29T12:00 02-26T12:00 03-26T12:00'],
+    ['0 0 12 ? * 0', '01-10T12:00 01-17T12:00 01-24T12:00'],
+    ['0 0 12 ? * 1-7', '01-05T12:00 01-06T12:00 01-07T12:00'],
+    ['0 0 12 L * ?', '01-31T12:00 02-28T12:00 03-31T12:00'],
+    ['0 0 12 LW * ? 2027', '01-29T12:00 02-26T12:00 03-31T12:00'],
+    ['0 0 12 6W * ?', '01-06T12:00 02-05T12:00 03-05T12:00'],
+    ['2027-03-01T08:00', '03-01T08:00'],
+  ] as const;
+  for (const [cron, runs] of accepted)
+    it(`runs \`${cron}\` at ${runs}`, () => {
+      expect(whyRejected(cron, '', NOW)).to.equal(undefined);
+      expect(cronRuns(cron, '', NOW)).to.deep.equal(runs.split(' ').map((run) => `2027-${run}:00Z`));
+    });
+
+  const translated = [
+    ['0 12 * * ? *', '0 12 * * *'],
+    ['0 12 ? * 2-6 *', '0 12 * * MON-FRI'],
+    ['0/15 8-17 ? * 6#3 2028', '0 0/15 8-17 * * FRI#3 2028'],
+    ['cron(0 12 ? * 1 *)', '0 12 * * SUN'],
+    ['0 12 * * * 2028', '0 0 12 * * * 2028'],
+    ['0 0 12 ? * 2', '0 0 12 ? * MON', '0 0 12 ? * TUE'],
+    ['0 0 12 ? * 6L 2028', '0 0 12 ? * FRIL 2028', '0 0 12 ? * SATL 2028'],
+    ['0 0 12 ? * 6-2', '0 0 12 ? * FRI-SAT,SUN-MON', '0 0 12 ? * SAT,SUN-TUE'],
+    ['0 0 */2 * 1', '0 0 */2 * +1', '0 0 1-31/2 * 1'],
+    ['0 0 1-7 * */7', '0 0 1-7 * +*/7', '0 0 1-7 * 0-6/7'],
+    ['CRON_TZ=Europe/Berlin 0 3 * * *', '0 3 * * *'],
+    ['TZ=+02:00 0 3 * * *', '0 3 * * *'],
+    ['0 22-2 * NOV-FEB *', '0 22-23,0-2 * NOV-DEC,JAN-FEB *'],
+    ['at(2030-01-01T08:00:00)', '2030-01-01T08:00:00'],
+  ] as const;
+  for (const [cron, ...equivalents] of translated)
+    it(`rejects \`${cron}\`, and names an equivalent that it accepts`, () => {
+      for (const equivalent of equivalents) {
+        expect(whyRejected(cron, '', NOW)).to.contain(` \`${equivalent}\``);
+        expect(whyRejected(equivalent, '', NOW)).to.equal(undefined);
+      }
+    });
+
+  const rejected = [
+    ['rate(5 minutes)', 'interval of 300000 ms'],
+    ['@every 1h30m', 'interval of 5400000 ms'],
+    ['@reboot', 'when your program starts'],
+    ['@minutely', '@hourly'],
+    ['H(0-29)/10 * * * *', 'Jenkins'],
+    ['0 0 30 2 *', 'no future time'],
+    ['0 0 0 1 1 * 2020', 'no future time'],
+    ['0 0 12 L-3 * ?', 'L-3'],
+    ['every day', 'minute hour day month weekday'],
+  ] as const;
+  for (const [cron, reason] of rejected)
+    it(`rejects \`${cron}\` with the reason`, () => expect(whyRejected(cron, '', NOW)).to.contain(reason));
+
+  it('tells which expressions release 0.2.0 cannot parse', () => {
+    expect(['0/15 * * * *', '*/15 * * * *', '2030-01-01T08:00'].map(isNewSyntax)).to.deep.equal([true, false, false]);
+  });
+});
+
+describe('the time zone of a schedule', () => {
+  it('is rejected if it is an ambiguous abbreviation or unknown', () => {
+    expect(whyRejected('0 3 * * *', 'bst', NOW)).to.contain('Asia/Dhaka').and.to.contain('Europe/London');
+    for (const zone of ['IST', 'CST', 'EST', 'MST', 'AST']) expect(whyRejected('@daily', zone, NOW)).to.contain('ambig');
+    for (const zone of ['Mars/Base', 'UTC+2']) expect(whyRejected('@daily', zone, NOW)).to.contain(`${zone} is unknown`);
+  });
+
+  it('can be an offset, and has the sign of POSIX in `Etc/GMT+2`', () => {
+    const zones = { '+02:00': '+02:00', '-0530': '-05:30', 'Etc/GMT+2': '-02:00', CET: '+02:00', UTC: 'Z' };
+    for (const [zone, offset] of Object.entries(zones))
+      for (const cron of ['0 3 1 7 *', '2027-07-01T03:00']) {
+        expect(whyRejected(cron, zone, NOW)).to.equal(undefined);
+        expect(cronRuns(cron, zone, NOW)[0]).to.equal(`2027-07-01T03:00:00${offset}`);
+      }
+  });
+});
+
+describe('a cron schedule at a daylight-saving change', () => {
+  const runs = (cron: string, after: string) =>
+    cronRuns(cron, 'Europe/Berlin', Date.parse(after))
+      .map((run) => run.slice(8, 16) + run.slice(19, 22))
+      .join(' ');
+  const [SPRING, AUTUMN] = ['2027-03-28T01:15+01:00', '2027-10-31T01:45+02:00'];
+
+  it('runs a single time of day at the change if that time is skipped', () => {
+    expect(runs('30 2 * * *', SPRING)).to.equal('28T03:00+02 29T02:30+02 30T02:30+02');
+  });
+
+  it('runs a single time of day only at its first occurrence if that time repeats', () => {
+    expect(runs('30 2 * * *', AUTUMN)).to.equal('31T02:30+02 01T02:30+01 02T02:30+01');
+  });
+
+  it('leaves out the skipped hour if it has several times of day', () => {
+    expect(runs('30 * * * *', SPRING)).to.equal('28T01:30+01 28T03:30+02 28T04:30+02');
+    expect(runs('30 2,14 * * *', SPRING)).to.equal('28T14:30+02 29T02:30+02 29T14:30+02');
+  });
+
+  it('runs in both repeated hours if it has several times of day', () => {
+    expect(runs('30 * * * *', AUTUMN)).to.equal('31T02:30+02 31T02:30+01 31T03:30+01');
+    expect(runs('30 2,14 * * *', AUTUMN)).to.equal('31T02:30+02 31T02:30+01 31T14:30+01');
+  });
+});

@@ -1,0 +1,284 @@
+/** Schedules under the rules of release 0.3.0: late runs, corrected clocks, and leaders that lack a time zone. */
+import { expect } from 'chai';
+import { Planner } from '../../node/leader/planner.js';
+import { whyBadCron } from '../../node/requests/cron-check.js';
+import { dateEntry, planEntry } from '../../node/services/entry.js';
+import { Queues } from '../../node/services/queues/queues.js';
+import { encode } from '../../protocol/codec.js';
+import { TimeZone, UnknownTimeZone } from '../../protocol/cron/time-zone.js';
+import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
+import { P, shard } from './work-shard.js';
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+const MIDNIGHT = Date.parse('2027-01-05T00:00:00Z');
+const NIGHTLY = '0 3 * * *';
+
+/** A shard and its leader, whose clocks show `start` ms after MIDNIGHT. */
+function led(start: number, version = 4) {
+  const { replica, ask } = shard({}, true);
+  const { machine } = replica;
+  const proposals: Buffer[] = [];
+  const problems: string[] = [];
+  const leader = {
+    raft: { settled: true, term: 1, id: 's0' },
+    get applied() {
+      return replica.index;
+    },
+    wall: MIDNIGHT + start,
+    time: 0,
+    stopped: null,
+    machine,
+    outdated: () => (version < 4 ? 'n3' : ''),
+    propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
+      proposals.push(Buffer.concat([Buffer.of(kind), payload])),
+  };
+  const planner = new Planner(leader as never, ({ problem }) => problems.push(problem));
+  const apply = (entry: Buffer) =>
+    machine.applyEntry(entry, { index: ++replica.index, term: 1, time: replica.time, version });
+  /** Runs the leader until nothing is due or unplanned. */
+  const settle = () => {
+    for (let turn = 0; turn < 30; turn++) {
+      planner.turn(replica.time + turn);
+      for (const entry of proposals.splice(0)) apply(entry);
+      if (machine.deadline(replica.time, leader.wall) <= replica.time) apply(dateEntry(leader.wall, false));
+    }
+  };
+  const move = (counted: number, wall: number, isSet: boolean) => {
+    replica.time += counted;
+    leader.wall += wall;
+    apply(dateEntry(leader.wall, isSet));
+    settle();
+  };
+  const argumentOf = (when: string | number, timezone = '', skips = false, name = 's'): ArgumentOf<'queue.schedule'> =>
+    typeof when === 'string' ? [name, encode(0), 4, when, timezone, 0, skips] : [name, encode(0), 4, '', '', when, skips];
+  const listed = () => (replica.look('queue.schedules', ['', 1], 'jobs') as ResultOf<'queue.schedules'>)[0];
+  move(0, 0, false);
+  return {
+    replica,
+    ask,
+    apply,
+    problems,
+    store: (...given: Parameters<typeof argumentOf>) => ask(P, 'queue.schedule', argumentOf(...given)),
+    set(...given: Parameters<typeof argumentOf>) {
+      ask(P, 'queue.schedule', argumentOf(...given));
+      settle();
+    },
+    check: (...given: Parameters<typeof argumentOf>) => whyBadCron(leader as never, 'jobs', argumentOf(...given)),
+    pass: (ms: number) => move(ms, ms, false),
+    /** Sets the clocks forward, or back if `ms` is negative. */
+    jump: (ms: number) => move(0, ms, true),
+    elect(newVersion = version) {
+      version = newVersion;
+      leader.raft.term++;
+      move(0, 0, false);
+    },
+    jobs: () => replica.look('queue.size', [], 'jobs'),
+    next: () => listed()?.[7],
+    problem: () => listed()?.[8],
+  };
+}
+
+describe('late runs of a schedule', () => {
+  for (const when of ['* * * * * *', 1000]) {
+    it(`are each produced after a delay of up to 5 s (${when})`, () => {
+      const { set, pass, jobs, next } = led(0);
+      set(when);
+      pass(4200);
+      expect([jobs(), next()]).to.deep.equal([4, 800]);
+    });
+
+    it(`are replaced by one run after a longer delay, or before the rules switch (${when})`, () => {
+      for (const [version, delay] of [
+        [4, 30_200],
+        [3, 4200],
+      ] as const) {
+        const { set, pass, jobs, next } = led(0, version);
+        set(when);
+        pass(delay);
+        expect([jobs(), next()]).to.deep.equal([1, 800]);
+      }
+    });
+  }
+
+  it('are replaced by one run if the interval is shorter than a second', () => {
+    const { set, pass, jobs } = led(0);
+    set(10);
+    pass(1000);
+    expect(jobs()).to.equal(1);
+  });
+
+  it('are not lost if the cluster stops between a run and its next plan', () => {
+    const { set, apply, pass, jobs } = led(2 * HOUR);
+    set(NIGHTLY);
+    apply(dateEntry(MIDNIGHT + 3 * HOUR, false));
+    pass(DAY + 2 * HOUR);
+    expect(jobs()).to.equal(2);
+  });
+});
+
+describe('a cron schedule whose clocks are set', () => {
+  it('runs at its time of day after a jump forward, while an interval keeps its pace', () => {
+    const { set, jump, pass, jobs } = led(-4 * HOUR);
+    set(NIGHTLY);
+    set(HOUR, '', false, 'interval');
+    jump(7 * HOUR - 1000);
+    expect(jobs()).to.equal(0);
+    pass(1000);
+    expect(jobs()).to.equal(1);
+  });
+
+  it('runs once for all times that a jump passes, or skips them if they are over a minute late', () => {
+    for (const [skips, late, expected] of [
+      [false, 10 * DAY, 1],
+      [true, MINUTE + 1, 0],
+      [true, MINUTE, 1],
+    ] as const) {
+      const { set, jump, jobs, next } = led(0);
+      set(NIGHTLY, '', skips);
+      jump(3 * HOUR + late);
+      expect([jobs(), next()]).to.deep.equal([expected, DAY - (late % DAY)]);
+    }
+  });
+
+  it('is not early after a jump back', () => {
+    for (const back of [30_000, HOUR]) {
+      const { set, jump, pass, jobs } = led(3 * HOUR - 1000);
+      set(NIGHTLY);
+      jump(-back);
+      pass(back + 999);
+      expect(jobs()).to.equal(0);
+      pass(1);
+      expect(jobs()).to.equal(1);
+    }
+  });
+
+  it('runs at a time that comes again after a jump back, if it has not run then', () => {
+    const { set, jump, next } = led(4 * HOUR);
+    set(NIGHTLY);
+    jump(-2 * HOUR);
+    expect(next()).to.equal(HOUR);
+  });
+
+  for (const [what, cron, back, expected] of [
+    ['repeats no run after a jump back of up to a minute', '* * * * * *', MINUTE, MINUTE + 1000],
+    ['does not repeat a nightly run after a jump back of up to 3 hours', NIGHTLY, 3 * HOUR, DAY + 3 * HOUR],
+    ['does not repeat an hourly run after a jump back of minutes', '@hourly', 5 * MINUTE, HOUR + 5 * MINUTE],
+    ['does not pause for an hour if it is frequent', '* * * * *', HOUR, MINUTE],
+    ['runs again after a jump back of more than 3 hours', NIGHTLY, 7 * HOUR, 7 * HOUR],
+    ['is not silenced by a clock that was years ahead', NIGHTLY, 1000 * DAY + HOUR, HOUR],
+  ] as const)
+    it(what, () => {
+      const { set, jump, pass, elect, jobs, next } = led(3 * HOUR - 1000);
+      set(cron);
+      pass(1000);
+      jump(-back);
+      expect([jobs(), next()]).to.deep.equal([1, expected]);
+      pass(expected - 500);
+      elect();
+      expect([jobs(), next()], 'under the next leader').to.deep.equal([1, 500]);
+      pass(500);
+      expect(jobs()).to.equal(2);
+    });
+
+  it('still runs its planned time while the clocks are unknown', () => {
+    const { set, apply, replica, jobs } = led(2 * HOUR);
+    set(NIGHTLY);
+    apply(dateEntry(0, false));
+    expect(replica.machine.deadline()).to.equal(replica.time + HOUR);
+    replica.wait(HOUR);
+    expect(jobs()).to.equal(1);
+  });
+});
+
+describe('a cron schedule of release 0.2.0', () => {
+  it('follows the wall clock after the rules switch', () => {
+    const { set, elect, jump, jobs, next } = led(0, 3);
+    set(NIGHTLY);
+    elect(4);
+    expect(next()).to.equal(3 * HOUR);
+    jump(3 * HOUR);
+    expect(jobs()).to.equal(1);
+  });
+
+  it('is revived if a leader without its time zone has ended it', () => {
+    const { store, apply, replica, elect, next } = led(0, 3);
+    store(NIGHTLY, 'Europe/Berlin');
+    apply(planEntry(MIDNIGHT, [['jobs', 's', replica.index, 0]]));
+    expect(next()).to.equal(null);
+    elect(4);
+    expect(next()).to.equal(2 * HOUR);
+  });
+
+  it('keeps its times if it was misread, shows the problem, and can be set again unchanged', () => {
+    const { set, elect, check, next, problem, problems } = led(0, 3);
+    set('0 12 * * ? *');
+    elect(4);
+    expect(next()).to.equal(12 * MINUTE);
+    expect(problem()).to.contain('AWS').and.to.equal(problems.at(-1));
+    expect(check('0 12 * * ? *')).to.equal(undefined);
+    expect(check('0 13 * * ? *')).to.contain('AWS');
+  });
+
+  it('cannot have `0/15` while a member of that release could become leader', () => {
+    expect(led(0, 3).check('0/15 * * * *')).to.contain('n3');
+    expect(led(0).check('0/15 * * * *')).to.equal(undefined);
+  });
+});
+
+describe('a leader that does not know the time zone of a schedule', () => {
+  const { named } = TimeZone;
+  const forget = () => {
+    TimeZone.named = (name) => {
+      if (name === '') return named(name);
+      throw new UnknownTimeZone(name);
+    };
+  };
+  const learn = () => {
+    TimeZone.named = named;
+  };
+  afterEach(learn);
+
+  for (const [version, zone] of [
+    [3, 'Africa/Accra'],
+    [4, 'Africa/Dakar'],
+  ] as const)
+    it(`produces the planned run, logs the problem once, and leaves the rest to a later leader (rules ${version})`, () => {
+      const { set, elect, pass, jobs, next, problem, problems } = led(0, version);
+      set(NIGHTLY, zone);
+      forget();
+      elect();
+      pass(3 * HOUR);
+      pass(DAY + HOUR);
+      expect([jobs(), next(), problems.length]).to.deep.equal([1, null, 1]);
+      expect(problems[0]).to.contain(`${zone} is unknown`);
+      expect(problem()).to.equal(version === 4 ? problems[0] : undefined);
+      learn();
+      elect();
+      expect([jobs(), next(), problem()]).to.deep.equal([version === 4 ? 2 : 1, 23 * HOUR, undefined]);
+    });
+});
+
+describe('the list of queues', () => {
+  const names = ({ replica }: ReturnType<typeof led>) =>
+    (replica.look('queue.list', ['', '', 10]) as ResultOf<'queue.list'>).map(([name]) => name);
+
+  it('has a queue until its last schedule is removed', () => {
+    const leader = led(0);
+    for (const name of ['a', 'b', 'a']) leader.set(NIGHTLY, '', false, name);
+    leader.ask(P, 'queue.unschedule', ['a']);
+    expect(names(leader)).to.deep.equal(['jobs']);
+    leader.ask(P, 'queue.unschedule', ['b']);
+    expect(names(leader)).to.deep.equal([]);
+    expect(leader.replica.machine.service(Queues)?.schedules.hasPlanned).to.equal(false);
+  });
+
+  it('has a queue whose only setting is `keep_ms`', () => {
+    const leader = led(0);
+    leader.ask(P, 'queue.keep', [HOUR]);
+    expect(names(leader)).to.deep.equal(['jobs']);
+    leader.ask(P, 'queue.keep', [0]);
+    expect(names(leader)).to.deep.equal([]);
+  });
+});

@@ -1,0 +1,61 @@
+/** Previews the next runs of a schedule. The schedule is already set, so a failure only leaves the preview empty. */
+import type { CallOptions, Cluster } from '../../protocol/client/types.js';
+import { nextTime } from '../../protocol/cron/search.js';
+import { TimeZone } from '../../protocol/cron/time-zone.js';
+import { ConcordError } from '../../protocol/errors.js';
+import type { ResultOf } from '../../protocol/operations.js';
+
+const RUNS = 3;
+const PAGE = 1000;
+/** The end of the year 9999, ms since 1970. */
+const LATEST = 253_402_300_799_000;
+
+/** The next runs of a cron expression, in its time zone. Empty if only the cluster knows the zone. */
+export function cronRuns(cron: string, timezone: string, now = Date.now()): string[] {
+  const runs: string[] = [];
+  try {
+    for (let after: number | null = now; runs.length < RUNS; ) {
+      after = nextTime(cron, timezone, after);
+      if (after === null) break;
+      runs.push(formatTime(after, TimeZone.named(timezone).offsetAt(after)));
+    }
+    return runs;
+  } catch {
+    return [];
+  }
+}
+
+/** The next runs of an interval, in UTC. They are read from the cluster, because an unchanged schedule keeps its phase. */
+export async function intervalRuns(
+  cluster: Cluster,
+  options: CallOptions & { readonly queue: string },
+  name: string,
+): Promise<string[]> {
+  try {
+    // A name sorts after its prefixes, so most other schedules are skipped.
+    for (let after = [...name].slice(0, -1).join(''); ; ) {
+      const rows = (await cluster.read('queue.schedules', [after, PAGE], options)).value as ResultOf<'queue.schedules'>;
+      const found = rows.find(([listed]) => listed === name);
+      if (found !== undefined) {
+        const [, , , , , every_ms, , next_ms] = found;
+        if (next_ms === null) return [];
+        const first = Date.now() + next_ms;
+        const runs = Array.from({ length: RUNS }, (_, i) => first + i * every_ms);
+        return runs.filter((run) => run <= LATEST).map((run) => formatTime(run, 0));
+      }
+      const [last] = rows.at(-1) ?? [];
+      if (last === undefined || last === after) return [];
+      after = last;
+    }
+  } catch (error) {
+    if (error instanceof ConcordError) return [];
+    throw error;
+  }
+}
+
+/** ISO 8601 without fractions of a second, such as 2027-01-05T03:00:00+01:00. */
+function formatTime(instant: number, offset_ms: number): string {
+  const local = new Date(instant + offset_ms).toISOString().slice(0, -'.000Z'.length);
+  if (offset_ms === 0) return `${local}Z`;
+  return `${local}${offset_ms < 0 ? '-' : '+'}${new Date(Math.abs(offset_ms)).toISOString().slice(11, 16)}`;
+}
