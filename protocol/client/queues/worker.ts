@@ -2,6 +2,7 @@
 import { Reminder } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { QUEUES } from '../../services/queues.js';
+import { callListener, warnOfError } from '../callbacks.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import { invalid, needFunction, shown, spanOf, termsOf, timeWithWait } from '../session/arguments.js';
@@ -10,11 +11,11 @@ import type { Receipt } from '../session/types.js';
 import { Acks } from './acks.js';
 import { countOf } from './arguments.js';
 import type { Given, Source } from './message.js';
+import { RemovalPoller } from './removals.js';
 import { TaskInHand, visibilityFor } from './task.js';
 import { termination } from './termination.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
 
-const { emitWarning } = process;
 // Tests of a program may replace the global.
 const { queueMicrotask } = globalThis;
 
@@ -50,6 +51,7 @@ export class Worker<Job> {
   /** Aborted when the worker is to take no more messages. */
   readonly #stop = new AbortController();
   readonly #backoff: Backoff;
+  readonly #removals: RemovalPoller<Job>;
   readonly #again = new Reminder(() => this.#look());
   readonly #late = new Reminder(() => this.#giveBack());
   /** Why the cluster refuses for good to give messages. */
@@ -79,6 +81,7 @@ export class Worker<Job> {
     this.#hearsSignals = options.signals ?? true;
     this.#onProgress = options.onProgress ?? undefined;
     this.#onFailure = options.onFailure ?? ((failure) => warn(source.place.name, failure));
+    this.#removals = new RemovalPoller(source, this.#running);
     this.#backoff = new Backoff(source.connection.random, PAUSE_MS.first, PAUSE_MS.last);
     const { signal } = termsOf(options.signal === undefined ? {} : { signal: options.signal }, 1);
     this.#forget.push(onAbort(signal, () => this.stop()));
@@ -172,6 +175,7 @@ export class Worker<Job> {
         // Many handlers end at once, and their messages need not be extended.
         alarms.defer(() => {
           for (const task of tasks) task.keep();
+          this.#removals.watch();
         });
       }
     } catch (error) {
@@ -214,13 +218,14 @@ export class Worker<Job> {
     this.#lookSoon();
   }
 
-  /** Acknowledges a message with what its handler has returned, if the queue keeps that and it can be carried. */
+  /** Acknowledges a message with its handler's result, if the queue keeps results. */
   async #keep(task: TaskInHand<Job>, result: unknown): Promise<void> {
     if (!(await this.#source.keeping.isOn())) return;
     try {
-      await task.ack({ result, timeout_ms: PATIENCE_MS });
+      await task.finishWith(result, { timeout_ms: PATIENCE_MS });
     } catch (error) {
-      if (task.ended !== 'lost') this.#tell({ error, task });
+      if (task.ended === 'done') this.#tell({ error, task, completed: true });
+      else if (task.ended !== 'lost') this.#tell({ error, task });
     }
   }
 
@@ -251,9 +256,11 @@ export class Worker<Job> {
   }
 
   #leave(task: TaskInHand<Job>): void {
+    // If the job was removed, its message group waits until the cluster learns that the handler has ended.
+    if (task.ended === 'lost' && !task.isDecided) task.nack({ release: true }).catch(() => undefined);
     task.letGo();
     this.#tasks.delete(task);
-    if (this.#onProgress !== undefined) this.#call(this.#onProgress, this.#progress);
+    if (this.#onProgress !== undefined) this.#call('onProgress', this.#onProgress, this.#progress);
     this.#lookSoon();
   }
 
@@ -280,6 +287,7 @@ export class Worker<Job> {
   }
 
   #end(): void {
+    this.#removals.stop();
     this.#source.connection.alarms.clear(this.#late);
     this.#source.connection.alarms.clear(this.#again);
     this.#ignore();
@@ -292,12 +300,12 @@ export class Worker<Job> {
   }
 
   #tell(failure: WorkFailure<Job>): void {
-    this.#call(this.#onFailure, failure);
+    this.#call('onFailure', this.#onFailure, failure);
   }
 
   /** Listeners run the program's own code, so call them later. */
-  #call<T>(listener: (news: T) => void, news: T): void {
-    queueMicrotask(() => listener(news));
+  #call<T>(name: string, listener: (news: T) => void, news: T): void {
+    queueMicrotask(() => callListener(`queue ${this.#source.place.name}: ${name}`, listener, news));
   }
 }
 
@@ -306,14 +314,15 @@ function noMoreTime(): ConcordError {
 }
 
 /** For programs without `onFailure`: otherwise nobody would see a job that always fails. */
-function warn(queue: string, { error, task, outcome }: WorkFailure): void {
+function warn(queue: string, { error, task, outcome, completed }: WorkFailure): void {
   const what = task === undefined ? 'no message could be taken' : `message ${task.id} failed`;
-  const why = error instanceof ConcordError ? `${error.message}. ${error.hint}` : String(error);
-  emitWarning(`queue ${queue}: ${what}, ${nextOf(queue, task, outcome)}: ${why}`, { type: 'ConcordWarning' });
+  if (completed) warnOfError(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
+  else warnOfError(`queue ${queue}: ${what}, ${nextOf(queue, task, outcome)}`, error);
 }
 
 function nextOf(queue: string, task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {
   if (outcome?.state === 'dead') return `it is among the dead now: concord dead ${queue}`;
   if (outcome !== undefined) return `it comes again in ${Math.ceil(outcome.again_ms / 1000)} s`;
+  if (task instanceof TaskInHand && task.isRemoved) return 'it was removed and is not retried';
   return task instanceof TaskInHand && task.ended === 'done' ? 'it was acknowledged before' : 'it is tried again';
 }
