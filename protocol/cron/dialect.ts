@@ -80,7 +80,9 @@ function misreadingOf(fields: readonly string[]): string | undefined {
   const first = fields.length === 5 ? 1 : 0;
   const [day = '', weekday = ''] = [fields[DAY - first], fields[WEEKDAY - first]];
   if (fields.length > 5 && day === '?' && isQuartzWeekdayDifferent(weekday)) {
-    const [quartz, spring] = [1, 0].map((sunday) => unwrapRanges(fields.with(WEEKDAY, nameWeekdays(weekday, sunday))).join(' '));
+    const [quartz, spring] = [1, 0].map((sunday) =>
+      unwrapRanges(fields.with(WEEKDAY, nameWeekdays(weekday, sunday))).join(' '),
+    );
     return `has an ambiguous weekday number: use \`${quartz}\` (Quartz, 1 is Sunday) or \`${spring}\` (Spring, 1 is Monday)`;
   }
   const isDayStepped = day.startsWith('*/');

@@ -8,6 +8,7 @@ import type { SimulatedCluster } from './cluster.js';
 import { replayAnswers } from './features/answers.js';
 import { CronRuns } from './features/schedule-runs.js';
 import { Dice } from './swarm.js';
+import { seededRandom } from './time.js';
 import { failure, led, running } from './words.js';
 
 const HOUR_MS = 3_600_000;
@@ -114,12 +115,12 @@ describe('cron schedules in a simulated cluster', () => {
   for (let seed = 1; seed <= 12; seed++)
     it(`loses and repeats no run while clocks jump and nodes are killed (seed ${seed}) @long`, async () => {
       await begin(seed);
-      const dice = new Dice(seed);
+      const dice = new Dice(seededRandom(seed));
       await scheduleMany(30, (i) => `*/${[1, 5, 20][i % 3]} * * * * *`);
       for (let step = 0; step < 12; step++) {
         const jump = dice.one([-1, 1]) * dice.one([300, 3000, 40_000, 100_000, HOUR_MS, 400 * DAY_MS]);
         if (dice.happens(0.7)) setClocks(cluster.machine('n1').wrong_ms + jump);
-        const victim = dice.one(cluster.ids);
+        const victim = dice.one(['n1', 'n2', 'n3']);
         await cluster.pass(dice.between(0, SETTLE_MS));
         if (dice.happens(0.5)) cluster.kill(victim);
         await cluster.pass(dice.between(0, SETTLE_MS));

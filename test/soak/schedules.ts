@@ -92,8 +92,9 @@ export async function runSchedules(plan: SchedulesPlan, tell: (line: string) => 
 /** Takes all jobs in the order in which they were produced. */
 async function* bodiesIn(jobs: Queue<number>): AsyncGenerator<number> {
   for (;;) {
-    const messages = await jobs.consume({ n: 1000, auto_ack: true });
+    const messages = await jobs.consume({ n: 1000 });
     if (messages.length === 0) return;
+    await Promise.all(messages.map((message) => message.ack()));
     for (const { body } of messages) yield body;
   }
 }
@@ -101,7 +102,9 @@ async function* bodiesIn(jobs: Queue<number>): AsyncGenerator<number> {
 /** The lateness includes the time until a read saw the job. */
 function lateness(when: string, late_ms: number[], max: number): Finding {
   late_ms.sort((a, b) => a - b);
-  const [least = 0, p50, p99, most = 0] = [0, 0.5, 0.99, 1].map((share) => late_ms[Math.floor(share * (late_ms.length - 1))]);
+  const [least = 0, p50, p99, most = 0] = [0, 0.5, 0.99, 1].map(
+    (share) => late_ms[Math.floor(share * (late_ms.length - 1))],
+  );
   return {
     asked: `jobs ${when} are not early, and at most ${max} ms late`,
     found: `min ${least} ms, p50 ${p50} ms, p99 ${p99} ms, max ${most} ms`,

@@ -77,9 +77,13 @@ describe('the cron dialect', () => {
 
 describe('the time zone of a schedule', () => {
   it('is rejected if it is an ambiguous abbreviation or unknown', () => {
-    expect(whyRejected('0 3 * * *', 'bst', NOW)).to.contain('Asia/Dhaka').and.to.contain('Europe/London');
-    for (const zone of ['IST', 'CST', 'EST', 'MST', 'AST']) expect(whyRejected('@daily', zone, NOW)).to.contain('ambig');
-    for (const zone of ['Mars/Base', 'UTC+2']) expect(whyRejected('@daily', zone, NOW)).to.contain(`${zone} is unknown`);
+    expect(whyRejected('0 3 * * *', 'bst', NOW))
+      .to.contain('Asia/Dhaka')
+      .and.to.contain('Europe/London');
+    for (const zone of ['IST', 'CST', 'EST', 'MST', 'AST'])
+      expect(whyRejected('@daily', zone, NOW)).to.contain('ambig');
+    for (const zone of ['Mars/Base', 'UTC+2'])
+      expect(whyRejected('@daily', zone, NOW)).to.contain(`${zone} is unknown`);
   });
 
   it('can be an offset, and has the sign of POSIX in `Etc/GMT+2`', () => {

@@ -52,7 +52,9 @@ function led(start: number, version = 4) {
     settle();
   };
   const argumentOf = (when: string | number, timezone = '', skips = false, name = 's'): ArgumentOf<'queue.schedule'> =>
-    typeof when === 'string' ? [name, encode(0), 4, when, timezone, 0, skips] : [name, encode(0), 4, '', '', when, skips];
+    typeof when === 'string'
+      ? [name, encode(0), 4, when, timezone, 0, skips]
+      : [name, encode(0), 4, '', '', when, skips];
   const listed = () => (replica.look('queue.schedules', ['', 1], 'jobs') as ResultOf<'queue.schedules'>)[0];
   move(0, 0, false);
   return {

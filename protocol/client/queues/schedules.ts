@@ -1,9 +1,10 @@
 /** Schedules of a queue: what is to be produced at certain times, one for each name. The cluster keeps them and needs no program for them. */
 import { bodyValue } from '../../body-value.js';
-import { encode } from '../../codec.js';
+
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
+import { encodeValue } from '../../user-value.js';
 import { invalid, nameOf, optionsOf, shown, spanOf } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
@@ -34,7 +35,7 @@ export async function schedule(
   await connection.runAt(
     place,
     'queue.schedule',
-    [nameOf('a schedule', name), encode(body), priorityOf(priority), when, zone, every, missed === 'skip'],
+    [nameOf('a schedule', name), encodeValue(body), priorityOf(priority), when, zone, every, missed === 'skip'],
     options,
     () => {},
   );
