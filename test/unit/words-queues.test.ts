@@ -204,6 +204,29 @@ describe('the words of work queues', () => {
     });
   });
 
+  it('schedule returns the next three runs of an interval, in its stored phase', async () => {
+    const pulse = ['pulse', encode(1), 4, '', '', 3_600_000, false, 600_000];
+    const cluster = new FakeCluster({ 'queue.schedule': true, 'queue.schedules': [pulse] });
+    const { next } = (await result(contextOf(cluster), 'schedule jobs pulse 1 --every 1h')) as { next: string[] };
+    expect(next.map((run) => Math.round((Date.parse(run) - Date.now()) / 600_000))).to.deep.equal([1, 7, 13]);
+  });
+
+  it('queue delete removes the schedules of the queue first, and reports their number', async () => {
+    const rows = ['a', 'b'].map((name) => [name, encode(1), 4, '', '', 1000, false, 5]);
+    const cluster = new FakeCluster({
+      'queue.schedules': ({ argument }: Asked) => ((argument as [string])[0] === '' ? rows : []),
+      'queue.unschedule': true,
+      'queue.clear': [0, 0],
+      'queue.set': SETTINGS,
+      'queue.keep': 0,
+      'queue.rate': 0,
+      'queue.find': FOUND,
+    });
+    expect(sentenceOf(await reply(contextOf(cluster), 'queue jobs delete --yes'))).to.contain('and 2 schedules');
+    const names = cluster.asked.map(({ name }) => name);
+    expect(names.slice(2, 5)).to.deep.equal(['queue.unschedule', 'queue.unschedule', 'queue.clear']);
+  });
+
   it('schedule, schedules and unschedule say what a queue is given at certain times', async () => {
     const nightly = ['nightly', encode({ clean: true }), 4, '0 3 * * *', '', 0, false, 7_200_000];
     const pulse = ['pulse', encode(1), 9, '', '', 60_000, true, null];
@@ -213,20 +236,20 @@ describe('the words of work queues', () => {
       'queue.unschedule': ({ argument }: Asked) => (argument as [string])[0] === 'pulse',
     });
     const said = async (line: string) => sentenceOf(await reply(contextOf(cluster), line));
-    expect(await said('schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin')).to.equal(
-      'jobs is given nightly by 0 3 * * * from now on',
+    expect(await said('schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin')).to.match(
+      /^jobs is given nightly by 0 3 \* \* \* from now on; next: ([\d-]{10}T03:00:00\+0[12]:00(, |$)){3}$/,
     );
     expect(await said('schedule jobs pulse 1 --every 1m --missed skip --priority 9')).to.equal(
       'jobs is given pulse every 1m 00s from now on',
     );
-    expect(cluster.asked.map(({ argument }) => argument)).to.deep.equal([
+    expect(cluster.asked.slice(0, 2).map(({ argument }) => argument)).to.deep.equal([
       ['nightly', encode({ clean: true }), 4, '0 3 * * *', 'Europe/Berlin', 0, false],
       ['pulse', encode(1), 9, '', '', 60_000, true],
     ]);
     expect(await code(contextOf(cluster), 'schedule jobs never 1')).to.equal('INVALID');
     const text = renderText(await reply(contextOf(cluster), 'schedules jobs'), 'schedules');
     expect(text).to.match(
-      /\nnightly +2h +0 3 \* \* \* +UTC +- +once +4 +{"clean":true}\npulse +- +- +- +60s +skip +9 +1/,
+      /\nnightly +2h +0 3 \* \* \* +UTC +- +once +4 +{"clean":true} +-\npulse +- +- +- +60s +skip +9 +1/,
     );
     expect(await said('unschedule jobs pulse')).to.equal('jobs is given pulse no more');
     expect(await said('unschedule jobs plus')).to.equal('jobs has no schedule plus');
