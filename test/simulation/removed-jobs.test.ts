@@ -95,6 +95,15 @@ describe('removed jobs in a simulated cluster', () => {
     expect(cluster.time.now() - began).to.be.below(5000);
   });
 
+  it('end the wait for their results if the queue discards its events at the same moment', async () => {
+    await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
+    const ids = (await cluster.result(jobs.produceMany([1, 2]))).map(({ id }) => id);
+    const results = Promise.all(ids.map((id) => jobs.result(id, { wait_ms: HOUR_MS })));
+    await cluster.pass(200);
+    await cluster.result(Promise.all([...ids.map((id) => jobs.remove(id)), jobs.settings({ keep_ms: 0 })]));
+    expect((await cluster.result(results)).map((report) => report?.kind)).to.deep.equal(['removed', undefined]);
+  });
+
   it('differ from a redriven job, whose callers get the new result and not the old failure', async () => {
     await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
     const { id } = await cluster.result(jobs.produce(1));

@@ -7,6 +7,7 @@ import { safetyOf } from '../../tui/session/safety.js';
 import { isLive, SILENT_MS } from '../../tui/session/selectors.js';
 import { lookOf } from '../../tui/view/look.js';
 import { nodeWords } from '../../tui/view/node-words.js';
+import { QUEUES } from '../../tui/view/queue-panel.js';
 import { addressOf, down, group, leading, status, up } from '../terminal/screen-world.js';
 import { Watched, watched } from './watched-screen.js';
 
@@ -167,6 +168,23 @@ describe('the state of the cluster', () => {
     expect(line(), 'n2 has not said so itself').to.equal('follows n2');
     screen.tell(down('n2', 'ECONNRESET'));
     expect(line()).to.equal('followed n2, which is gone');
+  });
+
+  it('shows ready, delayed and blocked jobs of a queue as separate figures', () => {
+    const counts = { ready: 2, delayed: 7, blocked: 4, taken: 1, dead: 0 };
+    const jobs = { name: 'jobs', ...counts, came: 10, left: 0, workers: 0, clients: [] };
+    const { state } = watched().tell({ kind: 'status', node: 'n1', whole: false, state: { queues: [jobs] } });
+    const wordsOf = (row: readonly { readonly text: string }[]) =>
+      row
+        .map(({ text }) => text)
+        .join('')
+        .trim()
+        .replaceAll(/ +/g, ' ');
+    const look = lookOf({ ascii: false, colour: false });
+    const table = (width: number) => QUEUES.table(state, { width, from: 0, rows: 2 }, look).map(wordsOf);
+    expect(table(50)).to.deep.equal(['QUEUE READY DELAYED BLOCKED TAKEN DEAD', 'jobs 2 3 4 1 0']);
+    expect(table(36)).to.deep.equal(['QUEUE READY BLOCKED TAKEN DEAD', 'jobs 2 4 1 0']);
+    expect(wordsOf(QUEUES.line(state, look))).to.equal('jobs 2 ready 3 delayed 4 blocked 1 taken 0/s');
   });
 
   it('keeps what was told of a queue while its shard has no leader', () => {

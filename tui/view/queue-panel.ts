@@ -27,6 +27,9 @@ export const QUEUES: LivePanel = {
     ),
 };
 
+/** In a narrower panel DELAYED gives way to BLOCKED, or DEAD would be cut off. */
+const BOTH_WAITING_FROM = 48;
+
 const WAITING = [
   ['DELAYED', delayedOf],
   ['BLOCKED', blockedOf],
@@ -35,6 +38,7 @@ const WAITING = [
 function columnsOf(shown: readonly QueueRow[], width: number): Column<QueueRow>[] {
   // The panel is narrow, so these columns appear only while they have a value, and displace the rates and the workers.
   const waiting = WAITING.filter(([, count]) => shown.some((queue) => count(queue) > 0));
+  if (waiting.length > 1 && width < BOTH_WAITING_FROM) waiting.shift();
   const extra = waiting.reduce((sum, [head]) => sum + head.length + 2, 0);
   const name = nameWidth(
     shown.map((queue) => queue.name),

@@ -111,7 +111,8 @@ export class JobEvents {
     const late = new Reminder(() => settle(undefined));
     const unlisten = await this.listen((news) => {
       if (news.kind === 'missed') void look();
-      else if (news.kind === 'over') settle(news.error);
+      // Deleting a queue purges its jobs and then discards its events, possibly before this client has read them.
+      else if (news.kind === 'over') void look().then(() => settle(news.error));
       // The shared subscription can lag, and deliver the death of a job that has been redriven since.
       else if (news.kind === 'dead') void look(news);
       else if (isOver(news)) settle(news);
