@@ -7,6 +7,7 @@ import { QUEUE_DEFAULTS } from '../../protocol/services/queues.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { durationOf } from '../grammar/value.js';
 import { type Answer, type Call, withReceipt } from '../session/call.js';
+import { deleteSchedules } from './schedules.js';
 
 type Listed = ResultOf<'queue.list'>[number];
 type Settings = Listed[7];
@@ -36,8 +37,9 @@ async function rowsIn(group: string, glob: string, cluster: Cluster, options: Ca
 /** A queue as `queues` shows it. */
 type QueueRow = ReturnType<typeof rowOf>;
 
-function rowOf([queue, ready, delayed, taken, dead, oldest, workers, settings]: Listed, group: string) {
-  return { queue, ready, delayed, taken, dead, oldest, workers, group, settings: settingsOf(settings) };
+function rowOf([queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: Listed, group: string) {
+  const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
+  return { queue, ...counts, oldest, workers, group, settings: settingsOf(settings) };
 }
 
 /** The settings of a queue. Times are in ms, and null is no limit. */
@@ -57,7 +59,7 @@ export async function changeQueue(
   action: string | undefined,
   what: readonly string[],
   call: Call,
-): Promise<Answer<QueueRow>> {
+): Promise<Answer<QueueRow & { readonly deletedSchedules?: number }>> {
   const cluster = await call.cluster();
   const options = call.asking(call.node);
   const handle = cluster.queue(queue);
@@ -76,13 +78,17 @@ export async function changeQueue(
     case 'remove':
       await handle.remove(idIn(what), options);
       break;
-    case 'delete':
+    case 'delete': {
+      // Schedules go first, or they would refill the queue.
+      const deletedSchedules = await deleteSchedules(handle, options);
       await handle.purge(options);
       await handle.purge({ ...options, state: 'taken' });
       // A window of 0 makes the queue forget the dedup ids that it knows.
       await handle.settings({ dedup_window_ms: 0 }, options);
       await handle.settings({ ...QUEUE_DEFAULTS, keep_ms: 0, rate: 0 }, options);
-      break;
+      const answer = await shown(queue, cluster, call.asking(call.node));
+      return { ...answer, result: { ...answer.result, deletedSchedules } };
+    }
     default:
   }
   return await shown(queue, cluster, call.asking(call.node));
@@ -93,7 +99,7 @@ async function shown(queue: string, cluster: Cluster, options: CallOptions): Pro
   const handle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
   return await withReceipt(group, options, async (asking) => {
-    const { ready, delayed, taken, dead, oldest_ms: oldest, workers } = await handle.counts(asking);
+    const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await handle.counts(asking);
     const set = await handle.settings(undefined, asking);
     const settings = {
       concurrency: set.concurrency || null,
@@ -104,7 +110,7 @@ async function shown(queue: string, cluster: Cluster, options: CallOptions): Pro
       keep: set.keep_ms || null,
       rate: set.rate || null,
     };
-    return { queue, ready, delayed, taken, dead, oldest, workers, group, settings };
+    return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings };
   });
 }
 

@@ -104,9 +104,17 @@ export interface Message<Job = unknown> {
 
 /** A message that a worker has in hand, for as long as the handler runs or up to `limit_ms`. `extend` moves this limit, never to an earlier time. */
 export interface Task<Job = unknown> extends Message<Job> {
-  /** Aborted when the work is in vain: the message may be with somebody else, or the worker has no more time to end. */
+  /**
+   * Aborted if the job was removed or purged (within about 2 s), if another worker may have it, or if the handler has
+   * run out of time.
+   */
   readonly signal: AbortSignal;
-  /** Tells whoever listens how far the work is: a percentage, or any other value. Does nothing where the queue keeps no events. @throws ConcordError STALE_RECEIPT */
+  /**
+   * Reports the job's progress to listeners: a percentage, or any other value of up to 64 KiB. It need not be awaited:
+   * reports arrive in order and before the job's end, and an ignored failure is a process warning. If more than 8
+   * reports wait to be sent, only the latest is sent. Does nothing if the queue keeps no events or the job has ended.
+   * @throws ConcordError STALE_RECEIPT, INVALID, TOO_BIG
+   */
   progress(value: unknown, options?: CallOptions): Promise<void>;
 }
 
@@ -127,6 +135,8 @@ export interface WorkFailure<Job = unknown> {
   readonly task?: Task<Job>;
   /** What became of the message. Missing when the handler had acknowledged it, or when the cluster has not answered yet. */
   readonly outcome?: GivenBack;
+  /** True if the job has completed and is not retried, but its result was not stored. `error` is the reason. */
+  readonly completed?: true;
 }
 
 /** How a worker works. Times in ms. */
@@ -161,7 +171,10 @@ export type Handler<Job = unknown> = (job: Job, task: Task<Job>) => unknown;
 /** What is in a queue. */
 export interface QueueCounts {
   readonly ready: number;
+  /** Jobs that wait for a delay or a retry. */
   readonly delayed: number;
+  /** Jobs that wait for an earlier job of their message group. Until all nodes run 0.3.0, they count as delayed. */
+  readonly blocked: number;
   /** Those that workers have. */
   readonly taken: number;
   readonly dead: number;
@@ -185,7 +198,7 @@ export interface QueueSettings {
   readonly paused: boolean;
   /** For how long the queue keeps what becomes of its jobs, and their results; 0, as at first: not at all. */
   readonly keep_ms: number;
-  /** Messages that all workers together are given in a second; 0, as at first: any number. */
+  /** Maximum number of deliveries in any one second, over all workers. Default: 0 (no limit). */
   readonly rate: number;
 }
 
@@ -228,9 +241,15 @@ export interface QueueUpkeep<Job = unknown> {
   dead(options?: Omit<LookOptions, 'state'>): Promise<DeadLetter<Job>[]>;
   /** Has dead messages tried again, `n` of them or all, as if they had never failed. Returns how many. @throws ConcordError QUEUE_FULL */
   redrive(options?: CallOptions & { readonly n?: number }): Promise<number>;
-  /** Removes all messages in this state; by default all but those that workers have. Returns how many. */
+  /**
+   * Removes the messages that `counts` reports in this state, and frees their deduplication ids. Default: all that are
+   * not taken. Returns the number removed.
+   */
   purge(options?: CallOptions & { readonly state?: MessageState }): Promise<number>;
-  /** Removes one message. Returns the state that it had. @throws ConcordError NOT_FOUND */
+  /**
+   * Removes one message, frees its deduplication id and aborts the signal of its handler. Returns the state that it had.
+   * @throws ConcordError NOT_FOUND
+   */
   remove(id: number, options?: CallOptions): Promise<MessageState>;
   /** From now on nobody is given anything. Who has a message may finish it. */
   pause(options?: CallOptions): Promise<void>;
@@ -243,7 +262,7 @@ export interface QueueUpkeep<Job = unknown> {
 export interface ScheduleOptions extends CallOptions {
   /** `0 3 * * *` for every night at three, `@daily`, or with seconds in front: `30 0 3 * * *`. */
   readonly cron?: string;
-  /** `Europe/Berlin`. Default UTC. */
+  /** The time zone of `cron`: an IANA name such as `Europe/Berlin`, or an offset such as `+02:00`. Default: UTC. */
   readonly timezone?: string;
   /** The time between one and the next, ms. */
   readonly every_ms?: number;
@@ -261,16 +280,30 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
   readonly priority: number;
   /** Time until it comes next, ms; null for a moment after it was made, or has come. */
   readonly next_ms: number | null;
+  /**
+   * Present if the schedule cannot run, for example because the leader does not know its time zone, or if it may run at
+   * unintended times. The text gives the reason and the next step.
+   */
+  readonly problem?: string;
 }
 
 /** What has become of a job, and so long ago. */
 export type JobReport = { readonly id: number; readonly ago_ms: number } & (
   | { readonly kind: 'progress'; readonly value: unknown }
-  /** `value`: what the handler has returned. */
-  | { readonly kind: 'completed'; readonly value: unknown }
+  | {
+      readonly kind: 'completed';
+      /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
+      readonly value: unknown;
+      /** Present only if the handler returned a value that could not be stored, such as one over 64 KiB: the reason. */
+      readonly resultError?: string;
+    }
   /** It comes again. */
   | { readonly kind: 'failed'; readonly reason: string }
   | { readonly kind: 'dead'; readonly reason: string }
+  /** The job has ended without a result: by `remove`, by `purge` or deletion of its queue, or by `expire_ms`. */
+  | { readonly kind: 'removed' | 'purged' | 'expired'; readonly reason: string }
+  /** The job will be delivered again: it was redriven, or its worker returned it without a failure. */
+  | { readonly kind: 'redriven' | 'released'; readonly reason: string }
 );
 
 /** What a listener hears: of each job, in order, once. */
@@ -321,7 +354,8 @@ export interface Queue<Job = unknown> extends QueueUpkeep<Job> {
    */
   listen(listener: (news: JobNews) => void): Promise<() => void>;
   /**
-   * The last that is known of a job; undefined when that is nothing. With `wait_ms` it waits for the end of the job: `completed` or `dead`.
+   * Returns the last retained event of a job, or undefined. With `wait_ms`, waits until the job has ended: `completed`,
+   * `dead`, `removed`, `purged` or `expired`.
    */
   result(id: number, options?: CallOptions & { readonly wait_ms?: number }): Promise<JobReport | undefined>;
 }
