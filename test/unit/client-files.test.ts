@@ -269,6 +269,24 @@ describe('client: files', () => {
       expect(await failure(cluster.files.put('a', noise(1), wrong as never))).to.include({ code });
   });
 
+  for (const [given, expected] of [
+    [{ metadata: { b: '2' } }, { contentType: 'text/plain', metadata: { b: '2' } }],
+    [{ contentType: 'image/png' }, { contentType: 'image/png', metadata: { a: '1' } }],
+    [{ metadata: {} }, { contentType: 'text/plain', metadata: {} }],
+    [{ contentType: '' }, { contentType: '', metadata: { a: '1' } }],
+  ] as const)
+    it(`keeps the other part of the description if a put with ifVersion gives ${JSON.stringify(given)}`, async () => {
+      const { version } = await put('a', noise(10), { contentType: 'text/plain', metadata: { a: '1' } });
+      await put('a', noise(10), { ...given, ifVersion: version });
+      expect(await world.result(cluster.files.stat('a'))).to.deep.include(expected);
+    });
+
+  it('keeps no part of the description if a put has no ifVersion', async () => {
+    await put('a', noise(10), { contentType: 'text/plain' });
+    await put('a', noise(10), { metadata: { a: '1' } });
+    expect(await world.result(cluster.files.stat('a'))).to.deep.include({ contentType: '', metadata: { a: '1' } });
+  });
+
   it('puts bytes as they were when it was called', async () => {
     const bytes = noise(2 * CHUNK + 100);
     const sha256 = hex(bytes);

@@ -47,8 +47,16 @@ export const FILE_WORDS = {
       { name: 'create', kind: 'switch', help: 'only if there is no such file' },
       ifVersion,
       copies,
-      { name: 'content-type', kind: 'text', help: 'what its bytes are, like image/png' },
-      { name: 'metadata', kind: 'value', help: 'words of your own, like {owner: "ada"}' },
+      {
+        name: 'content-type',
+        kind: 'text',
+        help: 'the media type, such as image/png; "" for none (default: kept with --if-version, else none)',
+      },
+      {
+        name: 'metadata',
+        kind: 'value',
+        help: 'names and strings, such as {owner: "ada"}; {} for none (default: kept with --if-version, else none)',
+      },
     ],
     fenced: true,
     effect: 'changes',

@@ -4,7 +4,7 @@ import { type BigIntStats, constants, open as openCallback } from 'node:fs';
 import { type FileHandle, open as openHandle, stat } from 'node:fs/promises';
 import { Socket } from 'node:net';
 import { Readable } from 'node:stream';
-import { promisify } from 'node:util';
+import { promisify, types } from 'node:util';
 import { ConcordError } from '../../errors.js';
 import { FILES, HASH_BYTES } from '../../services/files.js';
 import { systemMessage } from '../../system-message.js';
@@ -49,7 +49,7 @@ export interface Opened {
 /** Opens the source of a file. @throws ConcordError INVALID, LOCAL_FILE */
 export async function open(source: FileSource): Promise<Opened> {
   // Copy the bytes as they are now: the program may change its buffer.
-  if (source instanceof Uint8Array) return { pieces: once(Buffer.from(source)), total: source.length, close() {} };
+  if (types.isUint8Array(source)) return { pieces: once(Buffer.from(source)), total: source.length, close() {} };
   if (source instanceof ReadableStream) return openWeb(source);
   if (typeof source === 'object' && source !== null) {
     if (isRequest(source)) return openRequest(source);
@@ -240,6 +240,6 @@ export async function begun(
 function bytesOf(piece: unknown): Buffer {
   if (Buffer.isBuffer(piece)) return piece;
   if (typeof piece === 'string') return Buffer.from(piece);
-  if (piece instanceof Uint8Array) return Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
+  if (types.isUint8Array(piece)) return Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
   return invalid(`a stream for a file has bytes or text in it, not ${shown(piece)}`);
 }

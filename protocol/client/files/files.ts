@@ -51,13 +51,17 @@ export class RemoteFiles implements Files, Service {
       const { ifVersion, onProgress } = options;
       if (total !== null && total > limits.file_bytes_max.value) throw tooBig(`${total} bytes`);
       // Find out what may be wrong before any bytes are sent.
+      let { description } = order;
       if (!this.#naming.isKnown || ifVersion !== undefined) {
-        const [version = 0] = (await this.#naming.find(path, 0, options)) ?? [];
+        const found = await this.#naming.look(path, 0, options);
+        const [version = 0] = found?.[0] ?? [];
         if (ifVersion !== undefined && version !== ifVersion) throw conflict(path, version, ifVersion);
+        // The write succeeds only if the file still has this version, so the merged description cannot be stale.
+        if (ifVersion !== undefined) description = descriptionOf(options, found?.[1]);
       }
       const tell = (bytes: number) => onProgress?.({ bytes, total });
       const staged = await new Upload(this.#chunkNodes, order.terms, plainHash(), [], tell).send(pieces);
-      return await this.#naming.commit(order, staged, ifVersion);
+      return await this.#naming.commit({ ...order, description }, staged, ifVersion);
     } finally {
       close();
     }
@@ -66,7 +70,11 @@ export class RemoteFiles implements Files, Service {
   async append(path: string, source: FileSource, given?: AppendOptions): Promise<StoredFile> {
     const { pieces, total, close } = await open(source);
     try {
-      return await this.#appending.append(this.#orderOf(path, optionsOf(given), total), pieces);
+      const options: PutOptions = optionsOf(given);
+      const order = this.#orderOf(path, options, total);
+      // `AppendOptions` has no description, but JavaScript callers can pass one. The part that they omit must be kept.
+      const found = order.description && (await this.#naming.look(path, 0, options));
+      return await this.#appending.append({ ...order, description: descriptionOf(options, found?.[1]) }, pieces);
     } finally {
       close();
     }
@@ -207,12 +215,18 @@ function describedOf(path: string, row: FoundFile, [contentType, metadata]: Desc
   return { ...stateOf(path, row), contentType, metadata: Object.fromEntries(metadata) };
 }
 
-/** What the options say of a file; undefined when that is nothing. @throws ConcordError INVALID, TOO_BIG */
-function descriptionOf({ contentType, metadata }: PutOptions): Description | undefined {
+/**
+ * The description that the options give, completed from `previous`; undefined if they give neither part.
+ * @throws ConcordError INVALID, TOO_BIG
+ */
+function descriptionOf(
+  { contentType, metadata }: PutOptions,
+  [previousType, previousEntries]: Description = ['', []],
+): Description | undefined {
   if ((contentType ?? metadata ?? undefined) === undefined) return undefined;
   // Of a number or a text, Object.entries makes something too.
   const entries = typeof (metadata ?? {}) === 'object' ? Object.entries(metadata ?? {}) : metadata;
-  const description = [contentType ?? '', entries];
+  const description = [contentType ?? previousType, (metadata ?? undefined) === undefined ? previousEntries : entries];
   try {
     return DESCRIPTION.check(description);
   } catch (error) {

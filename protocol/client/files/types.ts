@@ -25,9 +25,15 @@ export interface TransferOptions extends CallOptions {
 export interface PutOptions extends TransferOptions {
   /** Write only if the file has this version; 0: only if there is no such file. Otherwise CONFLICT, whose details tell `version`. */
   readonly ifVersion?: number;
-  /** What the bytes are: `image/png`. Up to 255 characters. A new version has none that is not said, unless it is put by `ifVersion`. */
+  /**
+   * The media type, such as `image/png`, of up to 255 characters. '' clears it. Default: with `ifVersion`, the content
+   * type of that version; otherwise none.
+   */
   readonly contentType?: string;
-  /** A few names with a text each, for the program's own use: up to 16, of 1,000 characters together. */
+  /**
+   * Up to 16 names with a string each, of 1,000 characters in total. Replaces all previous metadata, so `{}` clears it.
+   * Default: with `ifVersion`, the metadata of that version; otherwise none.
+   */
   readonly metadata?: Readonly<Record<string, string>>;
   /** Which nodes have all bytes when the call returns: a majority (`quorum`, the default), or `all`. The others get them soon. */
   readonly copies?: 'quorum' | 'all';
