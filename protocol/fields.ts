@@ -133,6 +133,11 @@ export const orNull = <T>(one: Field<T>): Field<T | null> => ({
   check: (value) => (value === null ? null : one.check(value)),
 });
 
+/** The specific code, such as TOO_BIG, for a new request that failed a field's check. Must not be used during apply. */
+export function requestCodeOf(error: unknown): ErrorCode | undefined {
+  return error instanceof FieldError ? (error.code ?? requestCodeOf(error.cause)) : undefined;
+}
+
 /** What one of these fields holds. */
 export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
   const holds = `${a.holds} or ${b.holds}`;
@@ -140,14 +145,17 @@ export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
     holds,
     shape: { kind: 'either', items: [a, b] },
     check(value) {
+      let cause: unknown;
       for (const one of [a, b]) {
         try {
           return one.check(value);
-        } catch {
+        } catch (error) {
           // It may be the other.
+          if (requestCodeOf(error) !== undefined) cause = error;
         }
       }
-      throw new FieldError(`expected ${holds}`);
+      // The error has no code of its own, because that would change the results of committed entries.
+      throw Object.assign(new FieldError(`expected ${holds}`), { cause });
     },
   };
 }

@@ -2,7 +2,7 @@
 import { compileAccepts } from './accepts.js';
 import { decode } from './codec.js';
 import { ConcordError } from './errors.js';
-import { type Bound, type Field, FieldError } from './fields.js';
+import { type Bound, type Field, FieldError, requestCodeOf } from './fields.js';
 import { OPERATIONS, operationOf } from './operations.js';
 
 const ACCEPTS = new Map(Object.values(OPERATIONS).map(({ number, argument }) => [number, compileAccepts(argument)]));
@@ -20,7 +20,7 @@ export function whyInvalid(number: number, body: Buffer): ConcordError | undefin
   try {
     argument = operation.argument.check(decode(body));
   } catch (error) {
-    const code = error instanceof FieldError ? error.code : undefined;
+    const code = requestCodeOf(error);
     const message = `${name}: ${(error as Error).message}`;
     return new ConcordError(code ?? 'INVALID', code === undefined ? (operation.takes ?? message) : message);
   }
