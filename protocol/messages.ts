@@ -92,10 +92,14 @@ export const MESSAGES = {
   admin: message(13, 'client', { correlation, deadline_ms: u32, word: text(32), argument: any }),
   /** Push `status` messages on this connection, at most one every `interval_ms`. 0 stops. */
   subscribe: message(14, 'client', { correlation, interval_ms: u32 }),
-  /** The value of a key by the cache of this node. The reply holds [value or null, version, state M E S or I, 'hit' or 'miss']. */
+  /**
+   * The value of a key by the cache of this node. The reply holds [value or null, version, state M E S or I, 'hit' or
+   * 'miss']. `flags` is a sum: 1 replaces the value with empty bytes; 2 makes the reply nil if the node does not hold
+   * the line. Nodes of release 0.2.0 ignore the flags.
+   */
   cache_read: message(15, 'client', { correlation, deadline_ms: u32, key, flags: u32 }),
   /**
-   * Writes a key in the cache of this node: `change` is the argument of `line.write`. `session` is a number by which the client calls itself, and no session
+   * Writes a key in the cache of this node: `change` is the argument of `line.write` or `line.update`. `session` is a number by which the client calls itself, and no session
    * that anybody would have to look for. `number` counts its writes: sent again to the same process, over another connection and within 45 s, one is done once.
    * The client waits for none up to `confirmed` any more: these are forgotten, and copies that still come are not done. `cache`: the session of the cache that
    * has to do it; 0 for whatever it has. The reply holds [version, state].

@@ -7,9 +7,10 @@ import { Hops } from '../../protocol/client/session/hops.js';
 import { encode } from '../../protocol/codec.js';
 import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { requestCodeOf } from '../../protocol/fields.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import type { CacheState } from '../../protocol/node-state.js';
-import type { LineState } from '../../protocol/services/cache.js';
+import { type LineState, READ_FLAGS } from '../../protocol/services/cache.js';
 import { type Client, fail, failureOf } from '../network/client.js';
 import { type CachePeers, Keeping, type Word } from './keeping.js';
 import { cacheState, orderOf } from './orders.js';
@@ -27,6 +28,9 @@ const LOOK_MS = 5;
 /** Answers up to this size are kept with their lines, ready to be sent. */
 const READY_BYTES_MAX = 1024;
 
+const NO_BYTES = Buffer.alloc(0);
+const NOT_HELD = encode(null);
+
 type CacheRead = MessageOf<'cache_read'>;
 
 /** A request that could not be answered at once. */
@@ -40,6 +44,8 @@ class Request implements Alarm {
   /** The writer and the number of the write; 0 for a read. */
   readonly writer: number;
   readonly number: number;
+  /** The flags of a read; 0 for a write. */
+  readonly flags: number;
   readonly ring: () => void;
 
   constructor(
@@ -52,6 +58,7 @@ class Request implements Alarm {
     this.key = message.key;
     this.writer = message.kind === 'cache_write' ? message.session : 0;
     this.number = message.kind === 'cache_write' ? message.number : 0;
+    this.flags = message.kind === 'cache_read' ? message.flags : 0;
     this.ring = () => late(this);
   }
 }
@@ -118,9 +125,13 @@ export class NodeCache implements HostHandlers<Request> {
   }
 
   #answerRead(client: Client, message: CacheRead, now_ms: number): void {
-    const line = this.host.hit(message.key, now_ms);
-    if (line === undefined) this.host.read(message.key, this.#wait(client, message));
-    else client.answer(replyTo(message.correlation, answerOf(line)));
+    const { key, flags, correlation } = message;
+    const line = this.host.hit(key, now_ms);
+    if (line !== undefined)
+      client.answer(replyTo(correlation, flags === 0 ? answerOf(line) : flaggedAnswerOf(line, flags)));
+    else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
+      client.answer(replyTo(correlation, NOT_HELD));
+    else this.host.read(key, this.#wait(client, message));
   }
 
   write(client: Client, message: MessageOf<'cache_write'>): void {
@@ -134,7 +145,7 @@ export class NodeCache implements HostHandlers<Request> {
     try {
       change = readChange(message.change);
     } catch (error) {
-      fail(client, correlation, new ConcordError('INVALID', (error as Error).message));
+      fail(client, correlation, new ConcordError(requestCodeOf(error) ?? 'INVALID', (error as Error).message));
       return;
     }
     const request = this.#wait(client, message);
@@ -214,7 +225,7 @@ export class NodeCache implements HostHandlers<Request> {
   }
 
   told(request: Request, { value, version }: LineRecord, state: LineState): void {
-    const result = request.writer === 0 ? [value, version, state, 'miss'] : [version, state];
+    const result = request.writer === 0 ? [valueFor(request.flags, value), version, state, 'miss'] : [version, state];
     this.#settle(request, replyTo(request.correlation, encode(result)));
   }
 
@@ -327,6 +338,14 @@ function outOfTouch(): ConcordError {
 
 function replyTo(correlation: number, result: Buffer): MessageOf<'reply'> {
   return { kind: 'reply', correlation, group: '', term: 0, index: 0, ok: true, result };
+}
+
+function valueFor(flags: number, value: Buffer | null): Buffer | null {
+  return value !== null && flags & READ_FLAGS.noValue ? NO_BYTES : value;
+}
+
+function flaggedAnswerOf({ safe, state }: Line, flags: number): Buffer {
+  return encode([valueFor(flags, safe.value), safe.version, state, 'hit']);
 }
 
 /** The answer to a hit. A small answer is encoded only once for each value and state. */

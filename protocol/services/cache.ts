@@ -69,6 +69,20 @@ export function nodeOfCache(name: string): string | undefined {
   return name.startsWith(CACHE_CLIENT.node) ? name.slice(CACHE_CLIENT.node.length) : undefined;
 }
 
+/** Bits of `flags` in `cache_read`. Nodes of release 0.2.0 ignore them. */
+export const READ_FLAGS = {
+  /** If the key has a value, the reply has empty bytes in its place. */
+  noValue: 1,
+  /** If the node does not hold the line, it replies with nil and does not request the line. */
+  heldOnly: 2,
+} as const;
+
+/**
+ * As the only item of a record's list: the value has the expiry with which the line was granted, so the shard keeps its
+ * stored date. Shards of release 0.2.0 ignore the item, and use the record's remaining time.
+ */
+export const SAME_EXPIRY = [0, 0, 0] as const;
+
 const session = identifier('session', u53);
 const key = text(LIMITS.name_length_max);
 const value = orNull(opaque('value', limits.value_bytes_max.value));
@@ -78,7 +92,7 @@ const version = identifier('version', u53);
 const expire_ms = quantity('expire_ms', u53);
 const rows = clamped('limit', u32, lines_per_command_max.value);
 
-/** [value or null, version, time left in ms or 0 for ever, list]. The list was to name the last writes of clients: it is kept as it comes, and caches send it empty. */
+/** [value or null, version, time left in ms or 0 for ever, list]. The list was to name the last writes of clients: it is kept as it comes, and caches send it empty or with SAME_EXPIRY. */
 const RECORD = tuple(
   value,
   ranged('version', u53, 0, limits.key_version_max.value),
@@ -153,7 +167,7 @@ export const CACHE = {
       takes: 'give takes lines with their grants',
       result: list(flag, lines_per_command_max.value),
       meaning:
-        '`[[key, grant, state that is kept, backup, record]...]` -> whether each was done. The record is nil when the row has it. What names another grant than the present one is not done. In the shard of all its keys.',
+        '`[[key, grant, state that is kept, backup, record]...]` -> whether each was done. The record is nil when the row has it. A record whose list is `[[0, 0, 0]]` keeps the stored expiry. What names another grant than the present one is not done. In the shard of all its keys.',
       text: (lines) =>
         lines.length === 1
           ? `give ${lines[0]?.[0]}, keep ${letterOf(HELD, lines[0]?.[2])}`
@@ -196,6 +210,17 @@ export const CACHE = {
         const word = condition?.[0] === 'value' ? 'cas' : written === null ? 'del' : 'write';
         return `${word} ${name}${from}${to}${iff}${flagText('expire', expire_ms)}`;
       },
+    }),
+    'line.update': command(147, {
+      since: 4,
+      needs: { ofName: (name) => writes('key', name) },
+      grows: true,
+      about: KEY,
+      argument: tuple(opaque('value', limits.value_bytes_max.value), version),
+      result: tuple(u53),
+      meaning:
+        '`[value, version]` -> `[version]`. Writes the value if the key has that version (0: there is no such key), and keeps the expiry of the key. Otherwise CONFLICT, with `version` and `value`. May answer PENDING first.',
+      text: ([written, version], name) => `update ${name} ${valueText(written)} --if-version ${version}`,
     }),
     'line.read': command(84, {
       since: 2,

@@ -3,8 +3,9 @@
  * register.
  */
 import type { Node } from '../../node/node.js';
-import type { CallOptions, Cluster } from '../../protocol/client/types.js';
-import { decode } from '../../protocol/codec.js';
+import { withDecodedValue } from '../../protocol/client/cache/stored-value.js';
+import type { CallOptions, Cluster, Written } from '../../protocol/client/types.js';
+import { decode, encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { OWNED } from '../../protocol/services/cache.js';
 import { Calls } from './calls.js';
@@ -207,6 +208,9 @@ export class CacheWork implements Work {
     const write = (asking: CallOptions) => {
       const all = { ...asking, ...options };
       if (what < 0.2 && value !== null) return cache.cas(key, expected ?? undefined, value, all);
+      // `cache.update` would merge concurrent calls into one version, so the workload sends its command directly.
+      if (what < 0.4 && value !== null && options.durability === 'quorum' && !how.patient)
+        return updateInLog(client, key, value, expected === null ? 0 : at, asking);
       const condition = what < 0.4 ? { ifVersion: expected === null ? 0 : at } : {};
       return value === null
         ? cache.delete(key, { ...all, ...condition })
@@ -309,5 +313,21 @@ export class CacheWork implements Work {
       if (held === OWNED.orphan || waiting !== 0) stuck.push(key);
     }
     return stuck;
+  }
+}
+
+async function updateInLog(
+  client: Cluster,
+  key: string,
+  value: string,
+  ifVersion: number,
+  options: CallOptions,
+): Promise<Written> {
+  try {
+    const receipt = await client.command('line.update', [encode(value), ifVersion], { ...options, queue: key });
+    const [version] = receipt.value as [number];
+    return { version, state: 'I', durability: 'quorum' };
+  } catch (error) {
+    throw withDecodedValue(error);
   }
 }

@@ -1,13 +1,14 @@
 /** Keys by what they begin with: from all shards, in one order, as the caches have them. */
 import { expect } from 'chai';
+import { tickEntry } from '../../node/services/entry.js';
 import { shardMachine } from '../../node/services/machines.js';
 import { keysIn } from '../../protocol/client/cache/keys.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { type Destination, placeOfQueue } from '../../protocol/groups.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
-import { TAKE } from '../../protocol/services/cache.js';
-import { Replica } from './replica.js';
+import { CACHE, TAKE } from '../../protocol/services/cache.js';
+import { answer, Replica } from './replica.js';
 
 const SHARDS = 3;
 
@@ -67,6 +68,15 @@ describe('client: keys by what they begin with', () => {
     expect(await listed('x')).to.deep.equal([]);
     expect((await listed('')).length).to.equal(4003);
     expect(asked).to.deep.equal([]);
+  });
+
+  it('exclude an expired key that no entry has removed yet', () => {
+    const shard = new Replica(shardMachine('s0'));
+    shard.run(1, 1, 'line.write', [encode(1), 50, null], { name: 'a' });
+    shard.machine.applyEntry(tickEntry(), { index: 1000, term: 1, time: 0, version: 4 });
+    const listedAt = (time: number) =>
+      answer(shard.machine.read(CACHE.operations['line.keys'].number, encode(['', '', 10]), '', time));
+    expect([listedAt(49), listedAt(50)]).to.deep.equal([[['a', true]], [['a', false]]]);
   });
 
   it('are those that have a value in the cache that has them alone, which may be newer', async () => {

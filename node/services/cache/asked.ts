@@ -5,12 +5,20 @@ import { readArgument } from '../values.js';
 import { EXPIRY, type Line, RECALL, type Request } from './rows.js';
 
 const WRITES = CACHE.operations['line.write'].number;
+const UPDATES = CACHE.operations['line.update'].number;
 const READS = CACHE.operations['line.read'].number;
+
+/** The argument of `line.write`. An `expire_ms` of null keeps the expiry of the key. */
+export type Write = readonly [value: Buffer | null, expire_ms: number | null, condition: ArgumentOf<'line.write'>[2]];
+
+export function writeOfUpdate([value, version]: ArgumentOf<'line.update'>): Write {
+  return [value, null, ['version', version]];
+}
 
 /** What a command wants with a line. */
 export type Asked =
   | { readonly take: ArgumentOf<'line.take'> }
-  | { readonly write: ArgumentOf<'line.write'> }
+  | { readonly write: Write }
   | { readonly read: true }
   /** No session asks: the value has expired, but copies that were told too long a time to live have to come back first. */
   | { readonly expiry: true };
@@ -21,6 +29,10 @@ export function readAsked({ operation, body }: Pick<Request, 'operation' | 'body
   if (operation === WRITES) {
     const write = readArgument('line.write', body);
     return write && { write };
+  }
+  if (operation === UPDATES) {
+    const update = readArgument('line.update', body);
+    return update && { write: writeOfUpdate(update) };
   }
   if (operation === READS) return readArgument('line.read', body) && { read: true };
   const take = readArgument('line.take', body);

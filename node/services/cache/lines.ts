@@ -5,7 +5,7 @@
  */
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { CACHE, HELD, TAKE } from '../../../protocol/services/cache.js';
+import { CACHE, HELD, SAME_EXPIRY, TAKE } from '../../../protocol/services/cache.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
 import {
   type Coming,
@@ -30,7 +30,7 @@ import { RULES_V4 } from '../rules.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { writeInteger } from '../values.js';
-import { type Asked, hasToGive, kept, readAsked, wantedBy } from './asked.js';
+import { type Asked, hasToGive, kept, readAsked, type Write, wantedBy, writeOfUpdate } from './asked.js';
 import { type Entries, Values, type Written } from './entries.js';
 import { Listing } from './listing.js';
 import { EXPIRY, holdOf, type Line, NO_WRITERS, RECALL } from './rows.js';
@@ -50,6 +50,7 @@ const EXPIRED_MAX = 1000;
 const { operations } = CACHE;
 const TAKES = operations['line.take'].number;
 const WRITES = operations['line.write'].number;
+const UPDATES = operations['line.update'].number;
 const READS = operations['line.read'].number;
 
 const TOO_MANY_KEYS = refusal('KEY_LIMIT', 'this shard has as many keys, or holds of them, as it may');
@@ -77,6 +78,7 @@ export class Lines implements Service<typeof CACHE> {
   readonly handlers: Handlers<typeof CACHE> = {
     'line.take': (take, command, at, effects) => this.ask({ take }, command, at, effects),
     'line.write': (write, command, at, effects) => this.ask({ write }, command, at, effects),
+    'line.update': (update, command, at, effects) => this.ask({ write: writeOfUpdate(update) }, command, at, effects),
     'line.read': (_, command, at, effects) => this.ask({ read: true }, command, at, effects),
     'line.give': (lines, { session }, at, effects) =>
       result(encode(lines.map((one) => this.give(session, one, at, effects)))),
@@ -85,7 +87,7 @@ export class Lines implements Service<typeof CACHE> {
     'line.watch': ([session]) => this.listing.watch(session),
     'line.find': (_, { name }, { date }) => this.listing.find(name, date),
     'line.list': (argument) => this.listing.list(argument),
-    'line.keys': (argument) => this.listing.keys(argument),
+    'line.keys': (argument, _asked, now) => this.listing.keys(argument, now),
   };
 
   constructor(tables: Tables, values = new Values(), limits: LineLimits = LINE_LIMITS, counts = new LineCounts()) {
@@ -184,8 +186,12 @@ export class Lines implements Service<typeof CACHE> {
 
   /** Writes what the owner of the line, or its backup, knows about the key. */
   private write(key: string, [value, version, left_ms, writers]: LineRecord, at: Position): void {
-    const expires = endOf(left_ms, at);
-    this.entries.write(key, { value, version, expires, writers: writers.length === 0 ? NO_WRITERS : writers });
+    // A date that is computed again from the remaining time would move later with each change of owner.
+    const keepsExpiry = at.rules >= RULES_V4 && isSameExpiry(writers);
+    const stored = keepsExpiry && value !== null ? (this.entries.find(key)?.expires ?? 0) : 0;
+    const expires = stored > 0 ? stored : endOf(left_ms, at);
+    const isEmpty = keepsExpiry || writers.length === 0;
+    this.entries.write(key, { value, version, expires, writers: isEmpty ? NO_WRITERS : writers });
     this.state.dated(key);
   }
 
@@ -241,7 +247,7 @@ export class Lines implements Service<typeof CACHE> {
   /** The recalls that a command will cause, so that caches can be told while the command is still being committed. */
   foresee(command: Coming): readonly Notice[] {
     const { name, session, operation } = command;
-    if (operation !== TAKES && operation !== WRITES && operation !== READS) return [];
+    if (operation !== TAKES && operation !== WRITES && operation !== UPDATES && operation !== READS) return [];
     const line = this.lines.get(name);
     if (line === undefined || line.waiting.length > 0) return [];
     const asked = readAsked(command);
@@ -287,7 +293,7 @@ export class Lines implements Service<typeof CACHE> {
     return result(encode([grant, state, record, backup]));
   }
 
-  private change(key: string, [value, expire_ms, condition]: ArgumentOf<'line.write'>, at: Position): Outcome {
+  private change(key: string, [value, expire_ms, condition]: Write, at: Position): Outcome {
     const { entries } = this;
     const entry = entries.find(key);
     const before = entry === undefined ? null : entries.valueOf(key, entry);
@@ -301,10 +307,11 @@ export class Lines implements Service<typeof CACHE> {
     }
     if (value === null && before === null) return result(encode([version]));
     if (entry === undefined && entries.size >= this.limits.cache_keys_max) return TOO_MANY_KEYS;
+    const storedExpiry = before === null ? 0 : (entry?.expires ?? 0);
     const written: Written = {
       value,
       version: version + 1,
-      expires: value === null ? 0 : endOf(expire_ms, at),
+      expires: value === null ? 0 : expire_ms === null ? storedExpiry : endOf(expire_ms, at),
       writers: entry?.writers ?? NO_WRITERS,
     };
     entries.write(key, written);
@@ -428,6 +435,10 @@ export class Lines implements Service<typeof CACHE> {
       cache_waiting_bytes: { held: this.state.waitingBytes, limit: cache_waiting_bytes_max },
     };
   }
+}
+
+function isSameExpiry(writers: LineRecord[3]): boolean {
+  return writers.length === 1 && SAME_EXPIRY.every((number, i) => writers[0]?.[i] === number);
 }
 
 function isKeptBy(line: Line, backup: number, owner: number): boolean {

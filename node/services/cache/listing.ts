@@ -4,8 +4,9 @@ import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { CACHE, KEY, OWNED } from '../../../protocol/services/cache.js';
 import { beginningOf, fitsGlob } from '../glob.js';
-import { type Notices, type Outcome, refusal, result } from '../machine.js';
+import { type Instant, type Notices, type Outcome, refusal, result } from '../machine.js';
 import { Page } from '../paging.js';
+import { RULES_V4 } from '../rules.js';
 import { NULL_VALUE } from '../values.js';
 import { hasToGive, kept, readAsked } from './asked.js';
 import { holdOf, type Line, RECALL } from './rows.js';
@@ -87,12 +88,14 @@ export class Listing {
   }
 
   /** `line.keys` */
-  keys([prefix, after, limit]: ArgumentOf<'line.keys'>): Outcome {
+  keys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant): Outcome {
     const page = new Page(Math.min(limit, CACHE.limits.lines_per_command_max.value));
-    for (const [key, { place }] of this.state.entries.behind(after, prefix)) {
+    for (const [key, { place, expires }] of this.state.entries.behind(after, prefix)) {
       if (page.isFull || !key.startsWith(prefix)) break;
       const isOwned = (this.state.lines.get(key)?.owner ?? 0) > 0;
-      page.add([key, isOwned ? null : place > 0]);
+      // An expired value stays in its row until an entry removes it, and one entry removes at most 1,000.
+      const hasExpired = now.rules >= RULES_V4 && expires > 0 && expires <= now.date;
+      page.add([key, isOwned ? null : place > 0 && !hasExpired]);
     }
     return result(encode(page.rows));
   }

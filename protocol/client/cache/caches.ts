@@ -26,11 +26,12 @@ export class Caches implements Service {
   }
 
   async closing(): Promise<void> {
+    this.#remote.closing();
     await this.#near?.close();
   }
 
   #held(options?: NearCacheOptions): Near<unknown> {
-    this.#near ??= new Near(this.#connection, options);
+    this.#near ??= new Near(this.#connection, this.#remote, options);
     return this.#near;
   }
 }

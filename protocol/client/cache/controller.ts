@@ -136,14 +136,14 @@ export class Controller<R> {
       this.#settle(line, now_ms);
       return;
     }
-    // The row of an owned line does not expire: its owner deletes the value, rather late than early. A copy has to go before its row expires.
+    // The shard measured the remaining time at some moment between the request and now.
     line.copyUntil_ms = expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.asked_ms + surelyLasts(expire_left_ms);
-    const until_ms = expire_left_ms > 0 && state === 'E' ? now_ms + expire_left_ms : line.copyUntil_ms;
+    const record = { value, version, until_ms: line.copyUntil_ms };
     const cause = line.asked === 'X' ? 'write' : line.state === 'S' ? 'expire' : 'read';
     this.#forget(line);
     line.asked = '';
     line.grant = grant;
-    line.safe = line.newest = { value, version, until_ms };
+    line.safe = line.newest = expire_left_ms === 0 ? record : { ...record, latest_ms: now_ms + expire_left_ms };
     line.flushed = version;
     line.kept = 0;
     line.backup = backup;
@@ -153,7 +153,7 @@ export class Controller<R> {
     this.#hold(line);
     // Reads that waited when the line was asked for get this value, even if it is about to expire.
     this.#tellReads(line, line.askedFor);
-    this.#doWrites(line, now_ms);
+    this.#doWrites(line, now_ms, line.askedWrites);
     this.#settle(line, now_ms);
     this.#makeRoom(now_ms);
   }
@@ -190,6 +190,8 @@ export class Controller<R> {
     if (grant < line.recalled || (grant === line.recalled && to === 'S')) return;
     line.recalled = grant;
     line.recalledFor = to;
+    // The row's expiry can be later than the owner's, by the time that the write-back took to reach the shard.
+    this.#expire(line, now_ms);
     this.#settle(line, now_ms);
   }
 
@@ -281,9 +283,9 @@ export class Controller<R> {
     }
     if (now_ms < this.#expireBy_ms) return;
     for (const line of [...this.#expiring])
-      if (line.owned) this.#expire(line, now_ms);
+      if (line.owned && line.newest.latest_ms === undefined) this.#expire(line, now_ms);
       // Nobody is told expired values, and the next cache that writes the key need not wait for this one.
-      else if (line.asked === '' && now_ms >= line.safe.until_ms) this.#leave(line, now_ms);
+      else if (line.asked === '' && now_ms >= line.newest.until_ms) this.#leave(line, now_ms);
     this.#expireBy_ms = this.#expiring.size > 0 ? now_ms + EXPIRY_MS : Number.POSITIVE_INFINITY;
   }
 
@@ -363,6 +365,7 @@ export class Controller<R> {
     line.writes = [];
     // Reads that come from now on are later than the request for the line: others may have written since.
     line.askedFor = 0;
+    line.askedWrites = 0;
     this.#rest(line);
     return requests;
   }
@@ -372,6 +375,11 @@ export class Controller<R> {
     if (line.reads.length > 0 && this.#sure && line.state !== 'I') {
       if (line.owned) this.#expire(line, now_ms);
       if (now_ms < line.safe.until_ms) this.#tellReads(line, line.reads.length);
+    }
+    if (line.owned && mayHaveExpired(line.newest, now_ms) && line.reads.length + line.writes.length > 0) {
+      // Only the shard knows whether the value has expired. Return the line, and request it again.
+      this.#room.remove(line);
+      line.leaving = true;
     }
     this.#writeBack(line, now_ms);
     this.#give(line, now_ms);
@@ -384,18 +392,24 @@ export class Controller<R> {
       this.#actions.push({ do: 'tell', request, record: line.safe, state: line.state });
   }
 
-  /** Does the writes that wait, if this cache owns the line. */
-  #doWrites(line: Line<R>, now_ms: number): void {
+  /**
+   * Does the writes that wait, if this cache owns the line. The first `earlier` writes began before the shard granted
+   * the line, so they can use the granted value even if it has expired since.
+   */
+  #doWrites(line: Line<R>, now_ms: number, earlier = 0): void {
     if (!this.#sure || TRANSITIONS[line.state].write.does !== 'change') return;
     this.#expire(line, now_ms);
+    let count = 0;
     for (const { change, request } of line.writes) {
       const { newest } = line;
+      if (change.condition !== null && count >= earlier && mayHaveExpired(newest, now_ms)) break;
+      count++;
       const done = holds(change.condition, newest);
       // The key is deleted already: this needs no new version and no flush.
       if (done && (change.value !== null || newest.value !== null)) this.#change(line, change, request, now_ms);
       else line.unsafe.push({ record: newest, request, refused: !done });
     }
-    line.writes = [];
+    line.writes = count === line.writes.length ? [] : line.writes.slice(count);
     this.#room.touch(line);
     this.#tellSafe(line);
   }
@@ -406,8 +420,11 @@ export class Controller<R> {
     request: R | undefined,
     now_ms: number,
   ): void {
-    const until_ms = expire_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + expire_ms;
-    const record = { value, version: line.newest.version + 1, until_ms };
+    const version = line.newest.version + 1;
+    const record =
+      expire_ms === null && line.newest.value !== null
+        ? { ...line.newest, value, version }
+        : { value, version, until_ms: expire_ms ? now_ms + expire_ms : Number.POSITIVE_INFINITY };
     this.#room.change(line, value);
     line.newest = record;
     line.copyUntil_ms = Number.POSITIVE_INFINITY;
@@ -418,9 +435,9 @@ export class Controller<R> {
     if (line.backup !== 0) this.#actions.push({ do: 'record', key: line.key, backup: line.backup, record });
   }
 
-  /** The owner of a line deletes a value that has expired. */
+  /** The owner deletes an expired value if the owner set the expiry. The shard decides any other expiry. */
   #expire(line: Line<R>, now_ms: number): void {
-    if (now_ms < line.newest.until_ms || !line.owned || !this.#sure) return;
+    if (now_ms < line.newest.until_ms || line.newest.latest_ms !== undefined || !line.owned || !this.#sure) return;
     this.#change(line, { value: null, expire_ms: 0 }, undefined, now_ms);
     this.#settle(line, now_ms);
   }
@@ -472,7 +489,9 @@ export class Controller<R> {
 
   /** Hands the line back once all its writes are safe: another cache wants it, or it makes room. */
   #give(line: Line<R>, now_ms: number): void {
-    const event = this.#isRecalled(line) ? (line.recalledFor === 'S' ? 'share' : 'invalidate') : 'evict';
+    // A copy that may have expired is useless, and the shard might wait for it before it expires the value.
+    const keepsCopy = line.recalledFor === 'S' && now_ms < line.newest.until_ms;
+    const event = this.#isRecalled(line) ? (keepsCopy ? 'share' : 'invalidate') : 'evict';
     if (event === 'evict' && !line.leaving) return;
     const { does, to } = TRANSITIONS[line.state][event];
     if (does !== 'give' || line.newest.version > Math.max(line.flushed, line.kept)) return;
@@ -484,7 +503,8 @@ export class Controller<R> {
       line.flushing = 0;
       const { until_ms, ...record } = line.newest;
       const left_ms = surelyLasts(until_ms - now_ms);
-      line.safe = line.newest = { ...record, until_ms: Math.min(line.copyUntil_ms, now_ms + left_ms) };
+      if (record.latest_ms === undefined)
+        line.safe = line.newest = { ...record, until_ms: Math.min(line.copyUntil_ms, now_ms + left_ms) };
       this.#behind.delete(line);
       this.#move(line, 'S', event, now_ms);
       return;
@@ -518,6 +538,7 @@ export class Controller<R> {
     line.asked = toWrite ? 'X' : 'S';
     line.asked_ms = now_ms;
     line.askedFor = line.reads.length;
+    line.askedWrites = line.writes.length;
     // Otherwise the shard would wait for this cache to give back a grant that it has no more.
     const left = this.#leaving.get(line.key);
     if (left !== undefined) this.#giveLeft(line.key, left);
@@ -579,6 +600,11 @@ export class Controller<R> {
     this.#leaving.delete(key);
     this.#actions.push({ do: 'give', key, grant, keep: 'I', backup: 0, record: null });
   }
+}
+
+/** True if only the shard knows whether the value has expired. */
+function mayHaveExpired({ until_ms, latest_ms }: LineRecord, now_ms: number): boolean {
+  return latest_ms !== undefined && now_ms >= until_ms;
 }
 
 function holds(condition: Condition | null, { value, version }: LineRecord): boolean {

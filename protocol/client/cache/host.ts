@@ -20,6 +20,7 @@ import type { SessionInfo } from '../session/types.js';
 import type { Action, ControllerSettings, Give, TakeMode } from './actions.js';
 import { Controller } from './controller.js';
 import type { Line, LineRecord } from './line.js';
+import { TakeWindow } from './take-window.js';
 import { Watch } from './watch.js';
 import { giveBody, LINE, readGiven, readGrant, recoverBody, saveBody, takeBody, type Wanted } from './wire.js';
 
@@ -97,6 +98,7 @@ export class CacheHost<R> implements Service {
   /** The cache of a node always has a session, for it is the backup of others. */
   readonly #isNode: boolean;
   readonly #watches = new Map<string, Watch>();
+  readonly #takes = new Map<string, TakeWindow>();
   readonly #tick = new Reminder(() => {
     this.do((controller, now_ms) => controller.tick(now_ms));
   });
@@ -206,10 +208,10 @@ export class CacheHost<R> implements Service {
     do {
       const some = records.splice(0, fitting(records));
       const isLast = records.length === 0;
-      const body = recoverBody(owner, isLast, some, this.alarms.now());
+      const bodyAt = (now_ms: number) => recoverBody(owner, isLast, some, now_ms);
       this.#writeDown(
         group,
-        { operation: LINE.recover, body, steadfast: true },
+        { operation: LINE.recover, bodyAt, steadfast: true },
         some,
         written,
         isLast ? done : () => {},
@@ -238,10 +240,10 @@ export class CacheHost<R> implements Service {
         if (groups.size === 0) done();
         return;
       }
-      const body = saveBody(owner, some, this.alarms.now());
+      const bodyAt = (now_ms: number) => saveBody(owner, some, now_ms);
       // The command is refused while a member is of the release before.
       const ended = (executed: boolean) => next(group, executed ? records : []);
-      this.#writeDown(group, { operation: LINE.save, body }, some, written, ended);
+      this.#writeDown(group, { operation: LINE.save, bodyAt }, some, written, ended);
     };
     for (const [group, records] of [...groups]) {
       next(group, records);
@@ -252,7 +254,7 @@ export class CacheHost<R> implements Service {
 
   #writeDown(
     group: string,
-    what: Pick<Task, 'operation' | 'body' | 'steadfast'>,
+    what: Pick<Task, 'operation' | 'steadfast'> & { readonly bodyAt: (now_ms: number) => Buffer },
     records: readonly (readonly [key: string, record: LineRecord])[],
     written: (key: string, version: number) => void,
     ended: (executed: boolean) => void,
@@ -260,7 +262,7 @@ export class CacheHost<R> implements Service {
     const take = () => {
       for (const [key, { version }] of records) written(key, version);
     };
-    const task: Task = { ...what, name: records[0]?.[0] ?? '', fence: '', take };
+    const task: Task = { ...what, body: what.bodyAt(this.alarms.now()), name: records[0]?.[0] ?? '', fence: '', take };
     this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, ended);
   }
 
@@ -330,6 +332,7 @@ export class CacheHost<R> implements Service {
 
   sessionLost(): void {
     for (const watch of this.#watches.values()) watch.stop();
+    this.#dropTakes();
     this.do((controller, now_ms) => controller.ended(now_ms));
     this.#handlers.ended?.();
   }
@@ -419,6 +422,18 @@ export class CacheHost<R> implements Service {
 
   #take(group: string, key: string, mode: TakeMode, backup: number): void {
     this.#watch(group);
+    const takes = this.#takes.get(group) ?? new TakeWindow(this.alarms);
+    this.#takes.set(group, takes);
+    takes.add(() => this.#sendTake(takes, group, key, mode, backup));
+  }
+
+  /** A take that is sent in a later session would get a line that the controller no longer expects. */
+  #dropTakes(): void {
+    for (const takes of this.#takes.values()) takes.stop();
+    this.#takes.clear();
+  }
+
+  #sendTake(takes: TakeWindow, group: string, key: string, mode: TakeMode, backup: number): void {
     const task: Task = {
       operation: LINE.take,
       name: key,
@@ -432,9 +447,15 @@ export class CacheHost<R> implements Service {
     };
     this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, (_, error) => {
       // After the end of the session nothing is left to do.
-      if (error === undefined || error.code === 'SESSION_EXPIRED' || error.code === 'CLOSED') return;
-      // Only this attempt took too long. The requests have deadlines of their own.
-      if (error.code === 'DEADLINE') this.do((controller, now_ms) => controller.unanswered(key, now_ms));
+      if (error?.code === 'SESSION_EXPIRED' || error?.code === 'CLOSED') {
+        takes.forget();
+        return;
+      }
+      takes.answered(error?.code === 'WAIT_LIMIT');
+      if (error === undefined) return;
+      // Only this attempt has failed. The requests have deadlines of their own.
+      if (error.code === 'DEADLINE' || error.code === 'WAIT_LIMIT')
+        this.do((controller, now_ms) => controller.unanswered(key, now_ms));
       else for (const request of this.controller.refused(key)) this.#handlers.failed(request, error);
     });
   }
@@ -470,6 +491,8 @@ export class CacheHost<R> implements Service {
       name: gives[0]?.key ?? '',
       hops: this.#hopsFor(gives),
       body: giveBody(gives, this.alarms.now()),
+      // A retry with the original remaining time would extend the key's life by the time that the command has waited.
+      bodyAt: gives.some(bringsExpiry) ? (now_ms) => giveBody(gives, now_ms) : undefined,
       fence: '',
       steadfast: true,
       take: ({ value }) => this.#given(gives, readGiven(value)),
@@ -522,6 +545,7 @@ export class CacheHost<R> implements Service {
     }
     const finish = () => {
       this.#session.stop();
+      this.#dropTakes();
       this.#connection.abandon('the cache was closed');
       // Some requests have their answers, and only wait for the end of the turn.
       for (const action of this.controller.take()) if (action.do !== 'take' && action.do !== 'give') this.#tell(action);
@@ -542,6 +566,10 @@ export class CacheHost<R> implements Service {
 
 function bringsValue({ record }: Give): boolean {
   return record !== null;
+}
+
+function bringsExpiry({ record }: Give): boolean {
+  return record !== null && record.until_ms !== Number.POSITIVE_INFINITY;
 }
 
 /** How many of the first lines fit into one command: at least one. */

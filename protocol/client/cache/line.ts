@@ -9,6 +9,11 @@ export interface LineRecord {
   readonly version: number;
   /** Until this time it may be told, monotonic ms; Infinity: for ever. */
   readonly until_ms: number;
+  /**
+   * Set if the expiry came with the grant. The shard has the exact date, and this cache knows only that the value
+   * expires between `until_ms` and this time, monotonic ms.
+   */
+  readonly latest_ms?: number;
 }
 
 /** A write that was done here and is not safe yet; or a refusal because of such a write. `request` undefined: nobody waits for it. */
@@ -44,6 +49,8 @@ export class Line<R = unknown> {
   asked: '' | 'S' | 'X' = '';
   asked_ms = 0;
   askedFor = 0;
+  /** How many writes were waiting when the shard was asked. */
+  askedWrites = 0;
   /** The greatest grant that was recalled. */
   recalled = 0;
   recalledFor: 'S' | 'I' = 'S';
@@ -82,7 +89,7 @@ export type Condition = readonly ['version', number] | readonly ['value', Buffer
 export interface Change {
   /** null deletes. */
   readonly value: Buffer | null;
-  /** 0: never. */
-  readonly expire_ms: number;
+  /** 0: never. null: the key keeps its expiry. */
+  readonly expire_ms: number | null;
   readonly condition: Condition | null;
 }

@@ -1,6 +1,6 @@
 /** The near cache: lines in the program itself, so that a hit is a look into a Map. Writes go to the cache of a node, which takes the line back first. */
+import { types } from 'node:util';
 import { type Alarm, UNSET } from '../../alarms.js';
-import { decode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
 import type { LineState } from '../../services/cache.js';
 import { CACHE_CLIENT } from '../../services/cache.js';
@@ -10,15 +10,22 @@ import type { ClusterConnection } from '../session/connection.js';
 import { givenUp } from '../session/ending.js';
 import { rejecter } from '../session/failing.js';
 import type { CallOptions } from '../session/types.js';
+import { forEach } from './concurrency.js';
 import { CacheHost, type HostHandlers } from './host.js';
 import type { Line, LineRecord } from './line.js';
-import { keysOf, type NearReads, RemoteCache } from './remote.js';
+import { keysOf, type NearReads, type RemoteCache } from './remote.js';
+import { decodeStored } from './stored-value.js';
 import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, Written } from './types.js';
 
 const LINES = 10_000;
 const BYTES = 64 << 20;
 /** Greatest number of listeners to changes. */
 const LISTENERS_MAX = 1024;
+
+/** Reads in flight for one `getMany`. The other keys wait, so that their timeouts do not run yet. */
+const READS_MAX = 512;
+/** Replaces a line's decoded value if readers cannot share it. */
+const UNSHARED = Symbol('unshared');
 
 /** A read that waits for a line. */
 class Waiting implements Alarm {
@@ -52,11 +59,12 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
     onInvalidate: (listener) => this.onInvalidate(listener),
   };
 
-  constructor(connection: ClusterConnection, options: NearCacheOptions | undefined) {
+  /** `remote` is shared with `cache()`, so that updates through both are batched together. */
+  constructor(connection: ClusterConnection, remote: RemoteCache<T>, options: NearCacheOptions | undefined) {
     const { env, links, settings } = connection;
     const { lines = LINES, bytes = BYTES } = sizesOf(options);
     this.#connection = connection;
-    this.#remote = new RemoteCache(connection, () => this.copies);
+    this.#remote = remote;
     this.#host = new CacheHost(
       {
         clientId: ownName(CACHE_CLIENT.near, settings.clientId),
@@ -117,21 +125,22 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
     get: (key: string) => Promise<V | undefined>,
   ): Promise<Map<string, V>> {
     const asked = [...new Set(keysOf(keys))];
-    const here = new Set<string>();
+    const here = new Map<string, V | undefined>();
     const changed = new Set<string>();
     const listener = (key: string) => {
       if (here.has(key)) changed.add(key);
     };
     this.#listeners.add(listener);
-    const load = async (key: string) => {
-      const value = await get(key);
-      here.add(key);
-      return value;
-    };
-    const values = await Promise.all(asked.map(load)).finally(() => this.#listeners.delete(listener));
+    const load = async (key: string) => here.set(key, await get(key));
+    await forEach(asked, load, READS_MAX).finally(() => this.#listeners.delete(listener));
     // Some keys have changed while others were being read. Tell of these changes once the caller has the values.
     for (const key of changed) this.invalidated(key);
-    return new Map(asked.flatMap((key, i) => (values[i] === undefined ? [] : [[key, values[i]]])));
+    const values = new Map<string, V>();
+    for (const key of asked) {
+      const value = here.get(key);
+      if (value !== undefined) values.set(key, value);
+    }
+    return values;
   }
 
   setMany(entries: Iterable<readonly [string, T]>, options?: WriteOptions): Promise<void> {
@@ -253,14 +262,21 @@ function sizesOf(options: NearCacheOptions | undefined) {
 /** The value of a line. It is decoded once, and all readers share it. */
 function decodedOf(line: Line): unknown {
   if (line.decodedFrom !== line.safe) {
-    line.decoded = freeze(decodeOf(line.safe));
+    const value = freeze(decodeOf(line.safe));
+    line.decoded = hasMutableParts(value) ? UNSHARED : value;
     line.decodedFrom = line.safe;
   }
-  return line.decoded;
+  return line.decoded === UNSHARED ? freeze(decodeOf(line.safe)) : line.decoded;
 }
 
 function decodeOf({ value }: LineRecord): unknown {
-  return value === null ? undefined : decode(value);
+  return decodeStored(value);
+}
+
+/** Freezing does not protect a Date or a Map: a reader could still change it for all other readers. */
+function hasMutableParts(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
+  return types.isDate(value) || types.isMap(value) || Object.values(value).some(hasMutableParts);
 }
 
 /** Freezes a value, so that no reader can change it for others. Bytes cannot be frozen. */

@@ -1,22 +1,20 @@
 /** The caches of the nodes as programs use them: each call asks the cache of one node. */
-import { decode, encode } from '../../codec.js';
-import { ConcordError } from '../../errors.js';
+import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { placeOf } from '../../groups.js';
-import type { ArgumentOf } from '../../operations.js';
-import { CACHE } from '../../services/cache.js';
+import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { conditionOf, invalid, nameOf, needFunction, optionsOf, shown, type Terms } from '../session/arguments.js';
 import type { Question } from '../session/ask.js';
 import { bodyOf } from '../session/body.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { same } from '../session/receipts.js';
+import { same, valueIn } from '../session/receipts.js';
 import type { CallOptions, Receipt } from '../session/types.js';
+import { forEach } from './concurrency.js';
+import { KeyProbe } from './key-probe.js';
 import { keysIn } from './keys.js';
 import type { Condition } from './line.js';
-import type { Cache, CacheEntry, KeysOptions, NearCache, WriteOptions, Written } from './types.js';
-
-/** Keys of one call that are under way at once. */
-const TOGETHER_MAX = 256;
-const VALUE_BYTES_MAX = CACHE.limits.value_bytes_max.value;
+import { bytesOf, decodeStored, withDecodedValue } from './stored-value.js';
+import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, Written } from './types.js';
+import { type Stored, Updates, type UpdateTarget } from './updates.js';
 
 /** The reads of the near cache. They are used while the program listens to changes. */
 export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;
@@ -24,6 +22,7 @@ export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onI
 export class RemoteCache<T> implements Cache<T> {
   readonly #connection: ClusterConnection;
   readonly #near: () => NearReads<T>;
+  readonly #updates: Updates;
   /** Names this client to the caches that it writes to; 0 before it has written. */
   #writer = 0;
   #writes = 0;
@@ -36,6 +35,7 @@ export class RemoteCache<T> implements Cache<T> {
   constructor(connection: ClusterConnection, near: () => NearReads<T>) {
     this.#connection = connection;
     this.#near = near;
+    this.#updates = new Updates(connection, (key, durability) => this.#updateTarget(key, durability));
   }
 
   async get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
@@ -46,18 +46,7 @@ export class RemoteCache<T> implements Cache<T> {
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
     if (this.#isHeld(options)) return this.#near().entry<V>(key, options);
     nameOf('a key', key);
-    const terms = this.#connection.check(options);
-    // A group promises to refuse smaller tokens from now on, and only an entry of the log can promise that.
-    const answer =
-      terms.fence === ''
-        ? await this.#connection.ask(
-            terms,
-            { effect: false, answers: 'reply', group: '' },
-            (correlation, deadline_ms) => ({ kind: 'cache_read', correlation, deadline_ms, key, flags: 0 }),
-            same,
-          )
-        : await this.#connection.runAt(this.#place(key), 'line.read', [], options, same);
-    return entryOf<V>(answer);
+    return entryOf<V>(await this.#read(key, this.#connection.check(options)));
   }
 
   set(key: string, value: T, options?: WriteOptions): Promise<Written> {
@@ -71,20 +60,10 @@ export class RemoteCache<T> implements Cache<T> {
 
   async update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
     needFunction('a change', change);
-    const { alarms } = this.#connection;
-    const end_ms = alarms.now() + this.#connection.check(options).timeout_ms;
-    for (;;) {
-      // All attempts together have the time of one call.
-      const left = { ...options, timeout_ms: Math.max(1, end_ms - alarms.now()) };
-      const seen = await this.entry<V>(key, left);
-      const value = change(seen?.value);
-      try {
-        await this.set(key, value, { ...left, ifVersion: seen?.version ?? 0 });
-        return value;
-      } catch (error) {
-        if (!(error instanceof ConcordError && error.code === 'CONFLICT') || alarms.now() >= end_ms) throw error;
-      }
-    }
+    nameOf('a key', key);
+    const terms = this.#connection.check(options);
+    const { durability, expire_ms } = settingsOf(options);
+    return (await this.#updates.run(key, durability, { change, expire_ms, terms })) as V;
   }
 
   delete(key: string, options?: WriteOptions): Promise<Written> {
@@ -112,13 +91,9 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   keys(prefix = '', options?: KeysOptions): AsyncIterable<string> {
-    const has = async (keys: readonly string[]) => {
-      const there = new Set<string>();
-      await forEach(keys, async (key) => {
-        if ((await this.entry(key, options)) !== undefined) there.add(key);
-      });
-      return there;
-    };
+    const probe = new KeyProbe(this.#connection, (key, terms, flags) => this.#readAtNode(key, terms, flags));
+    // The shard has checked the fence when it listed the keys.
+    const has = (keys: readonly string[]) => probe.existing(keys, this.#connection.check(options));
     return keysIn(this.#connection, prefix, options, has);
   }
 
@@ -131,6 +106,11 @@ export class RemoteCache<T> implements Cache<T> {
       isOver = true;
       stop();
     };
+  }
+
+  /** The client is closing. */
+  closing(): void {
+    this.#updates.close();
   }
 
   /** While the program listens to changes, it has to hold the lines that it reads. */
@@ -147,20 +127,82 @@ export class RemoteCache<T> implements Cache<T> {
   ): Promise<Written> {
     nameOf('a key', key);
     const terms = this.#connection.check(options);
-    const { durability, expire_ms, ifVersion } = optionsOf(options);
-    if (durability !== undefined && durability !== 'memory' && durability !== 'quorum')
-      invalid(`durability is memory or quorum, not ${shown(durability)}`);
-    const life_ms = expire_ms ?? 0;
-    if (!Number.isSafeInteger(life_ms) || life_ms < 0)
-      invalid(`expire_ms is a whole number of milliseconds below 2^53, 0 for never, not ${shown(life_ms)}`);
-    const change: ArgumentOf<'line.write'> = [value(), life_ms, condition?.() ?? conditionOf(ifVersion)];
+    const { durability, expire_ms = 0 } = settingsOf(options);
+    const change: ArgumentOf<'line.write'> = [value(), expire_ms, condition?.() ?? conditionOf(options?.ifVersion)];
     try {
-      if (durability === 'quorum' || terms.fence !== '')
-        return await this.#connection.runAt(this.#place(key), 'line.write', change, options, writtenOf);
-      return writtenOf(await this.#inMemory(key, bodyOf('line.write', 'command', change), terms));
+      return writtenOf(await this.#send(key, 'line.write', change, durability, terms));
     } catch (error) {
-      throw readable(error);
+      throw withDecodedValue(error);
     }
+  }
+
+  #read(key: string, terms: Terms): Promise<Receipt> {
+    // A group promises to refuse smaller tokens from now on, and only an entry of the log can promise that.
+    if (terms.fence === '') return this.#readAtNode(key, terms, 0);
+    return this.#connection.runAt(this.#place(key), 'line.read', [], optionsFor(terms), same);
+  }
+
+  #readAtNode(key: string, terms: Terms, flags: number): Promise<Receipt> {
+    return this.#connection.ask(
+      terms,
+      { effect: false, answers: 'reply', group: '' },
+      (correlation, deadline_ms) => ({ kind: 'cache_read', correlation, deadline_ms, key, flags }),
+      same,
+    );
+  }
+
+  #send<N extends 'line.write' | 'line.update'>(
+    key: string,
+    name: N,
+    change: ArgumentOf<N>,
+    durability: Durability,
+    terms: Terms,
+  ): Promise<Receipt> {
+    if (durability === 'quorum' || terms.fence !== '')
+      return this.#connection.runAt(this.#place(key), name, change, optionsFor(terms), same);
+    return this.#inMemory(key, bodyOf(name, 'command', change), terms);
+  }
+
+  #updateTarget(key: string, durability: Durability): UpdateTarget {
+    const connection = this.#connection;
+    return {
+      read: async (terms) => {
+        connection.check(undefined);
+        return storedOf(await this.#read(key, terms));
+      },
+      write: async (value, version, expire_ms, terms) => {
+        connection.check(undefined);
+        const write = (life_ms: number, left: Terms) =>
+          this.#send(key, 'line.write', [value, life_ms, ['version', version]], durability, left);
+        // A key that does not exist has no expiry to keep.
+        if (expire_ms !== undefined || version === 0) return write(expire_ms ?? 0, terms);
+        const deadline_ms = connection.alarms.now() + terms.timeout_ms;
+        try {
+          return await this.#send(key, 'line.update', [value, version], durability, terms);
+        } catch (error) {
+          // Release 0.2.0 has no `line.update`, and its node cache rejects the argument as INVALID.
+          if (!isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'INVALID')) throw error;
+        }
+        const left = () => ({ ...terms, timeout_ms: Math.max(1, deadline_ms - connection.alarms.now()) });
+        return write(await this.#timeLeft(key, left), left());
+      },
+    };
+  }
+
+  /** The time until the key expires, ms; 0 for never. */
+  async #timeLeft(key: string, terms: () => Terms): Promise<number> {
+    const options = () => optionsFor({ ...terms(), onReceipt: undefined });
+    // A read through the log makes the owner write back, so that the row has the current expiry.
+    await this.#connection.runAt(this.#place(key), 'line.read', [], options(), same);
+    const line = await this.#connection.askAt(
+      this.#place(key),
+      'line.find',
+      [],
+      options(),
+      valueIn<ResultOf<'line.find'>>,
+    );
+    const [, , , , , , , left_ms = 0] = line ?? [];
+    return left_ms;
   }
 
   /** Has the cache of a node do the write. Without an answer it is sent again, to the same process only: that does it once. */
@@ -204,18 +246,27 @@ function isList(given: unknown): boolean {
   return typeof given === 'object' && given !== null && Symbol.iterator in given;
 }
 
-/** Decodes the value in a CONFLICT, which arrives as caches hold it. */
-function readable(error: unknown): unknown {
-  if (!(error instanceof ConcordError) || !Buffer.isBuffer(error.details['value'])) return error;
-  const { code, message, definite, details } = error;
-  return new ConcordError(code, message, { definite, details: { ...details, value: decode(error.details['value']) } });
+/** The options that all writes have. @throws ConcordError INVALID */
+function settingsOf(options: WriteOptions | undefined): { durability: Durability; expire_ms: number | undefined } {
+  const { durability = 'memory', expire_ms: given } = optionsOf(options);
+  if (durability !== 'memory' && durability !== 'quorum')
+    invalid(`durability is memory or quorum, not ${shown(durability)}`);
+  const expire_ms = given ?? undefined;
+  if (expire_ms !== undefined && (!Number.isSafeInteger(expire_ms) || expire_ms < 0))
+    invalid(`expire_ms is a whole number of milliseconds below 2^53, 0 for never, not ${shown(expire_ms)}`);
+  return { durability, expire_ms };
 }
 
-/** @throws ConcordError INVALID, TOO_BIG */
-function bytesOf(value: unknown): Buffer {
-  const bytes = encode(value);
-  if (bytes.length <= VALUE_BYTES_MAX) return bytes;
-  throw new ConcordError('TOO_BIG', `a value of ${bytes.length} bytes; at most ${VALUE_BYTES_MAX} are allowed`);
+/** The options that result in these terms. */
+function optionsFor({ timeout_ms, signal, node, fence, onReceipt, hops }: Terms): CallOptions {
+  return { timeout_ms, signal, node, fence: fence || undefined, onReceipt, trace: hops as unknown } as CallOptions;
+}
+
+function storedOf({ value: answer, node }: Receipt): Stored {
+  const [value, version] = Array.isArray(answer) ? (answer as unknown[]) : [];
+  if (value === null) return { value, version: 0 };
+  if (Buffer.isBuffer(value) && typeof version === 'number') return { value, version };
+  throw new ConcordError('INTERNAL', `${node} answered with no value`);
 }
 
 function entryOf<V>({ value: answer, node }: Receipt): CacheEntry<V> | undefined {
@@ -224,7 +275,7 @@ function entryOf<V>({ value: answer, node }: Receipt): CacheEntry<V> | undefined
   if (!Buffer.isBuffer(value) || typeof version !== 'number')
     throw new ConcordError('INTERNAL', `${node} answered with no value`);
   return {
-    value: decode(value) as V,
+    value: decodeStored(value) as V,
     version,
     state: state as CacheEntry<V>['state'],
     source: source as CacheEntry<V>['source'],
@@ -238,18 +289,4 @@ function writtenOf({ value, node }: Receipt): Written {
   if (typeof version === 'number')
     return { version, state: state ?? 'I', durability: state === undefined ? 'quorum' : 'memory' };
   throw new ConcordError('INTERNAL', `${node} answered with no version`);
-}
-
-/** Calls `act` with each item, many at a time. Rejects with the first failure: calls under way go on, and no others begin. */
-async function forEach<I>(items: Iterable<I>, act: (item: I) => Promise<unknown>): Promise<void> {
-  const left = items[Symbol.iterator]();
-  let failed = false;
-  const work = async () => {
-    for (let next = left.next(); next.done !== true && !failed; next = left.next())
-      await act(next.value).catch((error: unknown) => {
-        failed = true;
-        throw error;
-      });
-  };
-  await Promise.all(Array.from({ length: TOGETHER_MAX }, work));
 }

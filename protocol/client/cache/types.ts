@@ -10,7 +10,10 @@ export type Durability = 'memory' | 'quorum';
 
 /** How a key is written. */
 export interface WriteOptions extends CallOptions {
-  /** Time after which the key is gone, ms. It goes on while the cluster is stopped. Default 0: never. */
+  /**
+   * Time until the key expires, in milliseconds; 0 for never. It also passes while the cluster is stopped. Default:
+   * `update` keeps the key's expiry; `set`, `setMany` and `cas` remove it.
+   */
   readonly expire_ms?: number;
   /** Write only if the key has this version; 0: only if there is no such key. Otherwise CONFLICT, whose details tell `version` and `value`. */
   readonly ifVersion?: number;
@@ -47,7 +50,7 @@ export interface Written {
 
 /**
  * Keys and values, coherent over the whole cluster: whichever node is asked, a read never returns a value that was replaced before the read began. Values are
- * what MessagePack holds, up to 900,000 bytes. Keys have 1 to 255 characters.
+ * JSON values, bytes and dates, up to 900,000 bytes. Keys have 1 to 255 characters.
  */
 export interface Cache<T = unknown> {
   /** The value, or undefined when there is no such key. */
@@ -62,8 +65,9 @@ export interface Cache<T = unknown> {
    */
   cas(key: string, expected: T | undefined, value: T, options?: Omit<WriteOptions, 'ifVersion'>): Promise<Written>;
   /**
-   * Writes what `change` makes of the present value, which is undefined when there is no such key, and returns it. Where somebody else has written meanwhile,
-   * `change` is called again with the new value: so nobody's change is lost.
+   * Atomically replaces the value with the result of `change`, and returns that result. `change` gets undefined if the
+   * key does not exist. It must be synchronous and free of side effects, because it runs again after a conflict with
+   * another writer. The key keeps its expiry unless `expire_ms` is given.
    */
   update<V extends T = T>(
     key: string,
@@ -99,7 +103,7 @@ export interface NearCacheOptions {
 
 /**
  * A cache in the program itself. A client that writes a key takes it back from here first, so no value is ever stale. All reads of a key return the same
- * object, which is frozen.
+ * object, which is frozen. A value that contains a Date is decoded for each read.
  */
 export interface NearCache<T = unknown> extends Cache<T> {
   /** Returns the value at once if this program has it; undefined if not, or if there is no such key. */

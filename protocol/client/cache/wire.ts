@@ -2,7 +2,7 @@
 import { decode, encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
 import { bytes, type Held, orNull, tuple, u53 } from '../../fields.js';
-import { CACHE, HELD, TAKE } from '../../services/cache.js';
+import { CACHE, HELD, SAME_EXPIRY, TAKE } from '../../services/cache.js';
 import type { Give, Grant, TakeMode } from './actions.js';
 import type { Change, LineRecord } from './line.js';
 
@@ -29,13 +29,21 @@ export function giveBody(gives: readonly Give[], now_ms: number): Buffer {
       grant,
       HELD[keep],
       backup,
-      record && [record.value, record.version, timeLeft(record, now_ms), []],
+      record && shardRecord(record, now_ms),
     ]),
   );
 }
 
+/** A `record` of the protocol. An expired value is sent as deleted, because a remaining time of 0 means "never". */
+function shardRecord(record: LineRecord, now_ms: number): unknown[] {
+  const { value, version, until_ms, latest_ms } = record;
+  if (now_ms >= (latest_ms ?? until_ms)) return [null, version, 0, []];
+  return [value, version, timeLeft(record, now_ms), latest_ms === undefined ? [] : [SAME_EXPIRY]];
+}
+
 /** Time until a record expires, ms; 0: never. So a record that has expired already gets 1. */
-function timeLeft({ until_ms }: LineRecord, now_ms: number): number {
+function timeLeft(record: LineRecord, now_ms: number): number {
+  const until_ms = record.latest_ms ?? record.until_ms;
   if (until_ms === Number.POSITIVE_INFINITY) return 0;
   // Times are no whole numbers. The greatest one that messages can carry may have become a little greater.
   return Math.min(Math.max(1, Math.ceil(until_ms - now_ms)), Number.MAX_SAFE_INTEGER);
@@ -83,7 +91,7 @@ export function saveBody(owner: number, records: Records, now_ms: number): Buffe
 }
 
 function rowsOf(records: Records, now_ms: number): unknown[] {
-  return records.map(([key, record]) => [key, [record.value, record.version, timeLeft(record, now_ms), []]]);
+  return records.map(([key, record]) => [key, shardRecord(record, now_ms)]);
 }
 
 /** Recalls and orphans, as `line.watch` and `recalls` tell them. */
@@ -98,9 +106,14 @@ export function readWanted(answer: unknown): Wanted {
   return { recalls, orphans };
 }
 
-/** A write, as the argument of `line.write`. @throws ConcordError BAD_MESSAGE, FieldError */
+/** A write, as the argument of `line.write` or `line.update`. @throws ConcordError BAD_MESSAGE, FieldError */
 export function readChange(sent: Buffer): Change {
-  const [value, expire_ms, condition] = operations['line.write'].argument.check(decode(sent));
+  const argument = decode(sent);
+  if (Array.isArray(argument) && argument.length === 2) {
+    const [value, version] = operations['line.update'].argument.check(argument);
+    return { value: alone(value), expire_ms: null, condition: ['version', version] };
+  }
+  const [value, expire_ms, condition] = operations['line.write'].argument.check(argument);
   return { value: alone(value), expire_ms, condition };
 }
 

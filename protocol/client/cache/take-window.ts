@@ -1,0 +1,59 @@
+/**
+ * Limits a cache's `line.take` commands in flight to one shard. A take is pending while another cache has the line,
+ * and a shard rejects a session's pending commands with WAIT_LIMIT above `window_max`.
+ */
+import { type Alarms, Reminder, UNSET } from '../../alarms.js';
+import { LIMITS } from '../../limits.js';
+
+/** The other half is for outcomes that have arrived: the shard counts them as pending until they are confirmed. */
+const IN_FLIGHT_MAX = LIMITS.window_max / 2;
+/** The pause after WAIT_LIMIT. It is long enough for the lane to confirm the outcomes that have arrived. */
+const PAUSE_MS = 25;
+
+export class TakeWindow {
+  readonly #alarms: Alarms;
+  readonly #pause = new Reminder(() => this.#sendQueued());
+  /** Two stacks make a FIFO queue with constant time per take. `#next` has the oldest take last. */
+  #added: (() => void)[] = [];
+  #next: (() => void)[] = [];
+  #inFlight = 0;
+
+  constructor(alarms: Alarms) {
+    this.#alarms = alarms;
+  }
+
+  /** Calls `send` once there is room. The caller must then call `answered` or `forget` once. */
+  add(send: () => void): void {
+    this.#added.push(send);
+    this.#sendQueued();
+  }
+
+  /** `isShardFull`: the shard rejected the take with WAIT_LIMIT. */
+  answered(isShardFull: boolean): void {
+    this.#inFlight--;
+    if (isShardFull && this.#pause.slot === UNSET) this.#alarms.set(this.#pause, PAUSE_MS);
+    this.#sendQueued();
+  }
+
+  /** Frees the place of a take that ended with its session, and sends no other take. */
+  forget(): void {
+    this.#inFlight--;
+  }
+
+  /** Drops the takes that have not been sent. */
+  stop(): void {
+    this.#added = [];
+    this.#next = [];
+    this.#alarms.clear(this.#pause);
+  }
+
+  #sendQueued(): void {
+    while (this.#inFlight < IN_FLIGHT_MAX && this.#pause.slot === UNSET) {
+      if (this.#next.length === 0) this.#next = this.#added.splice(0).reverse();
+      const send = this.#next.pop();
+      if (send === undefined) return;
+      this.#inFlight++;
+      send();
+    }
+  }
+}

@@ -1,0 +1,301 @@
+/**
+ * Runs a client's `update` calls. Calls for one key do not compete with each other: their functions run in call order
+ * on the result of one read, and one conditional write stores the last result. Only other writers cause a retry.
+ */
+import { type Alarms, Reminder } from '../../alarms.js';
+import type { Random } from '../../env.js';
+import { ConcordError } from '../../errors.js';
+import { onAbort } from '../session/abort.js';
+import type { Terms } from '../session/arguments.js';
+import { about, givenUp } from '../session/ending.js';
+import { rejecter } from '../session/failing.js';
+import type { Receipt } from '../session/types.js';
+import { bytesOf, decodeStored, withDecodedValue } from './stored-value.js';
+import type { Durability } from './types.js';
+
+/** Limits of one batch. They bound how long its functions block the event loop, and what a conflict wastes. */
+const BATCH_CALLS_MAX = 1000;
+const BATCH_BYTES_MAX = 4 << 20;
+/** The backoff is random, up to a multiple of the time that the failed attempt took. */
+const BACKOFF_FACTOR_MAX = 4;
+const BACKOFF_MS_MAX = 250;
+/** How soon a call that has timed out checks again whether its request has ended. */
+const RECHECK_MS = 10;
+
+/** A key's stored bytes and version: null and 0 if the key does not exist. */
+export interface Stored {
+  readonly value: Buffer | null;
+  readonly version: number;
+}
+
+/** Reads and writes one key, with the durability of the calls. */
+export interface UpdateTarget {
+  read(terms: Terms): Promise<Stored>;
+  /** Keeps the key's expiry if `expire_ms` is undefined. @throws ConcordError CONFLICT, with the stored bytes */
+  write(value: Buffer, ifVersion: number, expire_ms: number | undefined, terms: Terms): Promise<unknown>;
+}
+
+export interface UpdateRequest {
+  readonly change: (value: never) => unknown;
+  readonly expire_ms: number | undefined;
+  readonly terms: Terms;
+}
+
+/** What updates need of the client's connection. */
+interface Clocked {
+  readonly alarms: Alarms;
+  readonly random: Random;
+}
+
+/** One call, from its start until its promise is settled. */
+interface UpdateCall extends UpdateRequest {
+  /** Monotonic ms. */
+  readonly deadline_ms: number;
+  /** True while a write with this call's result is in flight. */
+  isWriting: boolean;
+  /** The last error that made this call retry. */
+  retryCause: ConcordError | undefined;
+  resolve(value: unknown): void;
+  reject(error: unknown): void;
+}
+
+/** The result of running the functions of a batch. */
+interface Applied {
+  /** The bytes to write; undefined if no function returned a value. */
+  value: Buffer | undefined;
+  expire_ms: number | undefined;
+  readonly results: Map<UpdateCall, unknown>;
+  /** Errors of functions that got another function's result. They count only if that result is stored. */
+  readonly errors: Map<UpdateCall, unknown>;
+}
+
+export class Updates {
+  readonly #connection: Clocked;
+  readonly #targetOf: (key: string, durability: Durability) => UpdateTarget;
+  readonly #queues = new Map<string, UpdateQueue>();
+
+  constructor(connection: Clocked, targetOf: (key: string, durability: Durability) => UpdateTarget) {
+    this.#connection = connection;
+    this.#targetOf = targetOf;
+  }
+
+  run(key: string, durability: Durability, request: UpdateRequest): Promise<unknown> {
+    const { node, fence, signal } = request.terms;
+    if (signal?.aborted === true) return Promise.reject(givenUp('CANCELLED', true));
+    // Calls that take different routes have separate queues, so that an unreachable node delays only its own callers.
+    const route = JSON.stringify([key, durability, node, fence]);
+    let queue = this.#queues.get(route);
+    if (queue === undefined) {
+      queue = new UpdateQueue(this.#connection, key, this.#targetOf(key, durability));
+      this.#queues.set(route, queue);
+      void queue.drain(() => this.#queues.delete(route));
+    }
+    return queue.add(request);
+  }
+
+  /** The client is closing, and its alarms will stop. Ends every backoff, so that the calls fail with CLOSED. */
+  close(): void {
+    for (const queue of this.#queues.values()) queue.close();
+  }
+}
+
+/** The unsettled calls for one key and route, oldest first. */
+class UpdateQueue {
+  readonly #connection: Clocked;
+  readonly #key: string;
+  readonly #target: UpdateTarget;
+  readonly #calls = new Set<UpdateCall>();
+  /** The calls of the current attempt, its deadline, and the controller that cancels its request. */
+  #batch = new Set<UpdateCall>();
+  #deadline_ms = 0;
+  #request: AbortController | undefined;
+  /** Consecutive attempts that were rejected. */
+  #retries = 0;
+  #endBackoff: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(connection: Clocked, key: string, target: UpdateTarget) {
+    this.#connection = connection;
+    this.#key = key;
+    this.#target = target;
+  }
+
+  add(request: UpdateRequest): Promise<unknown> {
+    const { alarms } = this.#connection;
+    const { timeout_ms, signal } = request.terms;
+    return new Promise((resolve) => {
+      const settling = (settle: (outcome: unknown) => void) => (outcome: unknown) => {
+        if (!this.#calls.delete(call)) return;
+        alarms.clear(timeout);
+        unlisten();
+        // The next batch must not wait for a request that has no caller left.
+        if (this.#batch.delete(call) && this.#batch.size === 0) this.#request?.abort();
+        settle(outcome);
+      };
+      const call: UpdateCall = {
+        ...request,
+        deadline_ms: alarms.now() + timeout_ms,
+        isWriting: false,
+        retryCause: undefined,
+        resolve: settling(resolve),
+        reject: settling(rejecter(resolve)),
+      };
+      const timeout = new Reminder(() => {
+        // A request with the same deadline is about to fail, and its error names the cause.
+        const endsWithRequest = this.#batch.has(call) && call.deadline_ms >= this.#deadline_ms;
+        if (endsWithRequest) alarms.set(timeout, RECHECK_MS);
+        else call.reject(this.#timeoutError(call));
+      }, false);
+      const unlisten = onAbort(signal, () => call.reject(givenUp('CANCELLED', !call.isWriting)));
+      alarms.set(timeout, timeout_ms);
+      this.#calls.add(call);
+    });
+  }
+
+  /** Runs attempts until no call is left, and then calls `done` synchronously. Never rejects. */
+  async drain(done: () => void): Promise<void> {
+    const { alarms } = this.#connection;
+    // Calls that the program makes in the same tick join the first batch.
+    await undefined;
+    while (this.#calls.size > 0) {
+      const started_ms = alarms.now();
+      this.#beginBatch(started_ms);
+      try {
+        // The cache that reports a conflict has just acquired the line, so an immediate retry has the best chance.
+        const conflicting = this.#batch.size === 0 ? undefined : await this.#attempt(undefined);
+        if (conflicting !== undefined && this.#retries > 1) await this.#attempt(conflicting);
+      } catch (error) {
+        this.#request = undefined;
+        // Updates of many other keys can fill the session's limit of pending commands for a moment.
+        if (error instanceof ConcordError && error.code === 'WAIT_LIMIT') this.#retry(error);
+        else for (const call of [...this.#batch]) call.reject(error);
+      }
+      this.#request = undefined;
+      this.#batch = new Set();
+      if (this.#retries > 0 && this.#calls.size > 0) await this.#backOff(alarms.now() - started_ms);
+    }
+    done();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#endBackoff?.();
+  }
+
+  #beginBatch(now_ms: number): void {
+    // A long batch always loses against a fast writer, so it shrinks while the conflicts continue.
+    const size = Math.max(1, Math.floor(Math.min(BATCH_CALLS_MAX, this.#calls.size) / 2 ** (this.#retries >> 1)));
+    this.#deadline_ms = 0;
+    let first: UpdateCall | undefined;
+    for (const call of this.#calls) {
+      if (now_ms >= call.deadline_ms) {
+        call.reject(this.#timeoutError(call));
+        continue;
+      }
+      first ??= call;
+      // A request belongs to at most one trace.
+      if (this.#batch.size === size || call.terms.hops !== first.terms.hops) break;
+      this.#batch.add(call);
+      this.#deadline_ms = Math.max(this.#deadline_ms, call.deadline_ms);
+    }
+  }
+
+  /** Applies the batch to `known`, or to a fresh read. Returns the stored value if the write had a conflict. */
+  async #attempt(known: Stored | undefined): Promise<Stored | undefined> {
+    if (this.#batch.size === 0) return undefined;
+    const stored = known ?? (await this.#target.read(this.#terms()));
+    const { value, expire_ms, results, errors } = this.#apply(stored.value);
+    // The other calls have no part in this write, so its failure must not reject them.
+    for (const call of this.#batch) if (!results.has(call)) this.#batch.delete(call);
+    if (value === undefined || this.#batch.size === 0) return undefined;
+    try {
+      await this.#target.write(value, stored.version, expire_ms, this.#terms());
+    } catch (error) {
+      if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;
+      this.#retry(error);
+      const { value: bytes, version } = error.details;
+      return { value: Buffer.isBuffer(bytes) ? bytes : null, version: Number(version) };
+    }
+    this.#retries = 0;
+    this.#request = undefined;
+    for (const [call, result] of results) call.resolve(result);
+    for (const [call, error] of errors) call.reject(error);
+    return undefined;
+  }
+
+  /** The attempt had no effect, so the calls of the batch stay in the queue. */
+  #retry(cause: ConcordError): void {
+    this.#retries++;
+    for (const call of this.#batch) {
+      call.isWriting = false;
+      call.retryCause = cause;
+    }
+  }
+
+  #apply(stored: Buffer | null): Applied {
+    const applied: Applied = { value: undefined, expire_ms: undefined, results: new Map(), errors: new Map() };
+    let bytes = 0;
+    for (const call of this.#batch) {
+      if (bytes > BATCH_BYTES_MAX) break;
+      if (this.#connection.alarms.now() >= call.deadline_ms) {
+        call.reject(this.#timeoutError(call));
+        continue;
+      }
+      try {
+        // Each function gets its own copy, so that it cannot modify the result of an earlier call.
+        const result = call.change(decodeStored(applied.value ?? stored) as never);
+        // `bytesOf` rejects a promise. A rejection of that promise must not also crash the process.
+        if (result instanceof Promise) result.catch(() => {});
+        const value = bytesOf(result);
+        // The function can abort its own signal.
+        if (!this.#calls.has(call)) continue;
+        bytes += value.length;
+        applied.value = value;
+        applied.expire_ms = call.expire_ms ?? applied.expire_ms;
+        applied.results.set(call, result);
+        call.isWriting = true;
+      } catch (error) {
+        if (applied.value === undefined) call.reject(error);
+        else applied.errors.set(call, error);
+      }
+    }
+    return applied;
+  }
+
+  /** The terms of the next request. It lasts as long as any call of the batch waits for it. */
+  #terms(): Terms {
+    const calls = [...this.#batch];
+    const { terms } = calls[0] as UpdateCall;
+    const listeners = calls.filter((call) => call.terms.onReceipt !== undefined);
+    const onReceipt = (receipt: Receipt) => {
+      for (const call of listeners) {
+        try {
+          if (this.#calls.has(call)) call.terms.onReceipt?.(receipt);
+        } catch (error) {
+          call.reject(error);
+        }
+      }
+    };
+    // An AbortController is expensive, and a single call without a signal cannot end before its request.
+    this.#request = calls.length > 1 || terms.signal !== undefined ? new AbortController() : undefined;
+    this.#deadline_ms = Math.max(...calls.map(({ deadline_ms }) => deadline_ms));
+    const timeout_ms = Math.max(1, this.#deadline_ms - this.#connection.alarms.now());
+    return { ...terms, timeout_ms, signal: this.#request?.signal, onReceipt };
+  }
+
+  #backOff(attempt_ms: number): Promise<void> | undefined {
+    if (this.#isClosed) return undefined;
+    const { alarms, random } = this.#connection;
+    const span_ms = Math.min(attempt_ms * Math.min(this.#retries, BACKOFF_FACTOR_MAX), BACKOFF_MS_MAX);
+    return new Promise((resolve) => {
+      this.#endBackoff = resolve;
+      alarms.set(new Reminder(resolve), (span_ms * random.uint32()) / 2 ** 32);
+    });
+  }
+
+  #timeoutError({ terms, isWriting, retryCause }: UpdateCall): unknown {
+    const late = about(`key ${this.#key}`, `the update did not finish within ${terms.timeout_ms} ms`);
+    if (isWriting) return new ConcordError('TIMEOUT', `${late}; it may have taken effect`);
+    return withDecodedValue(retryCause) ?? new ConcordError('DEADLINE', `${late}; it did not take effect`);
+  }
+}

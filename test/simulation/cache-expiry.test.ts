@@ -1,0 +1,133 @@
+/** A key expires at the same time for every reader, wherever its cache line has moved. */
+import { expect } from 'chai';
+import type { Cache, Cluster } from '../../protocol/client/types.js';
+import { collect, passUntil, startCaches } from './cache-fixture.js';
+import type { SimulatedCluster } from './cluster.js';
+import { lead } from './words.js';
+
+/** Message delays make the expiry uncertain by a few milliseconds. */
+const MARGIN_MS = 30;
+
+describe('cache expiry', () => {
+  let cluster: SimulatedCluster;
+  let client: Cluster;
+  let cache: Cache<number>;
+
+  beforeEach(async () => {
+    ({ cluster, client } = await startCaches());
+    cache = client.cache<number>();
+  });
+
+  /** Each returns true if it finds the key, which was written at n1 with the value 1 and has the given version. */
+  const finders: Record<string, (key: string, version: number) => Promise<boolean>> = {
+    get: async (key) => (await cache.get(key, { node: 'n2' })) !== undefined,
+    getMany: async (key) => (await cache.getMany([key], { node: 'n3' })).size > 0,
+    near: async (key) => (await client.nearCache().get(key)) !== undefined,
+    keys: async (key) => (await collect(cache.keys(key))).length > 0,
+    cas: (key) => succeeds(cache.cas(key, 1, 2, { node: 'n2' })),
+    'quorum cas': (key) => succeeds(cache.cas(key, 1, 2, { durability: 'quorum' })),
+    delete: (key, ifVersion) => succeeds(cache.delete(key, { node: 'n2', ifVersion })),
+    update: async (key) => (await cache.update<number>(key, (n = 0) => n + 1, { node: 'n2' })) === 2,
+  };
+
+  for (const [when, expire_ms, durability] of [
+    ['before the write-back', 300, 'memory'],
+    ['after the write-back', 1500, 'memory'],
+    ['after a quorum write', 300, 'quorum'],
+  ] as const)
+    it(`is the same for every kind of call ${when}`, async () => {
+      const write = (key: string) => cache.set(key, 1, { node: 'n1', expire_ms, durability });
+      const names = Object.keys(finders);
+      const versions = new Map<string, number>();
+      const started_ms = cluster.time.now();
+      const keys = names.flatMap((name) => [`early ${name}.`, `late ${name}.`]);
+      await cluster.result(Promise.all(keys.map(async (key) => versions.set(key, (await write(key)).version))));
+      const written_ms = cluster.time.now();
+      const found = async (prefix: string) => {
+        const calls = names.map((name) =>
+          finders[name]?.(`${prefix} ${name}.`, versions.get(`${prefix} ${name}.`) ?? 0),
+        );
+        const results = await cluster.result(Promise.all(calls));
+        return names.filter((_, i) => results[i]);
+      };
+      await passUntil(cluster, started_ms + expire_ms - 3 * MARGIN_MS);
+      expect(await found('early')).to.deep.equal(names);
+      await passUntil(cluster, written_ms + expire_ms + MARGIN_MS);
+      expect(client.nearCache().peek('early near.')).to.equal(undefined);
+      expect(await found('late')).to.deep.equal([]);
+    });
+
+  for (const durability of ['memory', 'quorum'] as const)
+    it(`does not move while ${durability} updates pass the line between nodes`, async () => {
+      const started_ms = cluster.time.now();
+      await cluster.result(cache.set('n', 0, { expire_ms: 5000, durability }));
+      const written_ms = cluster.time.now();
+      for (let i = 0; i < 40; i++)
+        await cluster.result(cache.update<number>('n', (n = 0) => n + 1, { node: `n${(i % 3) + 1}`, durability }));
+      await passUntil(cluster, started_ms + 5000 - MARGIN_MS);
+      expect(await cluster.result(cache.get('n', { node: 'n1' }))).to.equal(40);
+      await passUntil(cluster, written_ms + 5000 + MARGIN_MS);
+      expect(await cluster.result(cache.get('n', { node: 'n1' }))).to.equal(undefined);
+    });
+
+  it('is replaced by an update with expire_ms, and removed by expire_ms 0, set and cas', async () => {
+    const keys = ['longer', 'shorter', 'cleared', 'set', 'cas'];
+    await cluster.result(
+      cache.setMany(
+        keys.map((key) => [key, 1]),
+        { expire_ms: 500 },
+      ),
+    );
+    await cluster.result(cache.update('longer', () => 2, { expire_ms: 5000 }));
+    await cluster.result(cache.update('shorter', () => 2, { expire_ms: 50 }));
+    await cluster.result(cache.update('cleared', () => 2, { expire_ms: 0 }));
+    await cluster.result(cache.set('set', 2));
+    await cluster.result(cache.cas('cas', 1, 2));
+    await cluster.pass(100);
+    expect(await cluster.result(cache.get('shorter'))).to.equal(undefined);
+    await cluster.pass(600);
+    expect(await cluster.result(collect(cache.keys()))).to.deep.equal(['cas', 'cleared', 'longer', 'set']);
+  });
+
+  it('is not extended by a grant that arrives late', async () => {
+    await cluster.result(cache.set('n', 1, { expire_ms: 1500, durability: 'quorum' }));
+    const written_ms = cluster.time.now();
+    cluster.network.delay = () => 100;
+    expect((await cluster.result(cache.entry('n', { node: 'n2' })))?.state).to.equal('E');
+    cluster.network.delay = () => 1;
+    await passUntil(cluster, written_ms + 1500 + MARGIN_MS);
+    expect(await cluster.result(finders['cas']?.('n', 0) ?? Promise.resolve(true))).to.equal(false);
+  });
+
+  it('is not extended by a write-back that waits for an election', async () => {
+    await lead(cluster, 'n3', 's0');
+    await cluster.result(cache.set('n', 1, { node: 'n1', expire_ms: 6000 }));
+    const written_ms = cluster.time.now();
+    await cluster.pass(950);
+    cluster.pause('n3');
+    await passUntil(cluster, written_ms + 5000);
+    expect(await cluster.result(cache.get('n', { node: 'n2' }))).to.equal(1);
+    await passUntil(cluster, written_ms + 6000 + MARGIN_MS);
+    expect(await cluster.result(cache.get('n', { node: 'n2' }))).to.equal(undefined);
+  });
+
+  it('holds after the owner dies', async () => {
+    await cluster.result(cache.set('short', 1, { node: 'n2', expire_ms: 100 }));
+    await cluster.result(cache.set('long', 1, { node: 'n2', expire_ms: 6000 }));
+    const written_ms = cluster.time.now();
+    cluster.kill('n2');
+    await cluster.pass(200);
+    expect(await cluster.result(cache.get('short', { node: 'n1' }))).to.equal(undefined);
+    await passUntil(cluster, written_ms + 6000 - 2 * MARGIN_MS);
+    expect(await cluster.result(cache.get('long', { node: 'n1' }))).to.equal(1);
+    await passUntil(cluster, written_ms + 6000 + MARGIN_MS);
+    expect(await cluster.result(cache.get('long', { node: 'n1' }))).to.equal(undefined);
+  });
+});
+
+function succeeds(write: Promise<unknown>): Promise<boolean> {
+  return write.then(
+    () => true,
+    (error) => (error.code === 'CONFLICT' ? false : Promise.reject(error)),
+  );
+}

@@ -1,0 +1,31 @@
+/** A simulated cluster of three nodes whose caches are ready, for the cache scenarios. */
+import type { Cluster } from '../../protocol/client/types.js';
+import type { SimulatedCluster } from './cluster.js';
+import { running, SOON_MS } from './words.js';
+
+export interface CacheFixture {
+  readonly cluster: SimulatedCluster;
+  readonly client: Cluster;
+}
+
+/** All keys are in shard s0, which n1 leads. */
+export async function startCaches(): Promise<CacheFixture> {
+  const cluster = await running({ shards: 1 });
+  const client = await cluster.result(cluster.client('a'));
+  await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
+  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backup !== ''), SOON_MS);
+  return { cluster, client };
+}
+
+/** Advances virtual time to `time_ms`. */
+export async function passUntil(cluster: SimulatedCluster, time_ms: number): Promise<void> {
+  let isDue = false;
+  cluster.time.add(Math.max(0, time_ms - cluster.time.now()), () => (isDue = true), cluster.tester);
+  await cluster.until(() => isDue, time_ms + SOON_MS);
+}
+
+export async function collect(keys: AsyncIterable<string>): Promise<string[]> {
+  const all: string[] = [];
+  for await (const key of keys) all.push(key);
+  return all;
+}

@@ -1,0 +1,123 @@
+/** Concurrent `cache.update` calls: linear work, and no effect of one caller's failure on the others. */
+import { expect } from 'chai';
+import type { Cache, Cluster } from '../../protocol/client/types.js';
+import { startCaches } from './cache-fixture.js';
+import type { SimulatedCluster } from './cluster.js';
+import { failure } from './words.js';
+
+describe('cache.update', () => {
+  let cluster: SimulatedCluster;
+  let client: Cluster;
+  let cache: Cache<number>;
+  let attempts: number;
+
+  beforeEach(async () => {
+    ({ cluster, client } = await startCaches());
+    cache = client.cache<number>();
+    attempts = 0;
+  });
+
+  const increment = (n = 0) => {
+    attempts++;
+    return n + 1;
+  };
+  const outcomes = (calls: readonly Promise<unknown>[]) =>
+    cluster.result(Promise.all(calls.map((call) => call.catch((error) => error.code ?? error.message))));
+
+  for (const durability of ['memory', 'quorum'] as const)
+    it(`runs each function once, in call order, for ${durability} updates through both handles`, async () => {
+      const handles = [cache, client.nearCache<number>()];
+      const calls = Array.from({ length: 1500 }, (_, i) =>
+        (handles[i % 2] ?? cache).update('n', increment, { durability }),
+      );
+      expect(await outcomes(calls)).to.deep.equal(calls.map((_, i) => i + 1));
+      expect(attempts).to.equal(1500);
+    });
+
+  it('loses no update and needs few attempts if clients compete at different nodes', async () => {
+    const clients = await cluster.result(Promise.all(['b', 'c', 'd', 'e'].map((name) => cluster.client(name))));
+    const calls = clients.flatMap((other, i) =>
+      Array.from({ length: 100 }, () => other.cache<number>().update('n', increment, { node: `n${(i % 3) + 1}` })),
+    );
+    const results = (await outcomes(calls)) as number[];
+    expect(results.sort((a, b) => a - b)).to.deep.equal(calls.map((_, i) => i + 1));
+    expect(attempts).to.be.at.most(4 * calls.length);
+  });
+
+  it('fails only the call whose function throws, or returns a promise or too large a value', async () => {
+    const fail = () => {
+      throw new Error('mine');
+    };
+    const changes = [fail, increment, fail, async () => fail(), () => 'x'.repeat(900_001), increment];
+    const calls = changes.map((change) => cache.update('n', change as never));
+    expect(await outcomes(calls)).to.deep.equal(['mine', 1, 'mine', 'INVALID', 'TOO_BIG', 2]);
+  });
+
+  it('does not report an error that was thrown for a value which was never stored', async () => {
+    await cluster.result(cache.set('stock', 1, { node: 'n1' }));
+    let hasRestocked = false;
+    const take = (n = 0) => {
+      if (!hasRestocked) void cache.set('stock', 5, { node: 'n1' });
+      hasRestocked = true;
+      if (n === 0) throw new Error('sold out');
+      return n - 1;
+    };
+    const calls = [1, 2].map(() => cache.update('stock', take, { node: 'n1' }));
+    expect(await outcomes(calls)).to.deep.equal([4, 3]);
+  });
+
+  it('gives each function its own copy of the value', async () => {
+    const push = (list: number[] = []) => {
+      list.push(list.length);
+      return list;
+    };
+    const calls = [1, 2].map(() => client.cache<number[]>().update('list', push));
+    expect(await outcomes(calls)).to.deep.equal([[0], [0, 1]]);
+  });
+
+  it('applies the timeout and the signal of a call to that call only', async () => {
+    cluster.network.delay = () => 20;
+    const abort = new AbortController();
+    const calls = [{ timeout_ms: 10 }, { signal: abort.signal }, {}].map((options) =>
+      cache.update('n', increment, options),
+    );
+    await cluster.pass(5);
+    abort.abort();
+    expect(await outcomes(calls)).to.deep.equal(['DEADLINE', 'CANCELLED', 1]);
+  });
+
+  it('reports an indefinite error if the call is aborted while its write is in flight', async () => {
+    const abort = new AbortController();
+    const aborted = cache.update('n', increment, { signal: abort.signal });
+    const other = cache.update<number>('n', (n = 0) => {
+      queueMicrotask(() => abort.abort());
+      return n + 1;
+    });
+    expect(await failure(cluster, aborted)).to.include({ code: 'CANCELLED', definite: false });
+    expect(await cluster.result(other)).to.equal(2);
+  });
+
+  it('is not delayed by a call that waits for a dead node', async () => {
+    cluster.kill('n3');
+    const stuck = cache.update('n', increment, { node: 'n3', timeout_ms: 3000 });
+    const other = cache.update('n', increment, { timeout_ms: 2000 });
+    expect(await outcomes([stuck, other])).to.deep.equal(['UNREACHABLE', 1]);
+  });
+
+  it('runs updates that a function starts, of the same key and of another key', async () => {
+    const nested: Promise<number>[] = [];
+    const outer = cache.update<number>('n', () => {
+      nested.push(cache.update('n', increment), cache.update('m', increment));
+      return 10;
+    });
+    expect(await cluster.result(outer)).to.equal(10);
+    expect(await outcomes(nested)).to.deep.equal([11, 1]);
+  });
+
+  it('fails the waiting calls when the client closes', async () => {
+    const calls = outcomes([1, 2].map(() => cache.update('n', increment)));
+    const closed = client.close();
+    expect(await calls).to.deep.equal(['CLOSED', 'CLOSED']);
+    await cluster.result(closed);
+  });
+});
