@@ -3,10 +3,12 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
+import type { ArgumentOf } from '../../protocol/operations.js';
 import { CACHE } from '../../protocol/services/cache.js';
+import { whyInvalid } from '../../protocol/validate.js';
 import { collect, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
-import { Stranger } from './words.js';
+import { failure, Stranger } from './words.js';
 
 describe('cache limits', () => {
   let cluster: SimulatedCluster;
@@ -57,6 +59,18 @@ describe('cache limits', () => {
     const updates = keys.map((key) => client.cache().update(key, () => 1, { durability: 'quorum' }));
     const values = await cluster.result(Promise.all(updates.map((update) => update.catch(({ code }) => code))));
     expect([...new Set(values)]).to.deep.equal([1]);
+  });
+
+  it('rejects an oversized value or condition of line.write with TOO_BIG', async () => {
+    const large = Buffer.alloc(CACHE.limits.value_bytes_max.value + 1);
+    const changes: ArgumentOf<'line.write'>[] = [
+      [large, 0, null],
+      [null, 0, ['value', large]],
+    ];
+    for (const change of changes) {
+      expect((await failure(cluster, client.command('line.write', change, { queue: 'k' }))).code).to.equal('TOO_BIG');
+      expect(whyInvalid(CACHE.operations['line.write'].number, encode(change))?.code).to.equal('TOO_BIG');
+    }
   });
 
   it('rejects an oversized value with TOO_BIG in every form of cache_write', async () => {

@@ -265,6 +265,8 @@ describe('client: files', () => {
       [{ metadata: 7 }, 'INVALID'],
       [{ metadata: { size: 7 } }, 'INVALID'],
       [{ metadata: { text: 'x'.repeat(1000) } }, 'TOO_BIG'],
+      [{ metadata: { text: 'x'.repeat(1001) } }, 'TOO_BIG'],
+      [{ contentType: 'x'.repeat(256) }, 'TOO_BIG'],
     ] as const)
       expect(await failure(cluster.files.put('a', noise(1), wrong as never))).to.include({ code });
   });

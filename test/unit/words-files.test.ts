@@ -120,6 +120,13 @@ describe('the words about files', () => {
     expect((await run('stat img/a')).result).to.deep.include({ contentType: 'image/png', metadata: { owner: 'ada' } });
   });
 
+  it('put passes an empty content type and empty metadata on, which clears them', async () => {
+    writeFileSync(at('a'), 'png');
+    const { said, run } = terminal(hello);
+    await run(`put ${at('a')} img/a --content-type "" --metadata {}`);
+    expect(said.get('img/a')).to.deep.equal({ contentType: '', metadata: {} });
+  });
+
   it('get a file as a whole, in place of the one that was there', async () => {
     writeFileSync(at('old'), 'old');
     chmodSync(at('old'), 0o600);

@@ -61,6 +61,7 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
     case 'fence':
       return readFenceToken(token, wanted.name);
     case 'text':
+      if ('allowsEmpty' in wanted && token.form === 'string' && token.value === '') return '';
       return within(readText(token, wanted.name), LOCKS.limits.note_length_max.value, token);
     case 'count':
       return readInteger(token, wanted, 1, COUNT_MAX);

@@ -138,6 +138,8 @@ export interface Flag {
   readonly help: string;
   /** For the kind `choice`. */
   readonly choices?: Readonly<Record<string, Choice>>;
+  /** For the kind `text`: if true, the flag accepts an empty string. */
+  readonly allowsEmpty?: true;
 }
 
 /** The parts of `help`. */

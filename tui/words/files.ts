@@ -50,6 +50,7 @@ export const FILE_WORDS = {
       {
         name: 'content-type',
         kind: 'text',
+        allowsEmpty: true,
         help: 'the media type, such as image/png; "" for none (default: kept with --if-version, else none)',
       },
       {

@@ -227,12 +227,24 @@ function descriptionOf(
   // Of a number or a text, Object.entries makes something too.
   const entries = typeof (metadata ?? {}) === 'object' ? Object.entries(metadata ?? {}) : metadata;
   const description = [contentType ?? previousType, (metadata ?? undefined) === undefined ? previousEntries : entries];
+  checkLengths(contentType, entries);
   try {
     return DESCRIPTION.check(description);
   } catch (error) {
     const { code = 'INVALID', message } = error as FieldError;
     throw new ConcordError(code, `contentType is text, and metadata an object of texts: ${message}`);
   }
+}
+
+/** `DESCRIPTION` reports a single string that is too long as INVALID, which committed entries rely on. */
+function checkLengths(contentType: unknown, entries: unknown): void {
+  const check = (what: string, text: unknown, max: number) => {
+    if (typeof text === 'string' && text.length > max)
+      throw new ConcordError('TOO_BIG', `${what} has ${text.length} characters; the maximum is ${max}`);
+  };
+  check('contentType', contentType, limits.content_type_length_max.value);
+  for (const text of Array.isArray(entries) ? entries.flat() : [])
+    check('a string in metadata', text, limits.metadata_length_max.value);
 }
 
 function conflict(path: string, version: number, wanted: number): ConcordError {

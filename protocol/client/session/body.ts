@@ -1,7 +1,7 @@
 /** The body of a command or read: its argument, checked and encoded. */
 import { asBuffer, encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
-import { type Field, FieldError } from '../../fields.js';
+import { type Field, requestCodeOf } from '../../fields.js';
 import { LIMITS } from '../../limits.js';
 import { OPERATIONS, type OperationName } from '../../operations.js';
 import { BYTES_HEAD_MAX, putBytes } from '../../put.js';
@@ -15,7 +15,7 @@ export function bodyOf(name: OperationName, form: 'command' | 'read', given: unk
   try {
     operation.argument.check(argument);
   } catch (error) {
-    const code = error instanceof FieldError && error.code === 'TOO_BIG' ? error.code : 'INVALID';
+    const code = requestCodeOf(error) === 'TOO_BIG' ? 'TOO_BIG' : 'INVALID';
     throw new ConcordError(code, `${name}: ${(error as Error).message}`);
   }
   const body = isBytes(argument) ? encodeBytes(argument[0]) : encode(argument);
