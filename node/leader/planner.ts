@@ -152,6 +152,11 @@ export class Planner {
     const shard = this.#shard;
     const { wall } = shard;
     if (wall === 0 || this.#lookAt === Number.POSITIVE_INFINITY) return;
+    // Overdue runs go first. The entry that produces the last of them brings the planner back.
+    if (schedules.wallDeadline() <= shard.machine.dates.wallAt(shard.machine.time)) {
+      this.#lookAt = Number.POSITIVE_INFINITY;
+      return;
+    }
     const review = this.#review;
     const batch = new Batch(shard, this.#isByWall ? WALL_PLANS_MAX : PLANS_MAX);
     this.#reviewsFirst = this.#isReviewing && !this.#reviewsFirst;

@@ -65,7 +65,7 @@ describe('cron schedules in a simulated cluster', () => {
     expect(checkRuns()).to.equal(before + 8 * 20);
   });
 
-  it('follows the clocks of a majority in both directions, and ignores a single clock', async () => {
+  it('follows the clocks of a majority in both directions, and ignores a single clock @long', async () => {
     await begin();
     setClocks(errorFor(HOUR_MS));
     await cluster.pass(SETTLE_MS);

@@ -12,7 +12,7 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import type { Housekeeping, Plan, WallPlan } from '../entry.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import { type Instant, type Outcome, type Position, refusal, type Unplanned } from '../machine.js';
-import type { PagedRow } from '../paged-table.js';
+import type { PagedIndex, PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { RULES_V4 } from '../rules.js';
 import { numberRow } from '../stored-table.js';
@@ -129,6 +129,13 @@ const CRON_ROW: PagedRow<Times, CronState> = {
   },
 };
 
+interface Due {
+  readonly queue: string;
+  readonly name: string;
+  /** Time since the run was due, ms. */
+  readonly late: number;
+}
+
 export class Schedules {
   /** Plan entries that this process has applied. No part of the state: the planner waits for it to change. */
   plansApplied = 0;
@@ -137,11 +144,11 @@ export class Schedules {
   /** By queue and name. */
   private readonly table: Index<Names, Schedule>;
   /** Derived: (due, queue, name) of the schedules that are due at a date. */
-  private readonly byDue: Index<Times, number>;
+  private readonly byDue: PagedIndex<Times, number>;
   /** Derived: the schedules that need a plan, by queue and name. */
-  private readonly toPlan: Index<Names, Unplanned>;
+  private readonly toPlan: PagedIndex<Names, Unplanned>;
   /** Derived: the cron schedules that have a plan, by the wall time at which they are due, or NEVER. */
-  readonly #byWall: Index<Times, CronState>;
+  readonly #byWall: PagedIndex<Times, CronState>;
   /** Derived: the number of schedules of each queue, so that listing queues reads no bodies. */
   readonly #counts: Index<string, number>;
   private readonly schedules_max: number;
@@ -215,13 +222,13 @@ export class Schedules {
 
   /** The schedules whose next time the leader has to compute, by queue and name. The iterator must not outlive the turn. */
   *unplanned(from?: Names): IterableIterator<Unplanned> {
-    if (this.toPlan.first() === undefined) return;
+    if (!this.hasUnplanned) return;
     for (const [, schedule] of this.toPlan.scan(from)) yield schedule;
   }
 
   /** The cron schedules that have a plan, from that key on. The iterator must not outlive the turn. */
   *planned(from?: Times): IterableIterator<[Times, CronState]> {
-    if (this.#byWall.first() !== undefined) yield* this.#byWall.scan(from);
+    if (this.hasPlanned) yield* this.#byWall.scan(from);
   }
 
   /** Applies an entry with the next times that the leader has computed. Returns false for any other entry. */
@@ -267,21 +274,24 @@ export class Schedules {
 
   /** Advances the schedules that are due, and yields those that produce a message: all but missed ones that skip. */
   *takeDue(at: Instant): IterableIterator<{ readonly queue: string; readonly schedule: Schedule }> {
-    let bytes = 0;
-    for (let taken = 0; taken < TAKEN_MAX && (bytes < TAKEN_BYTES_MAX || at.rules < RULES_V4); taken++) {
-      const lateByDate = at.date - this.deadline();
-      const lateByWall = (at.wall ?? 0) - this.wallDeadline();
-      const late = Math.max(lateByDate, lateByWall);
-      const [key] = (late === lateByDate ? this.byDue : this.#byWall).first() ?? [];
-      if (key === undefined || late < 0) return;
-      const [, queue, name] = key;
-      const schedule = this.table.get([queue, name]);
-      if (schedule === undefined) throw new Error(`the schedule ${name} of ${queue} is gone`);
-      const isSkipped = schedule.skips && late > MISSED_MS;
-      this.put(queue, name, schedule, advanced(schedule, late, isSkipped, at));
-      bytes += schedule.body.length;
-      if (!isSkipped) yield { queue, schedule };
-    }
+    let [taken, bytes] = [0, 0];
+    // An interval that catches up is due again at once.
+    for (let due = this.#due(at, TAKEN_MAX); due.length > 0; due = this.#due(at, TAKEN_MAX - taken))
+      for (const { queue, name, late } of due) {
+        const schedule = this.table.get([queue, name]);
+        if (schedule === undefined) throw new Error(`the schedule ${name} of ${queue} is gone`);
+        const isSkipped = schedule.skips && late > MISSED_MS;
+        this.put(queue, name, schedule, advanced(schedule, late, isSkipped, at));
+        if (!isSkipped) yield { queue, schedule };
+        bytes += schedule.body.length;
+        if (++taken === TAKEN_MAX || (bytes >= TAKEN_BYTES_MAX && at.rules >= RULES_V4)) return;
+      }
+  }
+
+  /** The schedules that are due, most overdue first. One scan is far cheaper than a search of the state store for each. */
+  #due({ date, wall = 0 }: Instant, most: number): Due[] {
+    const due = [...dueIn(this.byDue, date, most), ...dueIn(this.#byWall, wall, most)];
+    return due.sort((a, b) => b.late - a.late);
   }
 
   /** The earliest date at which a schedule is due, or Infinity. */
@@ -300,18 +310,19 @@ export class Schedules {
     this.table.put([queue, name], schedule);
   }
 
+  /** The schedule must be in no index. */
   private index(queue: string, name: string, schedule: Schedule): void {
     const { due, made, cron, timezone, wall, byWall } = schedule;
     const last = lastOf(schedule);
     if (due === UNPLANNED) {
-      this.toPlan.put([queue, name], { queue, name, made, cron, timezone, last });
+      this.toPlan.put([queue, name], { queue, name, made, cron, timezone, last }, true);
       return;
     }
     const isByDate = byWall === undefined;
-    if (isByDate) this.byDue.put([due, queue, name], 0);
+    if (isByDate) this.byDue.put([due, queue, name], 0, true);
     if (cron === '') return;
     const state = { queue, name, made, cron, timezone, last, next: wall, problem: byWall?.problem ?? '', isByDate };
-    this.#byWall.put([dueWallOf(schedule), queue, name], state);
+    this.#byWall.put([dueWallOf(schedule), queue, name], state, true);
   }
 
   private unindex(queue: string, name: string, schedule: Schedule): void {
@@ -356,6 +367,16 @@ function dueWallOf({ wall, byWall }: Schedule): number {
 function timeLeft(schedule: Schedule, { date, wall = 0 }: Instant): number | null {
   const [due, now] = schedule.byWall === undefined ? [schedule.due, date] : [dueWallOf(schedule), wall];
   return due === UNPLANNED || due === NEVER ? null : Math.max(0, due - now);
+}
+
+function dueIn(index: Index<Times, unknown>, now: number, most: number): Due[] {
+  const due: Due[] = [];
+  if (earliestIn(index) > now) return due;
+  for (const [[time, queue, name]] of index.scan()) {
+    if (time > now || time === NEVER || due.length === most) break;
+    due.push({ queue, name, late: now - time });
+  }
+  return due;
 }
 
 function earliestIn(index: Index<Times, unknown>): number {
