@@ -376,8 +376,8 @@ export class Chunk implements ChunkSource {
   private become(slot: number, { word, due, holder, end }: Fate): void {
     const { index, counts, ledger } = this;
     const before = index.get(slot, STATE);
-    const was = this.countedStateAt(slot);
-    const is = due === ITS_TURN && stateOf(word) === STATES.delayed ? BLOCKED : stateOf(word);
+    const was = stateOf(before) === STATES.delayed ? this.countedStateAt(slot) : stateOf(before);
+    const is = stateOf(word) === STATES.delayed && due === ITS_TURN ? BLOCKED : stateOf(word);
     const [had, has] = [was === STATES.taken ? index.time(slot, HOLDER) : 0, is === STATES.taken ? holder : 0];
     if (had !== has) ledger.hands.pass(had, has);
     index.set(slot, STATE, word);
