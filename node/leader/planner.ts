@@ -27,6 +27,10 @@ const ENTRY_CHARACTERS_MAX = 100_000;
 const SET_BACK_MS = 1000;
 /** Problems that a leader logs in one term. `queue.schedules` shows all of them. */
 const REPORTS_MAX = 100;
+/** A schedule whose next run is at most this far away is planned first after that run, ms. */
+const FREQUENT_MS = 2000;
+/** Schedules that are planned first. They must leave most of an entry to the others. */
+const FREQUENT_MAX = 50;
 const FIRST: Times = [0, '', ''];
 
 /** Logs that a schedule cannot run, or may run at unintended times. */
@@ -69,10 +73,12 @@ export class Planner {
   #inFlight: { readonly applied: number; readonly cut: number; readonly review: Times | undefined } | undefined;
   /** The last unplanned schedule that was visited. */
   #previous: Unplanned | undefined;
+  /** Schedules that cannot wait for their turn behind thousands of others, by `made`, with their planned run. */
+  readonly #frequent = new Map<number, { readonly queue: string; readonly name: string; readonly next: number }>();
   /** The key at which the review continues; undefined if all plans are reviewed. */
   #review: Times | undefined;
-  /** True if the next entry begins with the review. Alternating keeps either kind of work from starving the other. */
-  #reviewsFirst = false;
+  /** True if the last look was a review. Alternating keeps either kind of work from starving the other. */
+  #hasReviewed = false;
   /** The highest difference between logged wall time and cluster time since the review began, ms. */
   #offset = Number.NEGATIVE_INFINITY;
   /** The schedules whose problem was logged, by `made`. */
@@ -159,9 +165,9 @@ export class Planner {
     }
     const review = this.#review;
     const batch = new Batch(shard, this.#isByWall ? WALL_PLANS_MAX : PLANS_MAX);
-    this.#reviewsFirst = this.#isReviewing && !this.#reviewsFirst;
-    if (this.#reviewsFirst) this.#reviewPlans(schedules, wall, batch);
-    if (!this.#reviewsFirst || !batch.isClosed) this.#planUnplanned(schedules, wall, batch);
+    this.#hasReviewed = this.#isReviewing && !this.#hasReviewed;
+    if (this.#hasReviewed) this.#reviewPlans(schedules, wall, batch);
+    else this.#planUnplanned(schedules, wall, batch);
     if (batch.plans.length === 0) {
       if (this.#isReviewing || (this.#isByWall && schedules.hasUnplanned)) this.#lookAt = now + 1;
       else if (!schedules.hasUnplanned) this.#lookAt = Number.POSITIVE_INFINITY;
@@ -177,15 +183,33 @@ export class Planner {
   }
 
   #planUnplanned(schedules: Schedules, wall: number, batch: Batch): void {
-    const isByWall = this.#isByWall;
+    const planned = new Set<number>();
+    for (const [made, { queue, name, next }] of [...this.#frequent]) {
+      const schedule = schedules.findUnplanned(queue, name);
+      if (schedule?.made === made) {
+        planned.add(made);
+        this.#plan(schedule, wall, batch);
+      } else if (Math.abs(wall - next) > 2 * FREQUENT_MS) this.#frequent.delete(made);
+    }
     for (const schedule of inTurn(schedules, this.#previous)) {
       this.#previous = schedule;
-      // A `plan` entry has no way to express an overdue run, and would end a blocked schedule for good.
-      const run = planRun(isByWall || schedule.last > wall ? schedule : { ...schedule, last: 0 }, wall);
-      if (isByWall || !run.isBlocked) batch.add(schedule, run);
-      this.#reportProblem(schedule, run.problem);
+      if (planned.has(schedule.made)) continue;
+      this.#plan(schedule, wall, batch);
       if (batch.isClosed) return;
     }
+  }
+
+  #plan(schedule: Unplanned, wall: number, batch: Batch): void {
+    const { queue, name, made, last } = schedule;
+    const isByWall = this.#isByWall;
+    // A `plan` entry has no way to express an overdue run, and would end a blocked schedule for good.
+    const run = planRun(isByWall || last > wall ? schedule : { ...schedule, last: 0 }, wall);
+    if (isByWall || !run.isBlocked) batch.add(schedule, run);
+    this.#reportProblem(schedule, run.problem);
+    this.#frequent.delete(made);
+    const { next } = run;
+    if (isByWall && next !== 0 && next - (last || wall) <= FREQUENT_MS && this.#frequent.size < FREQUENT_MAX)
+      this.#frequent.set(made, { queue, name, next });
   }
 
   #reviewPlans(schedules: Schedules, wall: number, batch: Batch): void {

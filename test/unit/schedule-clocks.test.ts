@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { Planner } from '../../node/leader/planner.js';
 import { whyBadCron } from '../../node/requests/cron-check.js';
-import { dateEntry, planEntry } from '../../node/services/entry.js';
+import { dateEntry, decodeEntry, planEntry } from '../../node/services/entry.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
 import { TimeZone, UnknownTimeZone } from '../../protocol/cron/time-zone.js';
@@ -62,6 +62,12 @@ function led(start: number, version = 4) {
     ask,
     apply,
     problems,
+    /** Lets the leader propose one entry, and returns the names of the schedules in it. */
+    planOnce() {
+      planner.turn(replica.time);
+      const entry = decodeEntry(proposals.pop() ?? Buffer.of());
+      return entry?.kind === 'wallPlan' ? entry.plans.map(([, name]) => name) : [];
+    },
     store: (...given: Parameters<typeof argumentOf>) => ask(P, 'queue.schedule', argumentOf(...given)),
     set(...given: Parameters<typeof argumentOf>) {
       ask(P, 'queue.schedule', argumentOf(...given));
@@ -117,6 +123,16 @@ describe('late runs of a schedule', () => {
     apply(dateEntry(MIDNIGHT + 3 * HOUR, false));
     pass(DAY + 2 * HOUR);
     expect(jobs()).to.equal(2);
+  });
+});
+
+describe('an every-second schedule', () => {
+  it('is planned before others that wait for a plan', () => {
+    const { set, store, apply, planOnce } = led(0);
+    set('* * * * * *', '', false, 'pulse');
+    for (const name of ['a', 'z']) store(NIGHTLY, '', false, name);
+    apply(dateEntry(MIDNIGHT + 1000, false));
+    expect(planOnce()).to.deep.equal(['pulse', 'z', 'a']);
   });
 });
 

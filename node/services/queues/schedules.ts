@@ -199,6 +199,11 @@ export class Schedules {
     return this.#byWall.size > 0;
   }
 
+  /** The schedule if it needs a plan. */
+  findUnplanned(queue: string, name: string): Unplanned | undefined {
+    return this.toPlan.get([queue, name]);
+  }
+
   get(queue: string, name: string): Schedule | undefined {
     return this.table.get([queue, name]);
   }
