@@ -15,6 +15,8 @@ export function checkGroups(
   /** The ids of unfinished jobs in order, by message group and by job. */
   const byGroup = new Map<string, Set<number>>();
   const byJob = new Map<number, Set<number>>();
+  /** The log index at which a job was removed or purged while it was next in its group. */
+  const removedAt = new Map<number, number>();
   let contended = 0;
   for (const answer of answers) {
     const { operation, name, argument, result, at } = answer;
@@ -25,13 +27,20 @@ export function checkGroups(
     }
     for (const { id } of completionsIn(answer)) byJob.get(id)?.delete(id);
     if (operation === 'queue.reject') byJob.get(argument[0])?.delete(argument[0]);
-    for (const id of affected.get(answer) ?? [])
+    for (const id of affected.get(answer) ?? []) {
+      const open = byJob.get(id);
       if (operation === 'queue.redrive') byJob.delete(id);
-      else byJob.get(id)?.delete(id);
+      else if (open !== undefined) {
+        const [first] = open;
+        if (first === id) removedAt.set(id, at.index);
+        open.delete(id);
+      }
+    }
     if (operation !== 'queue.consume') continue;
     for (const [id] of result) {
       const open = byJob.get(id);
-      if (open === undefined) continue;
+      // Timers run before an entry's command, so they can deliver a job that the command then removes.
+      if (open === undefined || removedAt.get(id) === at.index) continue;
       const [first] = open;
       if (first !== id)
         throw new BrokenPromise(
