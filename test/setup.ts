@@ -23,6 +23,10 @@ const nextTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
 export const mochaHooks = {
   beforeAll(): void {
     process.on('unhandledRejection', (reason) => rejections.add(reason));
+    // The library, the terminal and the tests must not pass an option that a call ignores.
+    process.on('warning', (warning: NodeJS.ErrnoException) => {
+      if (warning.code === 'CONCORD_UNKNOWN_OPTION') rejections.add(warning);
+    });
   },
   async afterEach(): Promise<void> {
     await nextTurn();

@@ -1,4 +1,5 @@
 /** The keys of a cluster in order. Each shard has some of them, and lists its own page by page. */
+
 import { COORDINATION, groupsOf } from '../../groups.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
@@ -6,6 +7,7 @@ import { CACHE } from '../../services/cache.js';
 import { invalid, optionsOf, shown } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
+import { CACHE_OPTIONS } from './options.js';
 import type { KeysOptions } from './types.js';
 
 type Listed = ResultOf<'line.keys'>;
@@ -19,7 +21,7 @@ export async function* keysIn(
   given: KeysOptions | undefined,
   has: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
 ): AsyncGenerator<string, void, undefined> {
-  const { after = '', ...options } = optionsOf(given);
+  const { after = '', ...options } = optionsOf(CACHE_OPTIONS.keys.check(given));
   for (const text of [prefix, after])
     if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
       invalid(`keys are listed by the text that they begin with, not ${shown(text)}`);

@@ -1,4 +1,5 @@
 /** The near cache: lines in the program itself, so that a hit is a look into a Map. Writes go to the cache of a node, which takes the line back first. */
+
 import { types } from 'node:util';
 import { type Alarm, UNSET } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
@@ -13,6 +14,7 @@ import type { CallOptions } from '../session/types.js';
 import { forEach } from './concurrency.js';
 import { CacheHost, type HostHandlers } from './host.js';
 import type { Line, LineRecord } from './line.js';
+import { CACHE_OPTIONS } from './options.js';
 import { keysOf, type NearReads, type RemoteCache } from './remote.js';
 import { decodeStored } from './stored-value.js';
 import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, Written } from './types.js';
@@ -216,7 +218,7 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
 
   async #load(key: string, options: CallOptions | undefined): Promise<LineRecord> {
     nameOf('a key', key);
-    const { timeout_ms, signal } = this.#connection.check(options);
+    const { timeout_ms, signal } = this.#connection.check(CACHE_OPTIONS.get.check(options));
     if (signal?.aborted === true)
       throw new ConcordError('CANCELLED', 'given up before it was sent', { definite: true });
     const giveUp = (error: ConcordError) => {
@@ -251,7 +253,7 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
 
 /** @throws ConcordError INVALID */
 function sizesOf(options: NearCacheOptions | undefined) {
-  const { lines, bytes } = optionsOf(options);
+  const { lines, bytes } = optionsOf(CACHE_OPTIONS.nearCache.check(options));
   const sizes = { lines, bytes };
   for (const [name, size] of Object.entries(sizes))
     if (size !== undefined && !(Number.isSafeInteger(size) && size > 0))

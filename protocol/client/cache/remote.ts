@@ -1,4 +1,5 @@
 /** The caches of the nodes as programs use them: each call asks the cache of one node. */
+
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { placeOf } from '../../groups.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
@@ -6,12 +7,14 @@ import { conditionOf, invalid, nameOf, needFunction, optionsOf, shown, type Term
 import type { Question } from '../session/ask.js';
 import { bodyOf } from '../session/body.js';
 import type { ClusterConnection } from '../session/connection.js';
+import type { OptionNames } from '../session/option-names.js';
 import { same, valueIn } from '../session/receipts.js';
 import type { CallOptions, Receipt } from '../session/types.js';
 import { forEach } from './concurrency.js';
 import { KeyProbe } from './key-probe.js';
 import { keysIn } from './keys.js';
 import type { Condition } from './line.js';
+import { CACHE_OPTIONS } from './options.js';
 import { bytesOf, decodeStored, withDecodedValue } from './stored-value.js';
 import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, Written } from './types.js';
 import { type Stored, Updates, type UpdateTarget } from './updates.js';
@@ -46,28 +49,28 @@ export class RemoteCache<T> implements Cache<T> {
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
     if (this.#isHeld(options)) return this.#near().entry<V>(key, options);
     nameOf('a key', key);
-    return entryOf<V>(await this.#read(key, this.#connection.check(options)));
+    return entryOf<V>(await this.#read(key, this.#connection.check(CACHE_OPTIONS.get.check(options))));
   }
 
   set(key: string, value: T, options?: WriteOptions): Promise<Written> {
-    return this.#write(key, () => bytesOf(value), options);
+    return this.#write(key, () => bytesOf(value), CACHE_OPTIONS.set, options);
   }
 
   cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<Written> {
     const condition = (): Condition => ['value', expected === undefined ? null : bytesOf(expected)];
-    return this.#write(key, () => bytesOf(value), options, condition);
+    return this.#write(key, () => bytesOf(value), CACHE_OPTIONS.cas, options, condition);
   }
 
   async update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
     needFunction('a change', change);
     nameOf('a key', key);
-    const terms = this.#connection.check(options);
+    const terms = this.#connection.check(CACHE_OPTIONS.update.check(options));
     const { durability, expire_ms } = settingsOf(options);
     return (await this.#updates.run(key, durability, { change, expire_ms, terms })) as V;
   }
 
   delete(key: string, options?: WriteOptions): Promise<Written> {
-    return this.#write(key, () => null, options);
+    return this.#write(key, () => null, CACHE_OPTIONS.delete, options);
   }
 
   async getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
@@ -122,11 +125,12 @@ export class RemoteCache<T> implements Cache<T> {
   async #write(
     key: string,
     value: () => Buffer | null,
+    names: OptionNames,
     options: WriteOptions | undefined,
     condition?: () => Condition,
   ): Promise<Written> {
     nameOf('a key', key);
-    const terms = this.#connection.check(options);
+    const terms = this.#connection.check(names.check(options));
     const { durability, expire_ms = 0 } = settingsOf(options);
     const change: ArgumentOf<'line.write'> = [value(), expire_ms, condition?.() ?? conditionOf(options?.ifVersion)];
     try {

@@ -1,4 +1,5 @@
 /** The files of a cluster as programs use them. The group `c` keeps the names and versions, the nodes keep the bytes. */
+
 import { ConcordError } from '../../errors.js';
 import type { FieldError, Held } from '../../fields.js';
 import { pathProblem } from '../../file-path.js';
@@ -12,6 +13,7 @@ import { Appending } from './appending.js';
 import { open } from './chunks.js';
 import { type Description, type FoundFile, Naming, type Order, versionIn } from './naming.js';
 import { ChunkNodes } from './nodes.js';
+import { FILE_OPTIONS } from './options.js';
 import { ChunkStream, fetchAll, hashesOf } from './stream.js';
 import type {
   AppendOptions,
@@ -46,7 +48,7 @@ export class RemoteFiles implements Files, Service {
     const { pieces, total, close } = await open(source);
     // The source is closed even if the arguments are wrong: an open connection would keep the program alive.
     try {
-      const options = optionsOf(given);
+      const options = optionsOf(FILE_OPTIONS.put.check(given));
       const order = this.#orderOf(path, options, total);
       const { ifVersion, onProgress } = options;
       if (total !== null && total > limits.file_bytes_max.value) throw tooBig(`${total} bytes`);
@@ -70,7 +72,7 @@ export class RemoteFiles implements Files, Service {
   async append(path: string, source: FileSource, given?: AppendOptions): Promise<StoredFile> {
     const { pieces, total, close } = await open(source);
     try {
-      const options: PutOptions = optionsOf(given);
+      const options: PutOptions = optionsOf(FILE_OPTIONS.append.check(given));
       const order = this.#orderOf(path, options, total);
       // `AppendOptions` has no description, but JavaScript callers can pass one. The part that they omit must be kept.
       const found = order.description && (await this.#naming.look(path, 0, options));
@@ -81,7 +83,7 @@ export class RemoteFiles implements Files, Service {
   }
 
   get(path: string, given?: TransferOptions & { readonly version?: number }): FileStream {
-    const options = optionsOf(given);
+    const options = optionsOf(FILE_OPTIONS.get.check(given));
     const terms = this.#check(path, options);
     const version = versionOf(options.version ?? 0);
     const { onProgress } = options;
@@ -102,7 +104,7 @@ export class RemoteFiles implements Files, Service {
   }
 
   async stat(path: string, given?: CallOptions & { readonly version?: number }): Promise<DescribedFile | undefined> {
-    const options = optionsOf(given);
+    const options = optionsOf(FILE_OPTIONS.stat.check(given));
     this.#check(path, options);
     const found = await this.#naming.look(path, versionOf(options.version ?? 0), options);
     return found && describedOf(path, ...found);
@@ -110,6 +112,7 @@ export class RemoteFiles implements Files, Service {
 
   async *list(prefix = '', options?: CallOptions): AsyncGenerator<FileState, void, undefined> {
     if (typeof prefix !== 'string') invalid(`the beginning of a path is text, not ${shown(prefix)}`);
+    FILE_OPTIONS.list.check(options);
     const most = limits.files_per_list_max.value;
     for (let after = ''; ; ) {
       const argument = [prefix, after, most] as const;
@@ -124,20 +127,20 @@ export class RemoteFiles implements Files, Service {
   }
 
   async remove(path: string, given?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
-    const options = optionsOf(given);
+    const options = optionsOf(FILE_OPTIONS.remove.check(given));
     this.#check(path, options);
     return this.#change('file.remove', [path, conditionOf(options.ifVersion)], options);
   }
 
   async move(from: string, to: string, given?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
-    const options = optionsOf(given);
+    const options = optionsOf(FILE_OPTIONS.move.check(given));
     this.#check(from, options);
     this.#check(to, options);
     return this.#change('file.move', [from, to, conditionOf(options.ifVersion)], options);
   }
 
   async versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]> {
-    this.#check(path, options);
+    this.#check(path, FILE_OPTIONS.versions.check(options));
     return this.#connection.askAt(AT_COORDINATION, 'file.versions', [path], options, ({ value }) =>
       operations['file.versions'].result
         .check(value)
@@ -146,7 +149,7 @@ export class RemoteFiles implements Files, Service {
   }
 
   async revert(path: string, version: number, options: CallOptions = {}): Promise<FileState> {
-    this.#check(path, options);
+    this.#check(path, FILE_OPTIONS.revert.check(options));
     const made = await this.#change('file.revert', [path, versionOf(version)], options);
     const row = await this.#naming.find(path, made, options);
     if (row === undefined) throw missing(path, made);

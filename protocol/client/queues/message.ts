@@ -1,4 +1,5 @@
 /** Messages that this client was given, and what it tells the cluster about them. */
+
 import { bodyValue } from '../../body-value.js';
 import { receiptText } from '../../delivery.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
@@ -17,6 +18,7 @@ import { priorityOf, visibilityOf } from './arguments.js';
 import type { InHand, Key } from './in-hand.js';
 import type { Keeping } from './keeping.js';
 import { OptionalPromise } from './optional-promise.js';
+import { QUEUE_OPTIONS } from './options.js';
 import { checkSize } from './results.js';
 import type { AckOptions, Effect, GivenBack, Message, NackOptions } from './types.js';
 import { wordsOf } from './words.js';
@@ -80,7 +82,7 @@ export class Taken<Job> implements Message<Job> {
   ack(given?: AckOptions): Promise<{ readonly late: boolean }> {
     if (given === undefined) return this.#ackInBatch();
     return this.#ending('ack', 'done', () => {
-      const { produce, result, ...options } = optionsOf(given);
+      const { produce, result, ...options } = optionsOf(QUEUE_OPTIONS.ack.check(given));
       const effects = (produce ?? []).map(effectOf);
       if (result !== undefined) {
         if (effects.length > 0) invalid('a message has a result, or others are produced for it, and not both');
@@ -96,7 +98,7 @@ export class Taken<Job> implements Message<Job> {
 
   nack(given?: NackOptions): Promise<GivenBack> {
     return this.#ending('nack', 'back', async () => {
-      const { delay_ms, release, error, ...options } = optionsOf(given);
+      const { delay_ms, release, error, ...options } = optionsOf(QUEUE_OPTIONS.nack.check(given));
       const delay = delay_ms === undefined || delay_ms === null ? null : spanOf('delay_ms', delay_ms);
       const take = (value: unknown) => {
         const [state, again_ms] = value as Held<Operations['queue.nack']['result']>;
@@ -117,15 +119,19 @@ export class Taken<Job> implements Message<Job> {
   }
 
   extend(visibility_ms?: number, options?: CallOptions): Promise<number> {
-    return this.optional('extend', this.extendVisibility(visibility_ms, options));
+    return this.optional(
+      'extend',
+      promised(() => this.extendVisibility(visibility_ms, QUEUE_OPTIONS.extend.check(options))),
+    );
   }
 
   reject(reason = '', options?: CallOptions): Promise<void> {
-    return this.#ending('reject', 'back', () =>
-      this.#run('queue.reject', [this.id, this.deliveries, clip(String(reason), REASON_MAX)], options, SAYING, () => {
+    return this.#ending('reject', 'back', () => {
+      const argument: ArgumentOf<'queue.reject'> = [this.id, this.deliveries, clip(String(reason), REASON_MAX)];
+      return this.#run('queue.reject', argument, QUEUE_OPTIONS.reject.check(options), SAYING, () => {
         this.outcome = { state: 'dead', again_ms: 0 };
-      }),
-    );
+      });
+    });
   }
 
   protected extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
@@ -261,6 +267,7 @@ export class Taken<Job> implements Message<Job> {
   }
 }
 
-function effectOf({ queue, body, delay_ms, priority }: Effect): [string, Buffer, number, number] {
+function effectOf(effect: Effect): [string, Buffer, number, number] {
+  const { queue, body, delay_ms, priority } = QUEUE_OPTIONS.effect.check(effect);
   return [nameOf('a queue', queue), encodeValue(body), spanOf('delay_ms', delay_ms), priorityOf(priority)];
 }

@@ -1,4 +1,5 @@
 /** Queues as programs see them: a handle for each, which takes and returns values, and the shard that keeps it. */
+
 import { bodyValue } from '../../body-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { type Destination, placeOfQueue } from '../../groups.js';
@@ -24,6 +25,7 @@ import { JobEvents } from './events.js';
 import { InHand } from './in-hand.js';
 import { Keeping } from './keeping.js';
 import { type Given, type Source, Taken } from './message.js';
+import { QUEUE_OPTIONS } from './options.js';
 import { schedule, schedulesOf } from './schedules.js';
 import type {
   ConsumeOptions,
@@ -130,21 +132,23 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   }
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
-    promised(() => this.#queues.enqueues.add(this.#place(), encodeValue(value), options));
+    promised(() => this.#queues.enqueues.add(this.#place(), encodeValue(value), QUEUE_OPTIONS.enqueue.check(options)));
 
   readonly dequeue = (
     given?: CallOptions & { readonly wait_ms?: number },
   ): Promise<{ id: number; body: Job } | undefined> =>
     promised(() => {
-      const [options, wait_ms] = this.#waiting(given);
+      const [options, wait_ms] = this.#waiting(QUEUE_OPTIONS.dequeue.check(given));
       return this.#queues.dequeue(this.#place(), [wait_ms], options, takeMessage<Job>);
     });
 
   readonly size = (options?: CallOptions): Promise<number> =>
-    promised(() => this.#connection.askAt(this.#place(), 'queue.size', [], options, numberIn));
+    promised(() =>
+      this.#connection.askAt(this.#place(), 'queue.size', [], QUEUE_OPTIONS.size.check(options), numberIn),
+    );
 
   readonly produce = async (body: Job, options?: ProduceOptions & { readonly dedup?: string }): Promise<Produced> => {
-    const { dedup = '' } = optionsOf(options);
+    const { dedup = '' } = optionsOf(QUEUE_OPTIONS.produce.check(options));
     const [produced] = await this.#produce([[body, dedup]], options);
     if (produced === undefined) throw new ConcordError('INTERNAL', 'a message was produced, but not named');
     return produced;
@@ -154,7 +158,7 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
     bodies: Iterable<Job>,
     options?: ProduceOptions & { readonly dedup?: (body: Job) => string },
   ): Promise<Produced[]> => {
-    const { dedup = () => '' } = optionsOf(options);
+    const { dedup = () => '' } = optionsOf(QUEUE_OPTIONS.produceMany.check(options));
     needFunction('dedup of many messages', dedup);
     return await this.#produce(
       Array.from(bodies, (body) => [body, dedup(body)] as const),
@@ -163,7 +167,7 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   };
 
   readonly consume = async (given?: ConsumeOptions): Promise<Message<Job>[]> => {
-    const [options, wait_ms] = this.#waiting(given);
+    const [options, wait_ms] = this.#waiting(QUEUE_OPTIONS.consume.check(given));
     const argument: ArgumentOf<'queue.consume'> = [
       countOf('n', given?.n),
       wait_ms,
@@ -177,21 +181,21 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
 
   readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {
     this.#connection.check(undefined);
-    return await new Worker(this.#source(), handler, optionsOf(options)).run();
+    return await new Worker(this.#source(), handler, optionsOf(QUEUE_OPTIONS.work.check(options))).run();
   };
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
-    await schedule(this.#connection, this.#place(), name, body, options);
+    await schedule(this.#connection, this.#place(), name, body, QUEUE_OPTIONS.schedule.check(options));
 
   readonly schedules = async (options?: CallOptions): Promise<Schedule<Job>[]> =>
-    await schedulesOf<Job>(this.#connection, this.#place(), options);
+    await schedulesOf<Job>(this.#connection, this.#place(), QUEUE_OPTIONS.schedules.check(options));
 
   readonly unschedule = async (name: string, options?: CallOptions): Promise<boolean> =>
     await this.#connection.runAt(
       this.#place(),
       'queue.unschedule',
       [nameOf('a schedule', name)],
-      options,
+      QUEUE_OPTIONS.unschedule.check(options),
       valueIn<boolean>,
     );
 
@@ -201,7 +205,8 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   readonly result = async (
     id: number,
     options?: CallOptions & { readonly wait_ms?: number },
-  ): Promise<JobReport | undefined> => await this.#queues.eventsOf(this.#place()).result(idOf(id), options);
+  ): Promise<JobReport | undefined> =>
+    await this.#queues.eventsOf(this.#place()).result(idOf(id), QUEUE_OPTIONS.result.check(options));
 
   /** @throws ConcordError INVALID */
   #source(): Source {

@@ -1,4 +1,5 @@
 /** A message that a worker has in hand. It stays with the worker for as long as the handler runs, or up to a limit. */
+
 import { Reminder } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../operations.js';
@@ -9,6 +10,7 @@ import type { CallOptions } from '../session/types.js';
 import type { Acks } from './acks.js';
 import { visibilityOf } from './arguments.js';
 import { type Given, type Source, Taken } from './message.js';
+import { QUEUE_OPTIONS } from './options.js';
 import { ProgressReporter } from './progress.js';
 import { checkSize, encodeResultError } from './results.js';
 import type { Task } from './types.js';
@@ -113,7 +115,7 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
     if (this.#isOver) return Promise.resolve();
     this.#reporter ??= new ProgressReporter(this.#source.keeping, (bytes, terms) => this.#sendProgress(bytes, terms));
     const reporter = this.#reporter;
-    const sent = promised(() => reporter.report(encodeValue(value), options));
+    const sent = promised(() => reporter.report(encodeValue(value), QUEUE_OPTIONS.progress.check(options)));
     // Coalesced reports share one promise, so that a handler cannot accumulate promises while the cluster is slow.
     if (this.#lastReport?.sent !== sent) this.#lastReport = { sent, returned: this.optional('progress', sent) };
     return this.#lastReport.returned;

@@ -1,4 +1,5 @@
 /** A queue as people care for it: what is in it, what has failed, what is set for it. */
+
 import { bodyValue } from '../../body-value.js';
 import { isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
@@ -10,6 +11,7 @@ import { valueIn } from '../session/receipts.js';
 import type { CallOptions, Receipt } from '../session/types.js';
 import { idOf, wholeOf } from './arguments.js';
 import { withFallback } from './fallback.js';
+import { QUEUE_OPTIONS } from './options.js';
 import type { DeadLetter, LookOptions, QueueCounts, QueuedMessage, QueueSettings, QueueUpkeep } from './types.js';
 
 type Listed = ResultOf<'queue.list'>[number];
@@ -35,15 +37,17 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
   }
 
   readonly counts = async (options?: CallOptions): Promise<QueueCounts> => {
-    const [ready, delayed, taken, dead, oldest_ms, workers, , , , blocked = 0] = await this.#find(options);
+    const [ready, delayed, taken, dead, oldest_ms, workers, , , , blocked = 0] = await this.#find(
+      QUEUE_OPTIONS.counts.check(options),
+    );
     return { ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers };
   };
 
   readonly peek = async (given?: LookOptions): Promise<QueuedMessage<Job>[]> =>
-    (await this.#look(given)).map(messageOf<Job>);
+    (await this.#look(QUEUE_OPTIONS.peek.check(given))).map(messageOf<Job>);
 
   readonly dead = async (given?: Omit<LookOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
-    const options = optionsOf(given);
+    const options = optionsOf(QUEUE_OPTIONS.dead.check(given));
     const rows = await this.#look({ ...options, state: 'dead' });
     const stacks = await stacksOf(
       rows.map(([id]) => id),
@@ -53,7 +57,7 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
   };
 
   readonly redrive = async (given?: CallOptions & { readonly n?: number }): Promise<number> => {
-    const { n, ...options } = optionsOf(given);
+    const { n, ...options } = optionsOf(QUEUE_OPTIONS.redrive.check(given));
     const most = n === undefined || n === null ? Number.POSITIVE_INFINITY : wholeOf('n', n, 1, U32_MAX);
     for (let count = 0; ; ) {
       const some = most === Number.POSITIVE_INFINITY ? 0 : most - count;
@@ -64,24 +68,26 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
   };
 
   readonly purge = async (given?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
-    const { state, ...options } = optionsOf(given);
+    const { state, ...options } = optionsOf(QUEUE_OPTIONS.purge.check(given));
     const which = stateOf(state);
     return await withFallback(this.#clear(which, options), () => this.#purgeBasic(which, options));
   };
 
   readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
-    await withFallback(this.#run('queue.discard', [idOf(id)], options, valueIn<MessageState>), () =>
-      this.#run('queue.remove', [id], options, valueIn<MessageState>),
+    await withFallback(
+      this.#run('queue.discard', [idOf(id)], QUEUE_OPTIONS.remove.check(options), valueIn<MessageState>),
+      () => this.#run('queue.remove', [id], options, valueIn<MessageState>),
     );
 
   readonly pause = async (options?: CallOptions): Promise<void> =>
-    await this.#run('queue.set', [null, null, null, null, true], options, () => {});
+    await this.#run('queue.set', [null, null, null, null, true], QUEUE_OPTIONS.pause.check(options), () => {});
 
   readonly resume = async (options?: CallOptions): Promise<void> =>
-    await this.#run('queue.set', [null, null, null, null, false], options, () => {});
+    await this.#run('queue.set', [null, null, null, null, false], QUEUE_OPTIONS.resume.check(options), () => {});
 
   readonly settings = async (change?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
-    const { keep_ms, rate, ...others } = optionsOf(change);
+    const { keep_ms, rate, ...others } = optionsOf(QUEUE_OPTIONS.settingsChange.check(change));
+    QUEUE_OPTIONS.settings.check(options);
     const argument = argumentOf(others);
     if (keep_ms !== undefined && keep_ms !== null) await this.#newer('queue.keep', spanOf('keep_ms', keep_ms), options);
     if (rate !== undefined && rate !== null)

@@ -317,11 +317,11 @@ function noMoreTime(): ConcordError {
 function warn(queue: string, { error, task, outcome, completed }: WorkFailure): void {
   const what = task === undefined ? 'no message could be taken' : `message ${task.id} failed`;
   if (completed) warnOfError(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
-  else warnOfError(`queue ${queue}: ${what}, ${nextOf(queue, task, outcome)}`, error);
+  else warnOfError(`queue ${queue}: ${what}, ${nextOf(task, outcome)}`, error);
 }
 
-function nextOf(queue: string, task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {
-  if (outcome?.state === 'dead') return `it is among the dead now: concord dead ${queue}`;
+function nextOf(task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {
+  if (outcome?.state === 'dead') return 'it is now in the dead-letter queue (see dead() and redrive())';
   if (outcome !== undefined) return `it comes again in ${Math.ceil(outcome.again_ms / 1000)} s`;
   if (task instanceof TaskInHand && task.isRemoved) return 'it was removed and is not retried';
   return task instanceof TaskInHand && task.ended === 'done' ? 'it was acknowledged before' : 'it is tried again';

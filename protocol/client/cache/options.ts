@@ -1,0 +1,28 @@
+/** The option names of cache calls, and the names that ioredis and the Redis commands use for them. */
+import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import type { KeysOptions, NearCacheOptions, WriteOptions } from './types.js';
+
+const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = { expire_ms: true, durability: true, ...CALL_KEYS };
+const SET_KEYS: KeysOf<WriteOptions> = { ifVersion: true, ...UPDATE_KEYS };
+const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms'>> = { ifVersion: true, durability: true, ...CALL_KEYS };
+const LIST_KEYS: KeysOf<KeysOptions> = { after: true, ...CALL_KEYS };
+const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
+
+const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration', 'expiresIn', 'expireAt', 'maxAge'];
+const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
+const SET_ALIASES = { ...EXPIRY_ALIASES, NX: 'ifVersion: 0', XX: 'ifVersion', KEEPTTL: 'update()' };
+
+/** `entry` and the calls for many keys share the names of the call for one key, to which they pass their options. */
+export const CACHE_OPTIONS = {
+  get: callOptionNames('cache.get'),
+  set: new OptionNames('cache.set', SET_KEYS, SET_ALIASES),
+  cas: new OptionNames('cache.cas', UPDATE_KEYS, EXPIRY_ALIASES),
+  update: new OptionNames('cache.update', UPDATE_KEYS, EXPIRY_ALIASES),
+  delete: new OptionNames('cache.delete', DELETE_KEYS),
+  keys: new OptionNames('cache.keys', LIST_KEYS, {
+    match: 'the prefix, which is the first argument',
+    prefix: 'the first argument',
+    cursor: 'after',
+  }),
+  nearCache: new OptionNames('cluster.nearCache', NEAR_KEYS, { max: 'lines', maxSize: 'bytes' }),
+};

@@ -1,0 +1,26 @@
+/** The option names of file calls. */
+import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import type { PutOptions, TransferOptions } from './types.js';
+
+const TRANSFER_KEYS: KeysOf<TransferOptions> = { onProgress: true, ...CALL_KEYS };
+/** `AppendOptions` has no description, but `append` honours one. */
+const APPEND_KEYS: KeysOf<Omit<PutOptions, 'ifVersion'>> = {
+  copies: true,
+  contentType: true,
+  metadata: true,
+  ...TRANSFER_KEYS,
+};
+const PUT_KEYS: KeysOf<PutOptions> = { ifVersion: true, ...APPEND_KEYS };
+const CONDITIONAL_KEYS = { ifVersion: true, ...CALL_KEYS } as const;
+
+export const FILE_OPTIONS = {
+  put: new OptionNames('files.put', PUT_KEYS, { mimeType: 'contentType', meta: 'metadata' }),
+  append: new OptionNames('files.append', APPEND_KEYS, { ifVersion: 'put()' }),
+  get: new OptionNames('files.get', { version: true, ...TRANSFER_KEYS }),
+  stat: new OptionNames('files.stat', { version: true, ...CALL_KEYS }),
+  list: callOptionNames('files.list'),
+  remove: new OptionNames('files.remove', CONDITIONAL_KEYS),
+  move: new OptionNames('files.move', CONDITIONAL_KEYS),
+  versions: callOptionNames('files.versions'),
+  revert: callOptionNames('files.revert'),
+};

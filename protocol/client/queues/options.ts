@@ -1,0 +1,149 @@
+/** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
+import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import type {
+  AckOptions,
+  ConsumeOptions,
+  Effect,
+  LookOptions,
+  NackOptions,
+  ProduceOptions,
+  QueueSettings,
+  ScheduleOptions,
+  WorkOptions,
+} from './types.js';
+
+const PRODUCE_ONLY = {
+  delay_ms: true,
+  priority: true,
+  expire_ms: true,
+  group: true,
+  every_ms: true,
+  dedup: true,
+} as const;
+const PRODUCE_KEYS: KeysOf<ProduceOptions & { dedup: unknown }> = { ...PRODUCE_ONLY, ...CALL_KEYS };
+const PRODUCE_ALIASES = {
+  jobId: 'dedup',
+  deduplication: 'dedup',
+  debounce: 'dedup',
+  dedupe: 'dedup',
+  dedupId: 'dedup',
+  groupId: 'group',
+  ttl: 'expire_ms',
+  expiry: 'expire_ms',
+  repeat: 'schedule() or every_ms',
+  cron: 'schedule()',
+  attempts: 'settings({ max_deliver })',
+};
+/** `enqueue` has none of the options of `produce`. */
+const ENQUEUE_ALIASES = Object.fromEntries([
+  ...Object.keys(PRODUCE_ONLY).map((key) => [key, `produce(value, { ${key} })`]),
+  ...Object.entries(PRODUCE_ALIASES).map(([alias, meant]) => [
+    alias,
+    meant in PRODUCE_ONLY ? `produce(value, { ${meant} })` : meant,
+  ]),
+]);
+
+const WAIT_KEYS = { wait_ms: true, ...CALL_KEYS } as const;
+const CONSUME_KEYS: KeysOf<ConsumeOptions> = { n: true, visibility_ms: true, ...WAIT_KEYS };
+const COUNT_ALIASES = { count: 'n', limit: 'n', max: 'n' };
+const VISIBILITY_ALIASES = { lockDuration: 'visibility_ms', visibilityTimeout: 'visibility_ms' };
+
+const WORK_KEYS: KeysOf<WorkOptions> = {
+  concurrency: true,
+  signal: true,
+  signals: true,
+  limit_ms: true,
+  visibility_ms: true,
+  drain_ms: true,
+  onProgress: true,
+  onFailure: true,
+};
+const WORK_ALIASES = {
+  limiter: 'settings({ rate })',
+  rate: 'settings({ rate })',
+  attempts: 'settings({ max_deliver })',
+  onFailed: 'onFailure',
+  onError: 'onFailure',
+};
+
+const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
+  cron: true,
+  timezone: true,
+  every_ms: true,
+  missed: true,
+  priority: true,
+  ...CALL_KEYS,
+};
+const SCHEDULE_ALIASES = {
+  pattern: 'cron',
+  cronTime: 'cron',
+  repeat: 'cron or every_ms',
+  tz: 'timezone',
+  zone: 'timezone',
+  interval: 'every_ms',
+  recoverMissedExecutions: 'missed',
+};
+
+const SETTINGS_KEYS: KeysOf<QueueSettings> = {
+  concurrency: true,
+  max_deliver: true,
+  visibility_ms: true,
+  dedup_window_ms: true,
+  paused: true,
+  keep_ms: true,
+  rate: true,
+};
+const SETTINGS_ALIASES = {
+  attempts: 'max_deliver',
+  maxAttempts: 'max_deliver',
+  maxDeliveries: 'max_deliver',
+  limiter: 'rate',
+  rateLimit: 'rate',
+  globalConcurrency: 'concurrency',
+  removeOnComplete: 'keep_ms',
+  ...VISIBILITY_ALIASES,
+};
+
+const STATE_ALIASES = { status: 'state', type: 'state', types: 'state', kind: 'state' };
+const DEAD_KEYS: KeysOf<Omit<LookOptions, 'state'>> = { n: true, after: true, ...CALL_KEYS };
+const PEEK_KEYS: KeysOf<LookOptions> = { state: true, ...DEAD_KEYS };
+/** If `purge` ignored one of these, it would remove more than the caller intended. */
+const PURGE_ALIASES = {
+  ...STATE_ALIASES,
+  ...Object.fromEntries(['dead', 'failed', 'delayed', 'ready', 'waiting'].map((state) => [state, 'state'])),
+  ...Object.fromEntries(['id', 'n', 'limit', 'grace', 'group'].map((filter) => [filter, 'peek() and remove(id)'])),
+};
+
+const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
+const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
+const EFFECT_KEYS: KeysOf<Effect> = { queue: true, body: true, delay_ms: true, priority: true };
+
+export const QUEUE_OPTIONS = {
+  enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),
+  dequeue: new OptionNames('queue.dequeue', WAIT_KEYS),
+  size: callOptionNames('queue.size'),
+  produce: new OptionNames('queue.produce', PRODUCE_KEYS, PRODUCE_ALIASES),
+  produceMany: new OptionNames('queue.produceMany', PRODUCE_KEYS, PRODUCE_ALIASES),
+  consume: new OptionNames('queue.consume', CONSUME_KEYS, { ...COUNT_ALIASES, ...VISIBILITY_ALIASES }),
+  work: new OptionNames('queue.work', WORK_KEYS, WORK_ALIASES),
+  schedule: new OptionNames('queue.schedule', SCHEDULE_KEYS, SCHEDULE_ALIASES),
+  schedules: callOptionNames('queue.schedules'),
+  unschedule: callOptionNames('queue.unschedule'),
+  result: new OptionNames('queue.result', WAIT_KEYS, { ttl: 'wait_ms' }),
+  counts: callOptionNames('queue.counts'),
+  peek: new OptionNames('queue.peek', PEEK_KEYS, { ...STATE_ALIASES, ...COUNT_ALIASES }),
+  dead: new OptionNames('queue.dead', DEAD_KEYS, COUNT_ALIASES),
+  redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, COUNT_ALIASES),
+  purge: new OptionNames('queue.purge', { state: true, ...CALL_KEYS }, PURGE_ALIASES),
+  remove: callOptionNames('queue.remove'),
+  pause: callOptionNames('queue.pause'),
+  resume: callOptionNames('queue.resume'),
+  settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
+  settings: callOptionNames('the second argument of queue.settings'),
+  ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),
+  effect: new OptionNames('a message produced by ack', EFFECT_KEYS, { data: 'body' }),
+  nack: new OptionNames('message.nack', NACK_KEYS, { reason: 'error' }),
+  extend: callOptionNames('message.extend'),
+  reject: callOptionNames('message.reject'),
+  progress: callOptionNames('task.progress'),
+};

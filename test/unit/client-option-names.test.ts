@@ -1,0 +1,201 @@
+/** An option that the library does not know never changes the meaning of a call silently. */
+import { expect } from 'chai';
+import { afterEach, beforeEach, describe, it } from 'mocha';
+import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
+import { promised } from '../../protocol/client/session/arguments.js';
+import { CALL_KEYS, OptionNames } from '../../protocol/client/session/option-names.js';
+import { FakeCluster } from './fake-cluster.js';
+import { FakeWorld } from './fake-world.js';
+
+/** Returns the warnings about options that `run` causes, and keeps them off the terminal. */
+async function warningsOf(run: () => unknown): Promise<string[]> {
+  const warnings: string[] = [];
+  const { emitWarning } = process;
+  process.emitWarning = (warning) => void warnings.push(String(warning));
+  try {
+    await run();
+  } finally {
+    process.emitWarning = emitWarning;
+  }
+  return warnings;
+}
+
+describe('option names', () => {
+  const keys = { delay_ms: true, priority: true, rate: true, ifVersion: true, ...CALL_KEYS } as const;
+  const names = () => new OptionNames('call', keys, { jobId: 'dedup()' });
+
+  const misspelt = {
+    delay: 'delay_ms',
+    delayMs: 'delay_ms',
+    DELAY_MS: 'delay_ms',
+    'delay-ms': 'delay_ms',
+    delayms: 'delay_ms',
+    delayInSeconds: 'delay_ms',
+    dealy_ms: 'delay_ms',
+    timeout: 'timeout_ms',
+    prority: 'priority',
+    if_version: 'ifVersion',
+    abortSignal: 'signal',
+    job_id: 'dedup()',
+  };
+  for (const [key, meant] of Object.entries(misspelt))
+    it(`reject ${key} and name ${meant}`, () => {
+      expect(() => names().check({ [key]: 1 }))
+        .to.throw(`call has no option "${key}": use ${meant}`)
+        .that.includes({ code: 'INVALID', definite: true });
+    });
+
+  it('warn once about an unrelated key, however often it is passed', async () => {
+    const call = names();
+    const warnings = await warningsOf(() => {
+      for (let i = 0; i < 3; i++) call.check({ tenant: 7, date: 1, code: 2, priority: 1 });
+    });
+    expect(warnings).to.have.length(1);
+    expect(warnings[0]).to.contain('call ignores the unknown options "tenant", "date", "code". It accepts: delay_ms,');
+  });
+
+  it('only warn about an option of another call, even if it resembles one of this call', async () => {
+    const warnings = await warningsOf(() => names().check({ note: 'for locks', signals: false }));
+    expect(warnings.join()).to.contain('"note", "signals"');
+  });
+
+  it('only warn about a misspelt option if the right one is set too', async () => {
+    expect(await warningsOf(() => names().check({ delay: 5, delay_ms: 5 }))).to.have.length(1);
+  });
+
+  it('ignore a key without a value', async () => {
+    expect(await warningsOf(() => names().check({ delay: undefined, tenant: null }))).to.deep.equal([]);
+  });
+
+  it('stop warning after 100 different keys, and still reject misspellings', async () => {
+    const call = names();
+    const warnings = await warningsOf(() => {
+      for (let i = 0; i < 1000; i++) call.check({ [`field${i}`]: 1 });
+    });
+    expect(warnings).to.have.length(100);
+    expect(() => call.check({ delay: 1 })).to.throw('delay_ms');
+  });
+});
+
+describe('client: unknown options', () => {
+  let world: FakeWorld;
+  let fake: FakeCluster;
+  let cluster: Cluster;
+
+  beforeEach(async () => {
+    world = new FakeWorld(48);
+    fake = new FakeCluster(world);
+    cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
+  });
+
+  afterEach(async () => {
+    await world.result(cluster.close());
+  });
+
+  const jobs = () => cluster.queue('jobs');
+  const first = (items: AsyncIterable<unknown>) => items[Symbol.asyncIterator]().next();
+  const bytes = Buffer.from('a');
+  type Call = (options: never) => Promise<unknown>;
+  const cacheCalls = (kind: 'cache' | 'nearCache'): Record<string, Call> => ({
+    [`${kind}.get`]: (options) => cluster[kind]().get('k', options),
+    [`${kind}.entry`]: (options) => cluster[kind]().entry('k', options),
+    [`${kind}.set`]: (options) => cluster[kind]().set('k', 1, options),
+    [`${kind}.cas`]: (options) => cluster[kind]().cas('k', 1, 2, options),
+    [`${kind}.update`]: (options) => cluster[kind]().update('k', () => 1, options),
+    [`${kind}.delete`]: (options) => cluster[kind]().delete('k', options),
+    [`${kind}.getMany`]: (options) => cluster[kind]().getMany(['k'], options),
+    [`${kind}.setMany`]: (options) => cluster[kind]().setMany([['k', 1]], options),
+    [`${kind}.deleteMany`]: (options) => cluster[kind]().deleteMany(['k'], options),
+    [`${kind}.keys`]: (options) => first(cluster[kind]().keys('k', options)),
+  });
+  const calls = {
+    connect: (options) => connect({ nodes: fake.addresses, env: world, ...(options as object) }),
+    command: (options) => cluster.command('queue.dequeue', [0], options),
+    read: (options) => cluster.read('queue.size', [], options),
+    admin: (options) => cluster.admin('status', null, options),
+    enqueue: (options) => jobs().enqueue(1, options),
+    dequeue: (options) => jobs().dequeue(options),
+    size: (options) => jobs().size(options),
+    produce: (options) => jobs().produce(1, options),
+    produceMany: (options) => jobs().produceMany([1], options),
+    consume: (options) => jobs().consume(options),
+    schedule: (options) => jobs().schedule('nightly', 1, options),
+    schedules: (options) => jobs().schedules(options),
+    unschedule: (options) => jobs().unschedule('nightly', options),
+    result: (options) => jobs().result(1, options),
+    counts: (options) => jobs().counts(options),
+    peek: (options) => jobs().peek(options),
+    dead: (options) => jobs().dead(options),
+    redrive: (options) => jobs().redrive(options),
+    purge: (options) => jobs().purge(options),
+    remove: (options) => jobs().remove(1, options),
+    pause: (options) => jobs().pause(options),
+    resume: (options) => jobs().resume(options),
+    settings: (options) => jobs().settings({ rate: 1 }, options),
+    acquire: (options) => cluster.lock('l').acquire(options),
+    withLock: (options) => cluster.withLock('l', () => {}, options),
+    'lockContext.acquire': (options) => cluster.lockContext().acquire('l', options),
+    'semaphore.acquire': (options) => cluster.semaphore('s').acquire(1, options),
+    ...cacheCalls('cache'),
+    ...cacheCalls('nearCache'),
+    'files.put': (options) => cluster.files.put('a', bytes, options),
+    'files.append': (options) => cluster.files.append('a', bytes, options),
+    'files.get': (options) => promised(() => first(cluster.files.get('a', options))),
+    'files.stat': (options) => cluster.files.stat('a', options),
+    'files.list': (options) => first(cluster.files.list('a', options)),
+    'files.remove': (options) => cluster.files.remove('a', options),
+    'files.move': (options) => cluster.files.move('a', 'b', options),
+    'files.versions': (options) => cluster.files.versions('a', options),
+    'files.revert': (options) => cluster.files.revert('a', 1, options),
+  } satisfies Record<string, Call>;
+
+  async function expectRejection(call: Call, options: object, advice: string, what = ''): Promise<void> {
+    const error = await world.failure<ConcordError>(call(options as never));
+    expect([error.code, error.message.split(': use ')[1]], what).to.deep.equal(['INVALID', advice]);
+  }
+
+  it('rejects a misspelt option in every call before it sends anything', async () => {
+    for (const [name, call] of Object.entries(calls))
+      await expectRejection(call, { timeoutMs: 100 }, 'timeout_ms', name);
+    expect(fake.nodes.flatMap(({ received }) => received)).to.deep.equal([]);
+  });
+
+  const set: Call = (options) => cluster.cache().set('k', 1, options);
+  const work: Call = (options) => jobs().work(() => {}, options);
+  const settings: Call = (change) => jobs().settings(change);
+  const foreign: readonly (readonly [string, Call, object, string])[] = [
+    ['connect', calls.connect, { password: 'x' }, 'secret'],
+    ['purge', calls.purge, { status: 'dead' }, 'state'],
+    ['purge', calls.purge, { dead: true }, 'state'],
+    ['enqueue', calls.enqueue, { delay_ms: 1 }, 'produce(value, { delay_ms })'],
+    ['enqueue', calls.enqueue, { jobId: 'a' }, 'produce(value, { dedup })'],
+    ['produce', calls.produce, { jobId: 'a' }, 'dedup'],
+    ['produce', calls.produce, { attempts: 3 }, 'settings({ max_deliver })'],
+    ['schedule', calls.schedule, { cron: '@daily', tz: 'Asia/Tokyo' }, 'timezone'],
+    ['schedule', calls.schedule, { pattern: '@daily' }, 'cron'],
+    ['schedule', calls.schedule, { every: 1000 }, 'every_ms'],
+    ['settings', settings, { maxDeliver: 1 }, 'max_deliver'],
+    ['work', work, { limiter: { max: 1, duration: 1000 } }, 'settings({ rate })'],
+    ['set', set, { EX: 60 }, 'expire_ms'],
+    ['set', set, { ttl_ms: 60 }, 'expire_ms'],
+    ['set', set, { NX: true }, 'ifVersion: 0'],
+    ['acquire', calls.acquire, { ttl: 1000 }, 'hold_ms'],
+  ];
+  for (const [name, call, options, advice] of foreign)
+    it(`rejects ${name}(${JSON.stringify(options)}) and names ${advice}`, () => expectRejection(call, options, advice));
+
+  it('runs a call that has an unrelated key, with one warning', async () => {
+    const warnings = await warningsOf(async () => {
+      for (const id of [1, 2])
+        expect(await world.result(cluster.queue().enqueue(1, { tenant: 'a' } as never))).to.equal(id);
+    });
+    expect(warnings).to.have.length(1);
+  });
+
+  it('keeps a lock if its release has a misspelt option', async () => {
+    const lock = await world.result(cluster.lock('l').acquire());
+    await expectRejection((options) => lock.release(options), { timeout: 1 }, 'timeout_ms');
+    await expectRejection((options) => lock.convert('s', options), { wait: 1 }, 'wait_ms');
+    expect([lock.state, lock.mode]).to.deep.equal(['held', 'x']);
+  });
+});
