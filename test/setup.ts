@@ -10,6 +10,11 @@ process.setSourceMapsEnabled(true);
 // The cluster of whoever runs the tests is not theirs.
 delete process.env['CONCORD_CONNECT'];
 
+// The library, the terminal and the tests must not pass an option that a call ignores.
+process.on('warning', (warning: NodeJS.ErrnoException) => {
+  if (warning.code === 'CONCORD_UNKNOWN_OPTION') rejections.add(warning);
+});
+
 function throwCollected(): void {
   const [first] = rejections;
   if (rejections.size === 0) return;
@@ -23,10 +28,6 @@ const nextTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
 export const mochaHooks = {
   beforeAll(): void {
     process.on('unhandledRejection', (reason) => rejections.add(reason));
-    // The library, the terminal and the tests must not pass an option that a call ignores.
-    process.on('warning', (warning: NodeJS.ErrnoException) => {
-      if (warning.code === 'CONCORD_UNKNOWN_OPTION') rejections.add(warning);
-    });
   },
   async afterEach(): Promise<void> {
     await nextTurn();
