@@ -171,7 +171,7 @@ export const CODES = {
   TOO_BIG: code(
     true,
     'A value is larger than the limit.',
-    'A body holds at most 1,000,000 bytes and 65,536 items, a file 4 GiB.',
+    'Reduce the value to the limit, or store the data as a file and pass its path.',
   ),
   QUEUE_FULL: code(
     true,
@@ -187,7 +187,7 @@ export const CODES = {
   STALE_RECEIPT: code(
     true,
     'The message was given to another worker since.',
-    'Drop what was done for it, or let it be done twice: extend what takes longer.',
+    'Another worker may process the message too. If processing takes long, extend the visibility timeout in time.',
   ),
   NOT_FOUND: code(
     true,

@@ -111,11 +111,13 @@ export class Client implements Cluster {
     return new CallTrace(this.#connection);
   }
 
-  queue<Job = unknown>(name = DEFAULT_QUEUE): Queue<Job> {
+  queue<Job = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job> {
+    CLUSTER_OPTIONS.queue.checkUnused(unused);
     return this.#queues.of<Job>(name);
   }
 
-  lock(name: string): NamedLock {
+  lock(name: string, unused?: unknown): NamedLock {
+    CLUSTER_OPTIONS.lock.checkUnused(unused);
     return this.#locks.lock(name);
   }
 
@@ -131,7 +133,8 @@ export class Client implements Cluster {
     return this.#locks.withLock(name, run, options);
   }
 
-  semaphore(name: string): Semaphore {
+  semaphore(name: string, unused?: unknown): Semaphore {
+    CLUSTER_OPTIONS.semaphore.checkUnused(unused);
     return this.#locks.semaphore(name);
   }
 
@@ -139,7 +142,8 @@ export class Client implements Cluster {
     return this.#locks.listen(listener);
   }
 
-  cache<T = unknown>(): Cache<T> {
+  cache<T = unknown>(unused?: unknown): Cache<T> {
+    CLUSTER_OPTIONS.cache.checkUnused(unused);
     return this.#caches.cache<T>();
   }
 

@@ -31,5 +31,9 @@ export const CLUSTER_OPTIONS = {
   command: new OptionNames('cluster.command', OPERATION_KEYS),
   read: new OptionNames('cluster.read', OPERATION_KEYS),
   admin: callOptionNames('cluster.admin'),
+  queue: new OptionNames('cluster.queue', {}),
+  lock: new OptionNames('cluster.lock', {}),
+  semaphore: new OptionNames('cluster.semaphore', {}),
+  cache: new OptionNames('cluster.cache', {}),
   observe: new OptionNames('cluster.observe', { interval_ms: true }),
 };

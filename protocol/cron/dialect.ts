@@ -18,6 +18,8 @@ const FIELDS: readonly { readonly min: number; readonly max: number; readonly na
   { min: 1, max: 12, names: MONTHS },
   { min: 0, max: 6, names: WEEKDAYS },
 ];
+/** A month or weekday with more than three letters, as node-cron accepts it. `FRIL` is the last Friday. */
+const FULL_NAME = new RegExp(`\\b(${[...WEEKDAYS, ...MONTHS].join('|')})(?!L\\b)[a-z]+`, 'gi');
 const DAY = 3;
 const WEEKDAY = 5;
 const SYNTAX = 'the fields are `[second] minute hour day month weekday [year]`, and a year requires the second';
@@ -121,6 +123,8 @@ function foreignSyntaxOf(expression: string): string | undefined {
   const fields = fieldsOf(expression);
   if (fields.length === 6 && /^\d{4}/.test(fields[5] ?? ''))
     return `has a year but no second: use \`0 ${fields.join(' ')}\``;
+  const abbreviated = fields.join(' ').replace(FULL_NAME, (_, start: string) => start.toUpperCase());
+  if (tryPattern(abbreviated) !== undefined) return `spells out a month or weekday: use \`${abbreviated}\``;
   const unwrapped = unwrapRanges(fields).join(' ');
   return tryPattern(unwrapped) && `has a range that wraps around: use \`${unwrapped}\``;
 }

@@ -33,7 +33,7 @@ const FIRST_APPLICATION_KIND = 16;
 const ENQUEUE = OPERATIONS['queue.enqueue'].number;
 const TAKE = OPERATIONS['queue.take'].number;
 const SIZE = OPERATIONS['queue.size'].number;
-const PURGE = OPERATIONS['queue.purge'].number;
+const PURGES: readonly number[] = [OPERATIONS['queue.purge'].number, OPERATIONS['queue.clear'].number];
 const VOID = OPERATIONS['lane.void'].number;
 const CONFIRM = OPERATIONS['lane.confirm'].number;
 
@@ -131,7 +131,7 @@ class MessageWatch {
     this.#confirm(command);
     this.#giveBack((one) => ended.includes(one.session) || (isVoid && one.session === session && one.lane === lane));
     if (operation === ENQUEUE && outcome?.form === 'result') this.#enqueue(name, Number(decode(outcome.bytes)));
-    if (operation === PURGE && outcome?.form === 'result') this.#purged.add(name);
+    if (PURGES.includes(operation) && outcome?.form === 'result') this.#purged.add(name);
     if (operation === TAKE) this.#give(outcome, { session, lane, waited: false, confirmed: false });
     for (const one of settled)
       this.#give(one.outcome, { session: one.session, lane: one.lane, waited: true, confirmed: false });

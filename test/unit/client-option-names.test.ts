@@ -156,7 +156,7 @@ describe('client: unknown options', () => {
 
   it('rejects a misspelt option in every call before it sends anything', async () => {
     for (const [name, call] of Object.entries(calls))
-      await expectRejection(call, { timeoutMs: 100 }, 'timeout_ms', name);
+      await expectRejection(call, { timeot_ms: 100 }, 'timeout_ms', name);
     expect(fake.nodes.flatMap(({ received }) => received)).to.deep.equal([]);
   });
 
@@ -167,6 +167,11 @@ describe('client: unknown options', () => {
     ['connect', calls.connect, { password: 'x' }, 'secret'],
     ['purge', calls.purge, { status: 'dead' }, 'state'],
     ['purge', calls.purge, { dead: true }, 'state'],
+    ['purge', calls.purge, { only: 'dead' }, 'state'],
+    ['redrive', calls.redrive, { id: 2 }, 'n, which counts from the first dead job'],
+    ['files.put', calls['files.put'], { create: true }, 'ifVersion: 0'],
+    ['files.remove', calls['files.remove'], { version: 1 }, 'ifVersion'],
+    ['set', set, { version: 1 }, 'ifVersion'],
     ['enqueue', calls.enqueue, { delay_ms: 1 }, 'produce(value, { delay_ms })'],
     ['enqueue', calls.enqueue, { jobId: 'a' }, 'produce(value, { dedup })'],
     ['produce', calls.produce, { jobId: 'a' }, 'dedup'],
@@ -190,6 +195,25 @@ describe('client: unknown options', () => {
         expect(await world.result(cluster.queue().enqueue(1, { tenant: 'a' } as never))).to.equal(id);
     });
     expect(warnings).to.have.length(1);
+  });
+
+  it('warns about options passed to a handle that takes none, but not about the index that Array.map passes', async () => {
+    const untyped = cluster as unknown as Record<'queue' | 'cache', (...values: unknown[]) => unknown>;
+    const warnings = await warningsOf(() => [untyped.queue('q', 0), untyped.cache({ keyPrefix: 'p:' })]);
+    expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: no options']);
+  });
+
+  it('rejects a job with a name, as BullMQ takes it, instead of dropping its data', async () => {
+    const produce = jobs().produce as (...values: unknown[]) => Promise<unknown>;
+    const error = await world.failure<ConcordError>(produce('mail', { priority: 1 }, { delay: 5000 }));
+    expect(error.message).to.contain('takes (body, options)');
+  });
+
+  it('rejects file metadata that is not an object of strings', async () => {
+    const put = async (metadata: unknown) =>
+      (await world.failure<ConcordError>(cluster.files.put('a', bytes, { metadata } as never))).message;
+    expect(await put(new Map([['a', 'b']]))).to.contain('must be an object of strings, got a value of type Map');
+    expect(await put({ width: 1 })).to.equal('metadata "width" must be a string, got 1');
   });
 
   it('keeps a lock if its release has a misspelt option', async () => {

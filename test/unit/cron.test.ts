@@ -61,6 +61,7 @@ describe('the cron dialect', () => {
     ['@every 1h30m', 'interval of 5400000 ms'],
     ['@reboot', 'when your program starts'],
     ['@minutely', '@hourly'],
+    ['0 0 * January,September Monday', '`0 0 * JAN,SEP MON`'],
     ['H(0-29)/10 * * * *', 'Jenkins'],
     ['0 0 30 2 *', 'no future time'],
     ['0 0 0 1 1 * 2020', 'no future time'],

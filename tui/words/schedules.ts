@@ -1,5 +1,7 @@
 /** The words about schedules: what a queue is given at certain times, whether a program runs or not. */
+
 import type { CallOptions, Queue, Schedule } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import { receipted } from '../session/call.js';
 import { spell } from '../spelling.js';
 import { bytesOfFile } from './file.js';
@@ -66,6 +68,7 @@ export const SCHEDULE_WORDS = {
     shown: 'record',
     async run({ arguments: { queue, schedule, body }, flags }, call) {
       const { cron, timezone, every, missed, priority, file } = flags;
+      if (!cron === !every) throw new ConcordError('USAGE', 'give either --cron or an --every above 0');
       const value = file === undefined ? body : await bytesOfFile(file);
       const times = {
         ...(cron === undefined ? {} : { cron }),

@@ -170,7 +170,7 @@ export class JobEvents {
   ): Outcome {
     const keeping = this.queues.get(queue);
     if (keeping === undefined || keeping.keep_ms === 0)
-      return refusal('INVALID', `queue ${queue} keeps no events: set first for how long it is to`);
+      return refusal('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
     if (after === null) return result(encode([keeping.last, 0, []]));
     if (after !== keeping.last || wait_ms === 0) return this.page(queue, after, most, allKinds, at);
     if (!effects.mayWait(who.session)) return TOO_MANY_PENDING;

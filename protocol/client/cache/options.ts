@@ -10,15 +10,25 @@ const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
 
 const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration', 'expiresIn', 'expireAt', 'maxAge'];
 const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
-const SET_ALIASES = { ...EXPIRY_ALIASES, NX: 'ifVersion: 0', XX: 'ifVersion', KEEPTTL: 'update()' };
+const CONDITION_ALIASES = { version: 'ifVersion', condition: 'ifVersion', ifMatch: 'ifVersion' };
+/** `cas` and `update` have a condition of their own. */
+const UPDATE_ALIASES = { ...EXPIRY_ALIASES, ifVersion: 'set() with ifVersion' };
+const SET_ALIASES = {
+  ...EXPIRY_ALIASES,
+  ...CONDITION_ALIASES,
+  ifNotExists: 'ifVersion: 0',
+  NX: 'ifVersion: 0',
+  XX: 'ifVersion',
+  KEEPTTL: 'update()',
+};
 
 /** `entry` and the calls for many keys share the names of the call for one key, to which they pass their options. */
 export const CACHE_OPTIONS = {
   get: callOptionNames('cache.get'),
   set: new OptionNames('cache.set', SET_KEYS, SET_ALIASES),
-  cas: new OptionNames('cache.cas', UPDATE_KEYS, EXPIRY_ALIASES),
-  update: new OptionNames('cache.update', UPDATE_KEYS, EXPIRY_ALIASES),
-  delete: new OptionNames('cache.delete', DELETE_KEYS),
+  cas: new OptionNames('cache.cas', UPDATE_KEYS, UPDATE_ALIASES),
+  update: new OptionNames('cache.update', UPDATE_KEYS, UPDATE_ALIASES),
+  delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES),
   keys: new OptionNames('cache.keys', LIST_KEYS, {
     match: 'the prefix, which is the first argument',
     prefix: 'the first argument',

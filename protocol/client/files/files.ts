@@ -227,8 +227,7 @@ function descriptionOf(
   [previousType, previousEntries]: Description = ['', []],
 ): Description | undefined {
   if ((contentType ?? metadata ?? undefined) === undefined) return undefined;
-  // Of a number or a text, Object.entries makes something too.
-  const entries = typeof (metadata ?? {}) === 'object' ? Object.entries(metadata ?? {}) : metadata;
+  const entries = entriesOf(metadata ?? {});
   const description = [contentType ?? previousType, (metadata ?? undefined) === undefined ? previousEntries : entries];
   checkLengths(contentType, entries);
   try {
@@ -239,15 +238,25 @@ function descriptionOf(
   }
 }
 
+/** @throws ConcordError INVALID */
+function entriesOf(metadata: unknown): [string, unknown][] {
+  // Object.entries would also accept a string or a number, and would return nothing for a Map.
+  if (typeof metadata !== 'object' || metadata === null || Symbol.iterator in metadata)
+    invalid(`metadata must be an object of strings, got ${shown(metadata)}`);
+  const entries = Object.entries(metadata);
+  for (const [key, value] of entries)
+    if (typeof value !== 'string') invalid(`metadata ${shown(key)} must be a string, got ${shown(value)}`);
+  return entries;
+}
+
 /** `DESCRIPTION` reports a single string that is too long as INVALID, which committed entries rely on. */
-function checkLengths(contentType: unknown, entries: unknown): void {
+function checkLengths(contentType: unknown, entries: readonly [string, unknown][]): void {
   const check = (what: string, text: unknown, max: number) => {
     if (typeof text === 'string' && text.length > max)
       throw new ConcordError('TOO_BIG', `${what} has ${text.length} characters; the maximum is ${max}`);
   };
   check('contentType', contentType, limits.content_type_length_max.value);
-  for (const text of Array.isArray(entries) ? entries.flat() : [])
-    check('a string in metadata', text, limits.metadata_length_max.value);
+  for (const text of entries.flat()) check('a string in metadata', text, limits.metadata_length_max.value);
 }
 
 function conflict(path: string, version: number, wanted: number): ConcordError {

@@ -13,14 +13,22 @@ const APPEND_KEYS: KeysOf<Omit<PutOptions, 'ifVersion'>> = {
 const PUT_KEYS: KeysOf<PutOptions> = { ifVersion: true, ...APPEND_KEYS };
 const CONDITIONAL_KEYS = { ifVersion: true, ...CALL_KEYS } as const;
 
+const CONDITION_ALIASES = { version: 'ifVersion', ifMatch: 'ifVersion' };
+const CREATE_ALIASES = {
+  ...CONDITION_ALIASES,
+  create: 'ifVersion: 0',
+  overwrite: 'ifVersion: 0',
+  ifNotExists: 'ifVersion: 0',
+};
+
 export const FILE_OPTIONS = {
-  put: new OptionNames('files.put', PUT_KEYS, { mimeType: 'contentType', meta: 'metadata' }),
+  put: new OptionNames('files.put', PUT_KEYS, { ...CREATE_ALIASES, mimeType: 'contentType', meta: 'metadata' }),
   append: new OptionNames('files.append', APPEND_KEYS, { ifVersion: 'put()' }),
   get: new OptionNames('files.get', { version: true, ...TRANSFER_KEYS }),
   stat: new OptionNames('files.stat', { version: true, ...CALL_KEYS }),
   list: callOptionNames('files.list'),
-  remove: new OptionNames('files.remove', CONDITIONAL_KEYS),
-  move: new OptionNames('files.move', CONDITIONAL_KEYS),
+  remove: new OptionNames('files.remove', CONDITIONAL_KEYS, CONDITION_ALIASES),
+  move: new OptionNames('files.move', CONDITIONAL_KEYS, CREATE_ALIASES),
   versions: callOptionNames('files.versions'),
   revert: callOptionNames('files.revert'),
 };

@@ -32,6 +32,7 @@ const PRODUCE_ALIASES = {
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
   cron: 'schedule()',
+  max_deliver: 'settings({ max_deliver })',
   attempts: 'settings({ max_deliver })',
 };
 /** `enqueue` has none of the options of `produce`. */
@@ -111,7 +112,15 @@ const PEEK_KEYS: KeysOf<LookOptions> = { state: true, ...DEAD_KEYS };
 const PURGE_ALIASES = {
   ...STATE_ALIASES,
   ...Object.fromEntries(['dead', 'failed', 'delayed', 'ready', 'waiting'].map((state) => [state, 'state'])),
-  ...Object.fromEntries(['id', 'n', 'limit', 'grace', 'group'].map((filter) => [filter, 'peek() and remove(id)'])),
+  ...Object.fromEntries(
+    ['id', 'ids', 'n', 'limit', 'grace', 'group'].map((filter) => [filter, 'peek() and remove(id)']),
+  ),
+};
+
+const REDRIVE_ALIASES = {
+  ...COUNT_ALIASES,
+  id: 'n, which counts from the first dead job',
+  ids: 'n, which counts from the first dead job',
 };
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
@@ -129,11 +138,12 @@ export const QUEUE_OPTIONS = {
   schedule: new OptionNames('queue.schedule', SCHEDULE_KEYS, SCHEDULE_ALIASES),
   schedules: callOptionNames('queue.schedules'),
   unschedule: callOptionNames('queue.unschedule'),
-  result: new OptionNames('queue.result', WAIT_KEYS, { ttl: 'wait_ms' }),
+  result: new OptionNames('queue.result', WAIT_KEYS, { ttl: 'wait_ms', timeout: 'wait_ms or timeout_ms' }),
+  listen: new OptionNames('queue.listen', {}, { signal: 'the function that listen returns' }),
   counts: callOptionNames('queue.counts'),
   peek: new OptionNames('queue.peek', PEEK_KEYS, { ...STATE_ALIASES, ...COUNT_ALIASES }),
   dead: new OptionNames('queue.dead', DEAD_KEYS, COUNT_ALIASES),
-  redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, COUNT_ALIASES),
+  redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES),
   purge: new OptionNames('queue.purge', { state: true, ...CALL_KEYS }, PURGE_ALIASES),
   remove: callOptionNames('queue.remove'),
   pause: callOptionNames('queue.pause'),

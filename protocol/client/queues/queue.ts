@@ -147,7 +147,13 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
       this.#connection.askAt(this.#place(), 'queue.size', [], QUEUE_OPTIONS.size.check(options), numberIn),
     );
 
-  readonly produce = async (body: Job, options?: ProduceOptions & { readonly dedup?: string }): Promise<Produced> => {
+  readonly produce = async (
+    body: Job,
+    options?: ProduceOptions & { readonly dedup?: string },
+    third?: unknown,
+  ): Promise<Produced> => {
+    if (third !== undefined)
+      invalid('queue.produce takes (body, options): a job has no name, so put its kind into the body');
     const { dedup = '' } = optionsOf(QUEUE_OPTIONS.produce.check(options));
     const [produced] = await this.#produce([[body, dedup]], options);
     if (produced === undefined) throw new ConcordError('INTERNAL', 'a message was produced, but not named');
@@ -199,8 +205,10 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
       valueIn<boolean>,
     );
 
-  readonly listen = async (listener: (news: JobNews) => void): Promise<() => void> =>
-    await this.#queues.eventsOf(this.#place()).listen(listener);
+  readonly listen = async (listener: (news: JobNews) => void, unused?: unknown): Promise<() => void> => {
+    QUEUE_OPTIONS.listen.checkUnused(unused);
+    return await this.#queues.eventsOf(this.#place()).listen(listener);
+  };
 
   readonly result = async (
     id: number,

@@ -27,10 +27,10 @@ export async function schedule(
 ): Promise<void> {
   const { cron, timezone, every_ms, missed, priority, ...options } = optionsOf(given);
   const every = spanOf('every_ms', every_ms);
-  if ((cron === undefined || cron === null) === (every === 0))
-    invalid('a schedule has either `cron` or an `every_ms` above 0');
+  if (typeof (cron ?? '') !== 'string') invalid(`cron must be a string such as '0 3 * * *', got ${shown(cron)}`);
+  if (!cron === (every === 0)) invalid('a schedule has either `cron` or an `every_ms` above 0');
   if (![undefined, null, 'once', 'skip'].includes(missed)) invalid(`missed is once or skip, not ${shown(missed)}`);
-  const when = cron ? nameOf('a schedule, cron,', cron) : '';
+  const when = cron ? nameOf('a cron expression', cron) : '';
   const zone = timezone ? nameOf('a time zone', timezone) : '';
   await connection.runAt(
     place,

@@ -68,7 +68,11 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
   };
 
   readonly purge = async (given?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
-    const { state, ...options } = optionsOf(QUEUE_OPTIONS.purge.check(given));
+    const { state, ...options } = optionsOf(given);
+    // Under whatever key a state is given, ignoring it would purge live jobs.
+    const [key] = Object.entries(options).find(([, value]) => MESSAGE_STATES.includes(value as MessageState)) ?? [];
+    if (key !== undefined && !state) invalid(`queue.purge has no option ${shown(key)}: use state`);
+    QUEUE_OPTIONS.purge.check(given);
     const which = stateOf(state);
     return await withFallback(this.#clear(which, options), () => this.#purgeBasic(which, options));
   };

@@ -70,6 +70,11 @@ export class OptionNames {
     return given;
   }
 
+  /** Checks the argument after the last parameter of a call that has no options. `Array.map` passes an index there. */
+  checkUnused(given: unknown): void {
+    if (typeof given === 'object') this.check(given);
+  }
+
   #meantBy(key: string): string | undefined {
     if (key.length > KEY_LENGTH_MAX) return undefined;
     const typed = normalized(key);
@@ -81,7 +86,7 @@ export class OptionNames {
 
   #warn(keys: readonly string[]): void {
     const unknown = `unknown option${keys.length === 1 ? '' : 's'} ${keys.map(shown).join(', ')}`;
-    const text = `${this.#call} ignores the ${unknown}. It accepts: ${[...this.#keys].join(', ')}`;
+    const text = `${this.#call} ignores the ${unknown}. It accepts: ${[...this.#keys].join(', ') || 'no options'}`;
     process.emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_UNKNOWN_OPTION' });
   }
 }
