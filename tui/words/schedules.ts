@@ -68,7 +68,7 @@ export const SCHEDULE_WORDS = {
     shown: 'record',
     async run({ arguments: { queue, schedule, body }, flags }, call) {
       const { cron, timezone, every, missed, priority, file } = flags;
-      if (!cron === !every) throw new ConcordError('USAGE', 'give either --cron or an --every above 0');
+      if (!cron === !every) throw new ConcordError('INVALID', 'give either --cron or an --every above 0');
       const value = file === undefined ? body : await bytesOfFile(file);
       const times = {
         ...(cron === undefined ? {} : { cron }),
