@@ -79,8 +79,15 @@ export interface Trust {
 /** How a program shows who it is. */
 export interface Identity {
   readonly user: string;
-  /** What is shown, as it is now: asked for with each connection. */
+  /** The secret for the next connection, as of the last successful `refresh`. Never throws. */
   secret(): Buffer;
+  /** Absent if the secret never changes. */
+  readonly source?: {
+    /** Reads the secret again, before each connection. Calls `done` once, possibly synchronously, unless cancelled. */
+    refresh(done: (error: Error | null) => void): Timer;
+    /** Why the secret is unavailable at the moment, or undefined if it is available. */
+    readonly problem: string | undefined;
+  };
   /** null before the first node was met. */
   readonly trust: Trust | null;
 }

@@ -1,7 +1,7 @@
 /** The link to one member of the cluster: a connection that is made again whenever it is lost, and the requests on it. */
 import { type Alarms, Reminder } from '../../alarms.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../connection.js';
-import type { Env } from '../../env.js';
+import type { Env, Timer } from '../../env.js';
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import type { Message, MessageOf } from '../../messages.js';
@@ -101,6 +101,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** To be called once there is room for new requests, in this order. */
   readonly #held = new Set<() => void>();
   #connection: Connection | undefined;
+  /** Set while an attempt to connect waits for an async function to return the secret. */
+  #secretWait: Timer | undefined;
   #up = false;
   #closed = false;
   /** Why the member itself could not be reached, while another one leads to it; and how often others were asked to. */
@@ -154,8 +156,24 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Connects now, unless there is a connection or an attempt to make one. */
   connect(): void {
-    if (this.#closed || this.#connection !== undefined) return;
+    if (this.#closed || this.#connection !== undefined || this.#secretWait !== undefined) return;
     this.#alarms.clear(this.#redial);
+    const source = this.#env.network.identity?.source;
+    if (source === undefined) {
+      this.#dial();
+      return;
+    }
+    let isDone = false;
+    const wait = source.refresh((error) => {
+      isDone = true;
+      this.#secretWait = undefined;
+      if (error === null) this.#dial();
+      else this.#alarms.set(this.#redial, this.#backoff.next());
+    });
+    if (!isDone) this.#secretWait = wait;
+  }
+
+  #dial(): void {
     this.#roundabout = undefined;
     this.#overdue_ms = this.#alarms.now() + UNANSWERED_MS;
     this.#call(this.#address, '');
@@ -263,6 +281,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Sends what is queued, closes the connection, and makes no other. Requests under way are lost. */
   stop(): void {
     this.#closed = true;
+    this.#secretWait?.cancel();
     const connection = this.#connection;
     // What has still to leave is not to be asked elsewhere too.
     connection?.flush();

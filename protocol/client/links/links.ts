@@ -167,6 +167,8 @@ export class Links implements LinkOwner {
 
   /** Why nodes cannot be reached, for errors. What a node has said itself comes before what the network says. */
   get reasons(): { readonly text: string; readonly details: ErrorDetails } {
+    const problem = this.identity?.source?.problem;
+    if (problem !== undefined) return { text: `: ${problem}`, details: { reason: 'LOGIN_FAILED' } };
     const failures = this.#links.flatMap(({ address, failure }) =>
       failure === undefined ? [] : [{ address, ...failure }],
     );
@@ -189,9 +191,10 @@ export class Links implements LinkOwner {
     const leader = this.leaderOf(group);
     const details = { group, leader };
     if (leader === '') return { code: 'NO_LEADER', message: `${group} has no leader`, details };
-    if (this.get(leader) === undefined)
-      return { code: 'UNREACHABLE', message: `${leader}, the leader of ${group}, could not be reached`, details };
-    return undefined;
+    if (this.get(leader) !== undefined) return undefined;
+    const problem = this.identity?.source?.problem;
+    const cause = problem === undefined ? '' : `: ${problem}`;
+    return { code: 'UNREACHABLE', message: `${leader}, the leader of ${group}, could not be reached${cause}`, details };
   }
 
   /** The next link that is up after `link`, going round; the same one when there is no other. */

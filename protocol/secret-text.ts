@@ -1,0 +1,74 @@
+/** Decodes secrets as users store them, explains why a value is not a secret, and removes secrets from text. */
+import { ConcordError } from './errors.js';
+import { readSecret, readSecrets, type Secret } from './secret.js';
+
+/** The secrets of one user. There are two while the cluster changes its CA. */
+export type Secrets = readonly [Secret, ...Secret[]];
+
+/** Far more than any list of secrets needs. Reading stops here, so that a wrong path such as /dev/zero is harmless. */
+export const SECRET_BYTES_MAX = 65_536;
+
+const FORMAT = 'user@cluster/ followed by 43 characters';
+
+/**
+ * Parses a string, or bytes in UTF-8 or UTF-16. `origin` names the source in errors, which never quote the value.
+ * @throws ConcordError INVALID
+ */
+export function parseSecrets(value: unknown, origin: string): Secrets {
+  const fail = (problem: string) => new ConcordError('INVALID', `${origin} ${problem}`);
+  if (typeof value !== 'string' && !ArrayBuffer.isView(value))
+    throw fail(`must be a string or a Buffer, got ${value === null ? 'null' : typeof value}`);
+  if ((typeof value === 'string' ? value.length : value.byteLength) > SECRET_BYTES_MAX)
+    throw fail(`is larger than ${SECRET_BYTES_MAX / 1024} KiB, so it holds no secret; expected ${FORMAT}`);
+  const text = decodeText(value).trim();
+  const secrets = readSecrets(text);
+  if (secrets === undefined) throw fail(diagnose(text));
+  return secrets;
+}
+
+/**
+ * Decodes ASCII text that was saved as UTF-8 or as UTF-16 of either byte order, with or without a byte order mark.
+ * Dropping the zero bytes also handles a file to which a shell has appended a line in another encoding, and UTF-16
+ * that an application has already read as UTF-8.
+ */
+export function decodeText(value: string | ArrayBufferView): string {
+  const text =
+    typeof value === 'string' ? value : Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString();
+  // UTF-8 decoding turns the byte order mark of UTF-16 into two replacement characters.
+  return text.includes('\0') ? text.replace(/\uFFFD{2}|\0/g, '') : text.replace(/^\uFFFD{2}$/, '');
+}
+
+function diagnose(text: string): string {
+  if (text === '') return `is empty; expected a secret: ${FORMAT}`;
+  if (/^\\?["'`‘’“”]|["'`‘’“”]$/.test(text)) return 'holds no secret: the value is in quotes; remove the quotes';
+  if (text.includes('-----BEGIN ')) return `holds no secret, but a PEM certificate or key; expected ${FORMAT}`;
+  if (/^(?:export\s+)?\w+\s*=\s*\S+@/.test(text))
+    return 'holds no secret, but an assignment; keep only the part after "="';
+  if (/^[^\s/]+:\d+\/[^\s/]+@/.test(text))
+    return 'holds no secret, but an invitation, which is for `concord-node setup`; create a secret with `concord user`';
+  const words = text.split(/\s+/);
+  const valid = words.filter((word) => readSecret(word) !== undefined).length;
+  if (valid === words.length) return 'holds secrets of different users or clusters; keep only those of one user';
+  if (valid > 0) return `holds other text besides a secret; keep only the secret: ${FORMAT}`;
+  const key = /^[\w.-]+@[\w.-]+\/([\w-]*)$/.exec(text)?.[1];
+  if (key !== undefined && key.length !== 43)
+    return `holds no secret: it has ${key.length} characters after the slash instead of 43; copy the secret again`;
+  return `holds no secret; expected ${FORMAT}`;
+}
+
+/** Replaces the part of a secret after the slash. */
+export const REDACTED = '[redacted]';
+
+const KEY = /(?<=[\w.-])(@[\w.-]{1,253}\/)([\w-]{12,})/g;
+
+/**
+ * Redacts every secret and invitation in `text`, and keeps the names of the user and the cluster. A truncated secret is
+ * redacted too, because its first 22 characters are all that is confidential. Mixed case distinguishes one from a path
+ * such as `deploy@host/release-notes`.
+ */
+export function redactSecrets(text: string): string {
+  if (!text.includes('@')) return text;
+  return text.replace(KEY, (all, cluster: string, key: string) =>
+    key.length >= 43 || (/.[A-Z]/.test(key) && /[a-z]/.test(key)) ? `${cluster}${REDACTED}` : all,
+  );
+}
