@@ -8,19 +8,18 @@
 import tls from 'node:tls';
 import { isAddress, parseAddress } from '../address.js';
 import type { Identity, Network, Socket, SocketHandlers, Trust } from '../env.js';
-import { ConcordError } from '../errors.js';
-import { readSecrets, type Secret } from '../secret.js';
+import type { Secret } from '../secret.js';
+import { type SecretSource, SecretStore } from '../secret-store.js';
 import { rootOf } from './credentials.js';
 import { LateSocket } from './late-socket.js';
 import { networkKnowing, readable } from './network.js';
 import { sentBy } from './sent-chain.js';
 
-/** A secret or two, or a function that returns them, so that they can change while the program runs. */
-export type SecretSource = string | (() => string);
+export type { SecretSource };
 
 export class SecretNetwork implements Network {
   readonly identity: Identity;
-  readonly #source: () => string;
+  readonly #store: SecretStore;
   /** The authority: passed to the constructor, or read from a node. */
   #trust: Trust | null;
   #network: Network | null;
@@ -29,8 +28,8 @@ export class SecretNetwork implements Network {
   readonly #isGiven: boolean;
 
   /** `ca`: authorities to trust instead of the one in the secret, PEM. @throws ConcordError INVALID */
-  constructor(source: SecretSource, ca?: string) {
-    this.#source = typeof source === 'function' ? source : () => source;
+  constructor(source: SecretSource | SecretStore, ca?: string) {
+    this.#store = SecretStore.from(source);
     const { user, tls_name } = this.#secret();
     this.#isGiven = ca !== undefined;
     this.#trust = ca === undefined ? null : { name: tls_name, ca };
@@ -39,6 +38,7 @@ export class SecretNetwork implements Network {
     this.identity = {
       user,
       secret: () => Buffer.from(this.#secret().text),
+      source: this.#store,
       get trust() {
         return trust();
       },
@@ -110,9 +110,6 @@ export class SecretNetwork implements Network {
   }
 
   #secrets(): readonly [Secret, ...Secret[]] {
-    const secrets = readSecrets(this.#source());
-    if (secrets === undefined)
-      throw new ConcordError('INVALID', 'a secret is as an operator was shown it: user@cluster/ and 43 characters');
-    return secrets;
+    return this.#store.current;
   }
 }
