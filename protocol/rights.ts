@@ -19,7 +19,8 @@ export interface Right {
 
 /** What a request needs; all that it names has to be allowed. */
 export type Need =
-  | { readonly level: 'read' | 'write'; readonly kind: Kind; readonly name: string }
+  /** With `isPattern`: every name that matches `name`. */
+  | { readonly level: 'read' | 'write'; readonly kind: Kind; readonly name: string; readonly isPattern?: true }
   /** Names of that kind, whichever: bytes of files belong to none. */
   | { readonly level: 'read' | 'write'; readonly kind: Kind; readonly name: null }
   /** `read` of everything: lists, and the state of nodes. */
@@ -42,6 +43,14 @@ export type Needs<A> =
 /** `name` as the need to read it, or to change it. */
 export const reads = (kind: Kind, name: string): Need => ({ level: 'read', kind, name });
 export const writes = (kind: Kind, name: string): Need => ({ level: 'write', kind, name });
+
+/** The need to read every name that matches `pattern`. */
+export const readsMatching = (kind: Kind, pattern: string): Need => ({
+  level: 'read',
+  kind,
+  name: pattern,
+  isPattern: true,
+});
 
 /** A need in words, for whoever is refused: `write queue=jobs`. */
 export function needText(need: Need): string {

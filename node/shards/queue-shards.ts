@@ -11,8 +11,11 @@ const FILLS: ReadonlySet<number> = new Set([
   QUEUES.operations['queue.produce'].number,
   QUEUES.operations['queue.batch'].number,
 ]);
-/** `queue.list` is about all queues of a shard. */
-const LIST = QUEUES.operations['queue.list'].number;
+/** Listings are about all queues of a shard. */
+const LISTINGS: ReadonlySet<number> = new Set([
+  QUEUES.operations['queue.list'].number,
+  QUEUES.operations['queue.list_scoped'].number,
+]);
 const ACK = QUEUES.operations['queue.ack'];
 
 /** The parts of a request that matter here. */
@@ -33,7 +36,7 @@ export function whyElsewhere(
   held: (queue: string) => number,
 ): ConcordError | undefined {
   const service = operationOf(operation)?.service;
-  if (operation === LIST) return undefined;
+  if (LISTINGS.has(operation)) return undefined;
   if (service !== QUEUES) {
     // A request without a name is about the shard itself.
     if (name === '' || service?.home !== 'shard') return undefined;

@@ -25,6 +25,7 @@ import {
 import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { OPERATE, READ_ALL, reads, writes } from '../rights.js';
+import { scoped } from './scoped.js';
 import { command, limit, read, type StagedFile } from './service.js';
 
 const limits = {
@@ -112,6 +113,21 @@ const stagedBy = ([path, root, size, , , , nodes]: Held<typeof PUT>): StagedFile
 const conditionText = (iff: readonly ['version', number] | null): string =>
   iff === null ? '' : ` --if-version ${iff[1]}`;
 
+const LIST = read(118, {
+  since: 2,
+  needs: READ_ALL,
+  argument: tuple(
+    text(limits.path_bytes_max.value),
+    text(limits.path_bytes_max.value),
+    clamped('limit', u32, limits.files_per_list_max.value),
+  ),
+  takes: 'list takes a prefix, a path and a limit',
+  result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
+  meaning:
+    '`[prefix, path after which to begin, limit]` -> `[[path, version, size, sha256, age_ms, nodes that have it]...]` by path. There may be more behind any answer but an empty one.',
+  text: ([prefix]) => `ls ${prefix}`,
+});
+
 export const FILES = {
   home: 'c',
   limits,
@@ -194,20 +210,8 @@ export const FILES = {
         '`[path, version]` -> nil, or `[version, root, size, sha256, hash state, age_ms, nodes that have it, nodes that lack it]`. Version 0: the newest one, nil when the file was removed.',
       text: ([name, of]) => `stat ${name}${of === 0 ? '' : ` --version ${of}`}`,
     }),
-    'file.list': read(118, {
-      since: 2,
-      needs: READ_ALL,
-      argument: tuple(
-        text(limits.path_bytes_max.value),
-        text(limits.path_bytes_max.value),
-        clamped('limit', u32, limits.files_per_list_max.value),
-      ),
-      takes: 'list takes a prefix, a path and a limit',
-      result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
-      meaning:
-        '`[prefix, path after which to begin, limit]` -> `[[path, version, size, sha256, age_ms, nodes that have it]...]` by path. There may be more behind any answer but an empty one.',
-      text: ([prefix]) => `ls ${prefix}`,
-    }),
+    'file.list': LIST,
+    'file.list_scoped': scoped(160, 'file', 'file.list', LIST),
     'file.versions': read(119, {
       since: 2,
       needs: ([path]) => [reads('file', path)],

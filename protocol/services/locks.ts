@@ -7,6 +7,7 @@ import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../fie
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
 import { NOTHING, OPERATE, READ_ALL, reads, writes } from '../rights.js';
+import { scoped } from './scoped.js';
 import { command, limit, read } from './service.js';
 import { flagText, ownerText } from './text.js';
 
@@ -73,6 +74,34 @@ const count = (what: string) => named(what, u32);
 const granted = tuple(lock, mode, token);
 const holder = tuple(session, client, owner, mode, count('times'), ms('held'), ms('hold_left'), named('note', note));
 const waiter = tuple(session, client, owner, mode, ms('waited'), ms('left'), named('holds it in a weaker mode', flag));
+
+const LIST = read(38, {
+  since: 1,
+  needs: READ_ALL,
+  argument: either(tuple(name, ofSession, rows), tuple(name, ofSession, rows, name)),
+  takes: 'list takes a glob, a session and a limit',
+  result: list(
+    tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
+    rows_max,
+  ),
+  meaning:
+    '`[glob, session, limit]`: locks that are held or waited for, by name, those of one session or with 0 all. With the last name of an answer as a fourth element those that follow.',
+  text: ([glob, of]) => (of === 0 ? `locks ${glob}` : `locks ${glob} of ${of}`),
+});
+
+const WAITS = read(39, {
+  since: 1,
+  needs: READ_ALL,
+  argument: either(tuple(rows), tuple(rows, skip)),
+  takes: 'waits takes a limit',
+  result: list(
+    tuple(session, owner, named('mode asked', u32), session, owner, lock, named('mode held', u32)),
+    rows_max,
+  ),
+  meaning:
+    '`[limit]`, `[limit, skip]`: who waits for whom, without the first `skip`; the mode held is 0 for one who only stands before it in line.',
+  text: () => 'waits',
+});
 
 export const LOCKS = {
   home: 'c',
@@ -197,32 +226,10 @@ export const LOCKS = {
         '`[lock]`: who holds it, and who is in the queue; at most 500 of both. `[lock, holders, queue]`: without the first so many of each.',
       text: ([one]) => `lock ${one}`,
     }),
-    'lock.list': read(38, {
-      since: 1,
-      needs: READ_ALL,
-      argument: either(tuple(name, ofSession, rows), tuple(name, ofSession, rows, name)),
-      takes: 'list takes a glob, a session and a limit',
-      result: list(
-        tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
-        rows_max,
-      ),
-      meaning:
-        '`[glob, session, limit]`: locks that are held or waited for, by name, those of one session or with 0 all. With the last name of an answer as a fourth element those that follow.',
-      text: ([glob, of]) => (of === 0 ? `locks ${glob}` : `locks ${glob} of ${of}`),
-    }),
-    'lock.waits': read(39, {
-      since: 1,
-      needs: READ_ALL,
-      argument: either(tuple(rows), tuple(rows, skip)),
-      takes: 'waits takes a limit',
-      result: list(
-        tuple(session, owner, named('mode asked', u32), session, owner, lock, named('mode held', u32)),
-        rows_max,
-      ),
-      meaning:
-        '`[limit]`, `[limit, skip]`: who waits for whom, without the first `skip`; the mode held is 0 for one who only stands before it in line.',
-      text: () => 'waits',
-    }),
+    'lock.list': LIST,
+    'lock.list_scoped': scoped(162, 'lock', 'lock.list', LIST),
+    'lock.waits': WAITS,
+    'lock.waits_scoped': scoped(163, 'lock', 'lock.waits', WAITS),
     'lock.fence': read(40, {
       since: 1,
       needs: ([one]) => [reads('lock', one)],

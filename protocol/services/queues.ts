@@ -10,6 +10,7 @@ import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
 import { READ_ALL, reads, writes } from '../rights.js';
+import { scoped } from './scoped.js';
 import { command, limit, type Naming, read } from './service.js';
 import { durationText, flagText, valueText } from './text.js';
 
@@ -140,6 +141,16 @@ export const QUEUE_SETTINGS = tuple(u32, u32, u32, u32, flag);
 const SUMMARY = [u32, u32, u32, u32, u53, u32, QUEUE_SETTINGS] as const;
 const BLOCKED_NOTE =
   'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
+
+const LIST = read(31, {
+  since: 2,
+  about: QUEUE,
+  needs: READ_ALL,
+  argument: tuple(name, name, most),
+  result: list(either(tuple(name, ...SUMMARY), tuple(name, ...SUMMARY, u32)), many.value),
+  meaning: `\`[glob, name after which to begin, most]\` -> \`[[name, ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings]...]\` by name: those of one shard. Workers are sessions that have messages or wait for some. ${BLOCKED_NOTE}`,
+  text: ([glob]) => `queues ${glob}`,
+});
 
 export const QUEUES = {
   home: 'shard',
@@ -378,15 +389,8 @@ export const QUEUES = {
         '`[state, priority, id, most]` -> `[[id, state, body, deliveries, failures, ms until it is ready or its worker has failed, reason, priority]...]`, state `ready`, `delayed`, `taken` or `dead`: messages in the order in which they are given out, those behind that one; `9, 0` for the first. As many as an answer can hold: only `[]` says that there are no more.',
       text: ([which], queue) => `${of(queue)}peek ${which}`,
     }),
-    'queue.list': read(31, {
-      since: 2,
-      about: QUEUE,
-      needs: READ_ALL,
-      argument: tuple(name, name, most),
-      result: list(either(tuple(name, ...SUMMARY), tuple(name, ...SUMMARY, u32)), many.value),
-      meaning: `\`[glob, name after which to begin, most]\` -> \`[[name, ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings]...]\` by name: those of one shard. Workers are sessions that have messages or wait for some. ${BLOCKED_NOTE}`,
-      text: ([glob]) => `queues ${glob}`,
-    }),
+    'queue.list': LIST,
+    'queue.list_scoped': scoped(161, 'queue', 'queue.list', LIST),
     'queue.fail': command(96, {
       since: 3,
       about: QUEUE,

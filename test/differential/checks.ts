@@ -100,7 +100,7 @@ export function checkReadsEqual(name: string, replayed: Outcome, rebuilt: Outcom
   const withoutAges = (rows: unknown[]) => rows.map((row) => (row as unknown[]).with(5, 0));
   const common = Math.max(1, Math.min(a.length, b.length));
   if (name === 'queue.find') checkEqual(name, a.with(4, 0), b.with(4, 0));
-  else if (name === 'queue.list') checkEqual(name, withoutAges(a), withoutAges(b));
+  else if (name === 'queue.list' || name === 'queue.list_scoped') checkEqual(name, withoutAges(a), withoutAges(b));
   else if (name === 'queue.look' || name === 'queue.peek') checkEqual(name, a.slice(0, common), b.slice(0, common));
   else checkEqual(name, a, b);
 }

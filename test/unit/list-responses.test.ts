@@ -29,6 +29,7 @@ const LIMITED_BY_HANDLER: readonly OperationName[] = [
   'member.page',
   'line.watch',
   'file.list',
+  'file.list_scoped',
   'user.list',
   'user.page',
 ];

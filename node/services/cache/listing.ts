@@ -7,6 +7,7 @@ import { beginningOf, fitsGlob } from '../glob.js';
 import { type Instant, type Notices, type Outcome, refusal, result } from '../machine.js';
 import { Page } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
+import { Scope } from '../scope.js';
 import { NULL_VALUE } from '../values.js';
 import { hasToGive, kept, readAsked } from './asked.js';
 import { holdOf, type Line, RECALL } from './rows.js';
@@ -67,11 +68,10 @@ export class Listing {
   }
 
   /** `line.list` */
-  list([glob, after, limit]: ArgumentOf<'line.list'>): Outcome {
+  list([glob, after, limit]: ArgumentOf<'line.list'>, scope = Scope.ALL): Outcome {
     const page = new Page(Math.min(limit, CACHE.limits.lines_per_command_max.value));
-    const beginning = beginningOf(glob);
-    for (const [key, { version }] of this.state.entries.behind(after, beginning)) {
-      if (page.isFull || !key.startsWith(beginning)) break;
+    for (const [key, { version }] of this.#entries(scope, beginningOf(glob), after)) {
+      if (page.isFull) break;
       if (glob !== '' && !fitsGlob(key, glob)) continue;
       const line = this.state.lines.get(key);
       const { owner = 0, waiting = [] } = line ?? {};
@@ -88,16 +88,20 @@ export class Listing {
   }
 
   /** `line.keys` */
-  keys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant): Outcome {
+  keys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = Scope.ALL): Outcome {
     const page = new Page(Math.min(limit, CACHE.limits.lines_per_command_max.value));
-    for (const [key, { place, expires }] of this.state.entries.behind(after, prefix)) {
-      if (page.isFull || !key.startsWith(prefix)) break;
+    for (const [key, { place, expires }] of this.#entries(scope, prefix, after)) {
+      if (page.isFull) break;
       const isOwned = (this.state.lines.get(key)?.owner ?? 0) > 0;
       // An expired value stays in its row until an entry removes it, and one entry removes at most 1,000.
       const hasExpired = now.rules >= RULES_V4 && expires > 0 && expires <= now.date;
       page.add([key, isOwned ? null : place > 0 && !hasExpired]);
     }
     return result(encode(page.rows));
+  }
+
+  #entries(scope: Scope, prefix: string, after: string) {
+    return scope.rows((from) => this.state.entries.behind(after, from), prefix, after);
   }
 }
 

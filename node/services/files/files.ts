@@ -2,6 +2,7 @@
  * The names and versions of files. Their bytes are stored beside the log (node/files); here is only which nodes have them. Every change is one entry, so a
  * reader sees a file either before or after it, and every visible version has all its bytes on a majority of the members.
  */
+
 import { encode } from '../../../protocol/codec.js';
 import { pathProblem } from '../../../protocol/file-path.js';
 import type { RecentFile } from '../../../protocol/node-state.js';
@@ -19,6 +20,7 @@ import {
   type Service,
 } from '../machine.js';
 import { Page } from '../paging.js';
+import { Scope } from '../scope.js';
 import { numberRow } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -106,6 +108,7 @@ export class Files implements Service<typeof FILES> {
       return result(encode(found === undefined ? null : [found, this.descriptionOf(found[0])]));
     },
     'file.list': (argument, _asked, { date }) => this.list(argument, date),
+    'file.list_scoped': ([patterns, argument], _asked, { date }) => this.list(argument, date, new Scope(patterns)),
     'file.versions': (argument, _asked, { date }) => this.history(argument, date),
   };
 
@@ -368,13 +371,13 @@ export class Files implements Service<typeof FILES> {
     return [...this.members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
 
-  private list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number): Outcome {
+  private list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = Scope.ALL): Outcome {
     const page = new Page(Math.min(limit, FILES.limits.files_per_list_max.value));
     let bytes = 0;
-    for (const [path, { versions, removed }] of this.rows.scan(after < prefix ? prefix : after)) {
-      if (page.isFull || bytes > LIST_BYTES_MAX || !path.startsWith(prefix)) break;
+    for (const [path, { versions, removed }] of scope.rows((from) => this.rows.scan(from), prefix, after)) {
+      if (page.isFull || bytes > LIST_BYTES_MAX) break;
       const [newest] = versions;
-      if (path === after || removed > 0 || newest === undefined) continue;
+      if (removed > 0 || newest === undefined) continue;
       const nodes = this.nodesWith(newest);
       page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.date, now), nodes]);
       bytes += Buffer.byteLength(path) + nodes.join(' ').length;

@@ -1,10 +1,12 @@
 /** The reading operations of the locks: one lock, a list by name, who waits for whom, and whether a token is still valid. */
+
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { LOCKS } from '../../../protocol/services/locks.js';
 import { beginningOf, fitsGlob } from '../glob.js';
 import { type Outcome, result } from '../machine.js';
 import { Page } from '../paging.js';
+import { Scope } from '../scope.js';
 import { NULL_VALUE } from '../values.js';
 import { CONFLICTS, EXCLUSIVE, type Mode } from './modes.js';
 import type { ClientOf } from './refusals.js';
@@ -74,9 +76,11 @@ export class Listing {
   }
 
   /** `lock.list`: locks by name, those behind `after`. '' as a pattern means all, like '*'. */
-  list([glob, session, limit, after]: readonly [string, number, number, string?]): Outcome {
+  list([glob, session, limit, after]: readonly [string, number, number, string?], scope = Scope.ALL): Outcome {
     const page = new Page(Math.min(limit, ROWS_MAX));
-    for (const lock of session > 0 ? this.heldBy(session) : this.beginningWith(beginningOf(glob), after)) {
+    for (const lock of session > 0
+      ? this.heldBy(session, scope)
+      : this.beginningWith(beginningOf(glob), after, scope)) {
       if (page.isFull) break;
       if (after !== undefined && lock.name <= after) continue;
       if (glob === '' || fitsGlob(lock.name, glob)) page.add(lockRow(lock));
@@ -85,13 +89,13 @@ export class Listing {
   }
 
   /** `lock.waits`: who waits for whom, by the waiting session. A request without a conflicting holder waits for the last conflicting request before it. */
-  waits([limit, skip = 0]: readonly [number, number?]): Outcome {
+  waits([limit, skip = 0]: readonly [number, number?], scope = Scope.ALL): Outcome {
     const page = new Page(Math.min(limit, ROWS_MAX));
     let toSkip = skip;
     for (const [, { session, owner, items }] of this.state.requests.scan()) {
       for (const item of items) {
         if (page.isFull) return result(encode(page.rows));
-        if (item.covered) continue;
+        if (item.covered || !scope.has(item.lock.name)) continue;
         // Waiters times holders can be billions of rows, so skipped rows are counted and never built.
         const count = countInTheWayOf(item);
         if (count > toSkip)
@@ -123,18 +127,14 @@ export class Listing {
     return [session, this.clientOf(session), owner.number, item.mode, waited, left, isConversion(item)];
   }
 
-  /** Locks whose names have that beginning, starting at `from` if its name has it too. */
-  private *beginningWith(beginning: string, from = beginning): IterableIterator<Lock> {
-    for (const [name, lock] of this.state.locks.scan(from.startsWith(beginning) ? from : beginning)) {
-      if (!name.startsWith(beginning)) return;
-      yield lock;
-    }
+  private *beginningWith(beginning: string, after: string | undefined, scope: Scope): IterableIterator<Lock> {
+    for (const [, lock] of scope.rows((from) => this.state.locks.scan(from), beginning, after)) yield lock;
   }
 
-  private heldBy(session: number): Lock[] {
+  private heldBy(session: number, scope: Scope): Lock[] {
     const locks = new Map<string, Lock>();
     for (const owner of this.state.ownersOf(session)) {
-      for (const { lock } of this.state.holdsOf(owner)) locks.set(lock.name, lock);
+      for (const { lock } of this.state.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
     }
     return [...locks.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }

@@ -1,4 +1,5 @@
 /** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
+
 import { LOCKS } from '../../../protocol/services/locks.js';
 import type {
   Command,
@@ -11,6 +12,7 @@ import type {
   Readers,
   Service,
 } from '../machine.js';
+import { Scope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import { Asking } from './asking.js';
 import { LockCounts } from './counts.js';
@@ -45,6 +47,8 @@ export class Locks implements Service<typeof LOCKS> {
     'lock.find': (argument, _asked, { time }) => this.listing.find(argument, time),
     'lock.list': (argument) => this.listing.list(argument),
     'lock.waits': (argument) => this.listing.waits(argument),
+    'lock.list_scoped': ([patterns, argument]) => this.listing.list(argument, new Scope(patterns)),
+    'lock.waits_scoped': ([patterns, argument]) => this.listing.waits(argument, new Scope(patterns)),
     'lock.fence': (argument) => this.listing.fence(argument),
   };
 

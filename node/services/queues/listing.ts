@@ -1,4 +1,5 @@
 /** Queues and their messages for people who look: nothing changes. */
+
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { BASIC_STATES, MESSAGE_STATES, QUEUES } from '../../../protocol/services/queues.js';
 import { fitsGlob } from '../glob.js';
@@ -7,6 +8,7 @@ import type { Instant, Outcome } from '../machine.js';
 import { failuresOf, ITS_TURN } from '../messages/states.js';
 import { allOrTooBig, Page } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
+import { Scope } from '../scope.js';
 import type { Waiters } from '../waiters.js';
 import type { Schedules } from './schedules.js';
 import { BASIC, SHOWN, type Stock, shownState, stateAt } from './stock.js';
@@ -95,6 +97,7 @@ export function list(
   schedules: Schedules,
   argument: ArgumentOf<'queue.list'>,
   now: Instant,
+  scope = Scope.ALL,
 ): unknown[] {
   const [glob, after, most] = argument;
   const names = new Set([...waiters.names(), ...stock.settings.names()]);
@@ -102,7 +105,7 @@ export function list(
   if (now.rules >= RULES_V4)
     for (const name of [...schedules.queues(), ...stock.events.names(), ...stock.rates.names()]) names.add(name);
   const wanted = [...names]
-    .filter((name) => name > after && (glob === '' || fitsGlob(name, glob)))
+    .filter((name) => name > after && scope.has(name) && (glob === '' || fitsGlob(name, glob)))
     .sort(compareStrings);
   const page = new Page(Math.min(most, ROWS_MAX));
   for (const name of wanted)

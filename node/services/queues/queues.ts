@@ -2,6 +2,7 @@
  * The service of a shard that keeps its queues. It gives messages to commands that ask for some, or lets them wait in line for the next. A queue consists of its
  * messages, its line and its settings; nothing is kept of a queue that has none of these.
  */
+
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
@@ -34,6 +35,7 @@ import { failuresOf } from '../messages/states.js';
 import { malformed } from '../operations.js';
 import { RecentNames } from '../recent-names.js';
 import { RULES_V4 } from '../rules.js';
+import { Scope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import {
   type Delivery,
@@ -153,6 +155,8 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     }),
     'queue.list': (argument, _asked, now) =>
       result(encode(list(this.stock, this.waiters, this.schedules, argument, now))),
+    'queue.list_scoped': ([patterns, argument], _asked, now) =>
+      result(encode(list(this.stock, this.waiters, this.schedules, argument, now, new Scope(patterns)))),
     'queue.find': about((_, queue, now) => {
       const { events, rates } = this.stock;
       const row = rowOf(this.stock, this.waiters, queue, now);

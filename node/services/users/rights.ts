@@ -17,5 +17,7 @@ function allows({ level, kind, names }: Right, need: Exclude<Need, { session: nu
   if (level !== need.level && !(level === 'write' && need.level === 'read')) return false;
   if (kind === 'all') return true;
   if (need.kind === 'all' || kind !== need.kind) return false;
-  return need.name === null || fitsGlob(need.name, names);
+  if (need.name === null) return true;
+  // Matching a pattern as if it were a name would let `a?` cover `a*`.
+  return need.isPattern ? names === need.name || names === '*' : fitsGlob(need.name, names);
 }

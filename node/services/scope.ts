@@ -1,0 +1,63 @@
+/** The names that a listing may return: those that match one of a user's permission patterns. */
+import { beginningOf, fitsGlob } from './glob.js';
+import { compareStrings } from './keys.js';
+
+/** Adjacent names that can match `patterns`. */
+interface Range {
+  readonly prefix: string;
+  /** True if only `prefix` itself can match. */
+  readonly isExact: boolean;
+  readonly patterns: string[];
+}
+
+export class Scope {
+  static readonly ALL = new Scope(['*']);
+  readonly #patterns: readonly string[];
+  readonly #isAll: boolean;
+
+  constructor(patterns: readonly string[]) {
+    this.#patterns = patterns;
+    this.#isAll = patterns.includes('*');
+  }
+
+  has(name: string): boolean {
+    return this.#isAll || this.#patterns.some((pattern) => fitsGlob(name, pattern));
+  }
+
+  /**
+   * The rows in scope whose names begin with `prefix` and sort after `after`, in order. Seeks to the literal prefix of
+   * each pattern, so names outside of those prefixes cost nothing. `scan` returns all rows from a name on, in order.
+   */
+  *rows<Row extends readonly [string, unknown]>(
+    scan: (from: string) => Iterable<Row>,
+    prefix: string,
+    after: string | undefined,
+  ): IterableIterator<Row> {
+    for (const range of this.#rangesWithin(prefix)) {
+      for (const row of scan(after !== undefined && compareStrings(after, range.prefix) > 0 ? after : range.prefix)) {
+        const [name] = row;
+        if (range.isExact ? name !== range.prefix : !name.startsWith(range.prefix)) break;
+        if (name !== after && (this.#isAll || range.patterns.some((pattern) => fitsGlob(name, pattern)))) yield row;
+      }
+    }
+  }
+
+  /** Disjoint and in order. */
+  #rangesWithin(prefix: string): Range[] {
+    const candidates = this.#patterns.flatMap((pattern): Range[] => {
+      const literal = beginningOf(pattern);
+      const isExact = literal === pattern;
+      if (literal.startsWith(prefix)) return [{ prefix: literal, isExact, patterns: [pattern] }];
+      return !isExact && prefix.startsWith(literal) ? [{ prefix, isExact, patterns: [pattern] }] : [];
+    });
+    candidates.sort((a, b) => compareStrings(a.prefix, b.prefix) || Number(a.isExact) - Number(b.isExact));
+    const ranges: Range[] = [];
+    for (const range of candidates) {
+      const last = ranges.at(-1);
+      const isInside = last?.isExact ? range.prefix === last.prefix : last && range.prefix.startsWith(last.prefix);
+      if (isInside) last?.patterns.push(...range.patterns);
+      else ranges.push(range);
+    }
+    return ranges;
+  }
+}

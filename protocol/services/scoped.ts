@@ -1,0 +1,35 @@
+/**
+ * Scoped listings. A listing needs `read all`; for any other user, the node substitutes its scoped form, which carries
+ * the user's permission patterns. The patterns are part of the argument so that every replica computes the same response
+ * to a fenced listing, whatever it knows about users.
+ */
+import { list, text, tuple } from '../fields.js';
+import { LIMITS } from '../limits.js';
+import { type Kind, readsMatching } from '../rights.js';
+import { type Operation, read } from './service.js';
+import { USERS } from './users.js';
+
+const PATTERNS = list(text(LIMITS.name_length_max), USERS.limits.rights_max.value);
+
+/** What a scoped listing declares in addition to an operation. */
+export interface Scoping {
+  /** The number of the listing that it replaces. */
+  readonly replaces: number;
+  /** The kind of names that it lists. */
+  readonly kind: Kind;
+}
+
+/** Declares the scoped form of `listing`, which is the operation called `name`. */
+export function scoped<A, R>(number: number, kind: Kind, name: string, listing: Operation<A, R, 'read'>) {
+  const operation = read(number, {
+    since: 4,
+    needs: ([patterns]) => patterns.map((pattern) => readsMatching(kind, pattern)),
+    argument: tuple(PATTERNS, listing.argument),
+    result: listing.result,
+    meaning: `\`[[pattern...], argument of ${name}]\` -> as \`${name}\`, but only the ${kind}s that match a pattern. Each pattern must be one of the user's permissions. A node substitutes this operation if a user without \`read all\` sends \`${name}\`.`,
+    text: ([patterns, argument], about, lane) =>
+      `${listing.explain(argument, about, lane)} within ${patterns.join(' ')}`,
+  });
+  const scoping: Scoping = { replaces: listing.number, kind };
+  return { ...operation, scoping };
+}
