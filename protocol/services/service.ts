@@ -10,6 +10,9 @@ import type { Need, Needs } from '../rights.js';
 /** `command` goes through the log, `read` is answered after a read index. */
 export type Form = 'command' | 'read';
 
+/** What can outlast the permission check of a command: its wait for an outcome, or a hold that it gets. */
+export type Lasting = 'wait' | 'hold';
+
 /** What may be called so: the queues, say, or the keys. */
 export interface Naming {
   fits(name: string): boolean;
@@ -44,6 +47,11 @@ export interface Operation<A, R, F extends Form = Form> {
   readonly since: number;
   /** What whoever asks for it has to be allowed. @throws when `body` holds no argument of it */
   needs(body: Buffer, name: string): readonly Need[];
+  /**
+   * What a revoked permission must end. The service lists these waits and holds as claims (node/services/claims.ts).
+   * Default: the operation leaves neither.
+   */
+  readonly lasting?: readonly Lasting[];
   /** True when it takes space, with this argument: then it is refused while too few members have room on their disks. */
   readonly grows: (argument: Buffer) => boolean;
   /** The file whose chunks the argument names. The log cannot know whether they exist, so the leader checks first. */
@@ -61,7 +69,7 @@ export interface Operation<A, R, F extends Form = Form> {
 export interface OperationPlan<A, R>
   extends Pick<
     Operation<A, R>,
-    'about' | 'argument' | 'ignoresArgument' | 'staged' | 'takes' | 'result' | 'since' | 'meaning'
+    'about' | 'argument' | 'ignoresArgument' | 'lasting' | 'staged' | 'takes' | 'result' | 'since' | 'meaning'
   > {
   /** Left out for what never takes space. */
   readonly grows?: boolean | ((argument: Buffer) => boolean);
