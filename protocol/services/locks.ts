@@ -137,6 +137,7 @@ export const LOCKS = {
   },
   operations: {
     'lock.acquire': command(32, {
+      lasting: ['wait', 'hold'],
       since: 1,
       needs: ([, locks]) => locks.map(([one]) => writes('lock', one)),
       grows: true,
@@ -164,7 +165,8 @@ export const LOCKS = {
     }),
     'lock.release': command(33, {
       since: 1,
-      needs: ([, one]) => [writes('lock', one)],
+      // Affects and reveals only a hold of the caller's session.
+      needs: NOTHING,
       argument: tuple(byOwner, name, shownToken, quantity('times', u32)),
       takes: 'release takes an owner, a lock, a token and how many times',
       result: tuple(mode, count('times still held'), token),
@@ -174,8 +176,10 @@ export const LOCKS = {
         `release ${one}${its === 0 ? '' : ` --token ${its}`}${times === 0 ? '' : ` x${times}`}${ownerText(by)}`,
     }),
     'lock.convert': command(34, {
+      lasting: ['wait', 'hold'],
       since: 1,
-      needs: ([, one]) => [writes('lock', one)],
+      // Converting to shared mode can only weaken a hold of the caller's session.
+      needs: ([, one, to]) => (to === LOCK_MODES.s ? NOTHING : [writes('lock', one)]),
       argument: tuple(byOwner, name, wantedMode, wait_ms, birth),
       takes: 'convert takes an owner, a lock, a mode, a wait and a birth',
       result: granted,
@@ -194,6 +198,7 @@ export const LOCKS = {
       text: ([one, after_ms]) => `revoke ${one}${flagText('after', after_ms)}`,
     }),
     'lock.news': command(36, {
+      lasting: ['wait'],
       since: 1,
       needs: NOTHING,
       argument: tuple(identifier('seq', u53), wait_ms),

@@ -218,6 +218,7 @@ export const QUEUES = {
       text: ([value], queue) => `${of(queue)}enqueue(${valueText(value)})`,
     }),
     'queue.dequeue': command(17, {
+      lasting: ['wait'],
       since: 1,
       about: QUEUE,
       needs: TO_WRITE,
@@ -229,6 +230,7 @@ export const QUEUES = {
       text: dequeueText,
     }),
     'queue.take': command(19, {
+      lasting: ['wait'],
       since: 2,
       about: QUEUE,
       needs: TO_WRITE,
@@ -269,6 +271,7 @@ export const QUEUES = {
       },
     }),
     'queue.consume': command(21, {
+      lasting: ['wait', 'hold'],
       since: 2,
       about: QUEUE,
       needs: TO_WRITE,
@@ -455,6 +458,7 @@ export const QUEUES = {
         `${of(queue)}progress ${message}.${number}${value === null ? '' : ` ${valueText(value)}`}`,
     }),
     'queue.listen': command(102, {
+      lasting: ['wait'],
       since: 3,
       about: QUEUE,
       needs: TO_READ,
@@ -537,6 +541,7 @@ export const QUEUES = {
       text: ([message], queue) => `${of(queue)}recall ${message}`,
     }),
     'queue.events': command(136, {
+      lasting: ['wait'],
       since: 4,
       about: QUEUE,
       needs: TO_READ,

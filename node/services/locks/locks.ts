@@ -23,6 +23,7 @@ import { Listing, type LockView } from './listing.js';
 import type { Mode } from './modes.js';
 import { News } from './news.js';
 import { type ClientOf, Refusals } from './refusals.js';
+import { holdOf } from './rows.js';
 import { LockState } from './state.js';
 import { readAcquire, readRelease } from './wire.js';
 
@@ -81,6 +82,12 @@ export class Locks implements Service<typeof LOCKS> {
     for (const owner of this.state.ownersOf(session))
       for (let hold = owner.first; hold !== undefined; hold = hold.next) holds++;
     return holds;
+  }
+
+  /** The mode in which an owner of `session` holds the lock; undefined if the owner does not hold it. */
+  modeOf(session: number, owner: number, name: string): Mode | undefined {
+    const lock = this.state.locks.get(name);
+    return lock && holdOf(lock, this.state.owner(session, owner, 0))?.mode;
   }
 
   /** Locks with a queue, and the locks that were granted last. */

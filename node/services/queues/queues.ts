@@ -6,7 +6,7 @@
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
+import { ACKED, DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
 import type { Housekeeping } from '../entry.js';
 import { compareStrings } from '../keys.js';
 import { FORGOTTEN } from '../lanes.js';
@@ -223,6 +223,12 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     return [...this.recent.all()]
       .map((name) => view(this.stock, this.waiters, name))
       .filter(({ ready, delayed, taken, dead, sessions }) => ready + delayed + taken + dead + sessions.length > 0);
+  }
+
+  /** True if that delivery of a message is in flight, and was made to `session`. */
+  isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
+    const { how, spot } = this.stock.judge(queue, id, delivery);
+    return how === ACKED.done && spot?.chunk.fateOf(spot.slot).holder === session;
   }
 
   abandon(commands: readonly CommandId[]): void {
