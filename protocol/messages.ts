@@ -28,6 +28,8 @@ function message<const F extends Record<string, Field<unknown>>>(
 
 /** Skipped log entries that a node remembers. */
 export const SKIPPED_ENTRIES_MAX = 512;
+/** Maximum number of sessions in an `overdue` message. */
+export const OVERDUE_SESSIONS_MAX = 10_000;
 
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
@@ -329,6 +331,12 @@ export const MESSAGES = {
   skipped: message(68, 'peer', { entries: list(tuple(group, u53, u53), SKIPPED_ENTRIES_MAX) }),
   /** The sender's digest as of entry `index`: [table, hash] each. Version 0 means that it could not compute one. */
   digest: message(69, 'peer', { group, index: u53, version: u32, tables: list(tuple(text(64), text(64)), 256) }),
+
+  /**
+   * To the leader of `c`, if it supports entries of version 4: the sessions that are late in returning a recalled cache
+   * line to a shard that the sender leads. Replaces the sender's previous list, and is repeated while it is not empty.
+   */
+  overdue: message(70, 'peer', { sessions: list(u53, OVERDUE_SESSIONS_MAX) }),
 } as const;
 
 /** What becomes of a snapshot at its receiver: it comes in; it is in force; it is of no use or cannot go on, offer another. */

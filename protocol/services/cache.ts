@@ -7,7 +7,7 @@ import { between, either, flag, list, named, oneOf, orNull, text, tuple, u32, u5
 import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
-import { READ_ALL, reads, writes } from '../rights.js';
+import { NOTHING, OPERATE, READ_ALL, reads, writes } from '../rights.js';
 import { command, limit, type Naming, read } from './service.js';
 import { flagText, valueText } from './text.js';
 
@@ -58,6 +58,12 @@ export const OWNED = { free: 0, shared: 1, owned: 2, orphan: 3 } as const;
 
 /** How the sessions of caches are called: one of a node, one of a program. What they hold in memory outlives no end that they do not expect. */
 export const CACHE_CLIENT = { node: 'cache:', near: 'near:' } as const;
+
+/**
+ * TTL of the session of a cache, ms. When a cache has died, others wait for its lines until this time is over. If its
+ * node led `c`, the next leader begins to count after its election, and both take less than 5 s.
+ */
+export const CACHE_TTL_MS = 2500;
 
 /** True for the name of a client that is a cache. */
 export function isCacheClient(name: string): boolean {
@@ -145,10 +151,11 @@ export const CACHE = {
     ),
   },
   operations: {
-    // Who reads has to have the line, and who deletes too. What is written into it is refused where that is asked for.
+    // An exclusive line blocks all other readers, so every mode that can grant one needs write permission.
     'line.take': command(80, {
+      lasting: ['wait', 'hold'],
       since: 2,
-      needs: ([mode], name) => [mode === TAKE.X ? writes('key', name) : reads('key', name)],
+      needs: ([mode], name) => [mode === TAKE.S ? reads('key', name) : writes('key', name)],
       about: KEY,
       argument: tuple(named('u32', identifier('mode', between(TAKE.S, TAKE.X))), session),
       takes: 'the argument is none of this command',
@@ -159,7 +166,9 @@ export const CACHE = {
     }),
     'line.give': command(81, {
       since: 2,
-      needs: (lines) => lines.map(([key, , , , record]) => (record === null ? reads('key', key) : writes('key', key))),
+      // Returning a line affects and reveals only a hold of the caller's session.
+      needs: (lines) =>
+        lines.flatMap(([key, , keep, , record]) => (record === null && keep !== HELD.E ? NOTHING : writes('key', key))),
       argument: list(
         tuple(key, identifier('grant', u53), ranged('state', u32, HELD.I, HELD.E), session, orNull(record)),
         lines_per_command_max.value,
@@ -193,7 +202,17 @@ export const CACHE = {
         "`[owner, [[key, record]...]]` -> how many were newer than their rows. The sender is the backup of a cache that it does not hear, and writes down what it has, should it be lost too. That owner's lines stay as they are; from now on a record of it counts only if it is newer.",
       text: ([owner, lines]) => `save ${lines.length} lines of ${owner}`,
     }),
+    'line.reclaim': command(154, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(session, flag),
+      result: u53,
+      meaning:
+        '`[session, as backup]` -> number of lines: takes up to 1,000 lines from a session, recalled lines first. With `as backup`, frees the lines of ended owners that name the session as their backup. The leader of a shard sends it for a holder that exceeds the recall time limit.',
+      text: ([of, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${of}`,
+    }),
     'line.write': command(83, {
+      lasting: ['wait'],
       since: 2,
       needs: { ofName: (name) => writes('key', name) },
       grows: writesValue,
@@ -212,6 +231,7 @@ export const CACHE = {
       },
     }),
     'line.update': command(147, {
+      lasting: ['wait'],
       since: 4,
       needs: { ofName: (name) => writes('key', name) },
       grows: true,
@@ -223,6 +243,7 @@ export const CACHE = {
       text: ([written, version], name) => `update ${name} ${valueText(written)} --if-version ${version}`,
     }),
     'line.read': command(84, {
+      lasting: ['wait'],
       since: 2,
       about: KEY,
       needs: { ofName: (name) => reads('key', name) },

@@ -40,6 +40,7 @@ export const SEMAPHORES = {
       text: ([of, most]) => `sem ${of} set ${most}`,
     }),
     'sem.acquire': command(49, {
+      lasting: ['wait', 'hold'],
       since: 1,
       needs: ([, one]) => [writes('sem', one)],
       grows: true,

@@ -24,6 +24,7 @@ const SINCE: Readonly<Record<string, number>> = {
   rebuild: 4,
   skipped: 4,
   digest: 4,
+  overdue: 4,
 };
 
 /** The network of a member that understands entries up to that version, or that once ran such a release. */

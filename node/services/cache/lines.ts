@@ -5,8 +5,10 @@
  */
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
+import { reads, writes } from '../../../protocol/rights.js';
 import { CACHE, HELD, SAME_EXPIRY, TAKE } from '../../../protocol/services/cache.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
+import type { HoldClaim, WaitClaim } from '../claims.js';
 import {
   type Coming,
   type Command,
@@ -84,6 +86,8 @@ export class Lines implements Service<typeof CACHE> {
       result(encode(lines.map((one) => this.give(session, one, at, effects)))),
     'line.recover': (argument, { session }, at, effects) => this.recover(session, argument, at, effects),
     'line.save': (argument, { session }, at) => this.save(session, argument, at),
+    'line.reclaim': ([session, asBackup], _command, at, effects) =>
+      result(writeInteger(asBackup ? this.#freeOrphans(session, at, effects) : this.#reclaim(session, at, effects))),
     'line.watch': ([session]) => this.listing.watch(session),
     'line.find': (_, { name }, { date }) => this.listing.find(name, date),
     'line.list': (argument) => this.listing.list(argument),
@@ -99,8 +103,8 @@ export class Lines implements Service<typeof CACHE> {
     this.listing = new Listing(this.state);
   }
 
-  restored(): void {
-    this.state.restored();
+  restored(time: number): void {
+    this.state.restored(time);
   }
 
   // ---- commands
@@ -124,7 +128,7 @@ export class Lines implements Service<typeof CACHE> {
     )
       return refusal('WAIT_LIMIT', `too many commands wait for ${name}`);
     this.state.join(name, line, { index: at.index, session, lane, operation, body: Buffer.from(command.body) });
-    if (line.waiting.length === 1) this.recall(name, line, session, asked, effects);
+    if (line.waiting.length === 1) this.recall(name, line, session, asked, at, effects);
     return PENDING;
   }
 
@@ -205,7 +209,7 @@ export class Lines implements Service<typeof CACHE> {
       const { session, lane } = request;
       const asked = readAsked(request);
       if (asked !== undefined && this.blocked(line, session, asked)) {
-        this.recall(key, line, session, asked, effects);
+        this.recall(key, line, session, asked, at, effects);
         break;
       }
       this.state.shift(key, line);
@@ -227,10 +231,10 @@ export class Lines implements Service<typeof CACHE> {
   }
 
   /** Recalls the line from the caches that have to give something back, unless they were told already. */
-  private recall(key: string, line: Line, by: number, asked: Asked, effects: Effects): void {
+  private recall(key: string, line: Line, by: number, asked: Asked, at: Position, effects: Effects): void {
     for (const notice of this.recalls(key, line, by, asked)) {
       const hold = holdOf(line, notice.session);
-      if (hold !== undefined) hold.recall = wantedBy(asked);
+      if (hold !== undefined) this.state.recall(key, hold, wantedBy(asked), at.time);
       this.counts.recalls++;
       effects.notify(notice);
     }
@@ -316,6 +320,78 @@ export class Lines implements Service<typeof CACHE> {
     };
     entries.write(key, written);
     return result(encode([version + 1]));
+  }
+
+  // ---- holders that must give up their lines
+
+  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    const keys = new Set([...sessions].flatMap((session) => this.state.waitedForBy(session)));
+    for (const key of keys)
+      for (const request of this.lines.get(key)?.waiting ?? []) {
+        const { session, lane } = request;
+        const asked = sessions.has(session) ? readAsked(request) : undefined;
+        if (asked === undefined) continue;
+        const isWrite = 'write' in asked || ('take' in asked && asked.take[0] !== TAKE.S);
+        yield { session, lane, need: isWrite ? writes('key', key) : reads('key', key) };
+      }
+  }
+
+  /**
+   * A forbidden line is only recalled, because its cache serves hits until it receives the recall. If the cache does
+   * not return the line, the recall time limit ends the hold.
+   */
+  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    for (const session of sessions)
+      for (const key of this.state.heldBy(session)) {
+        const line = this.lines.get(key);
+        if (line === undefined || line.orphan || holdOf(line, session)?.recall === RECALL.give) continue;
+        const need = line.owner === session ? writes('key', key) : reads('key', key);
+        yield { session, need, end: (at, effects) => this.#recallHold(key, session, at, effects) };
+      }
+  }
+
+  #recallHold(key: string, session: number, at: Position, effects: Effects): void {
+    const line = this.lines.get(key);
+    const hold = line && holdOf(line, session);
+    if (hold === undefined) return;
+    this.lines.touch(key);
+    this.state.recall(key, hold, RECALL.give, at.time);
+    this.counts.recalls++;
+    effects.notify({ session, recall: [key, hold.grant, HELD.I] });
+  }
+
+  /** Each session that has a recalled hold, with the cluster time of its oldest recall in ms. */
+  oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
+    return this.state.oldestRecalls();
+  }
+
+  /** Also takes lines that were not recalled, because each of them would delay its next user by the full time limit. */
+  #reclaim(session: number, at: Position, effects: Effects): number {
+    const most = this.limits.lines_per_command_max;
+    const keys = new Set([...this.state.recalledFrom(session, most), ...this.state.heldBy(session, most)]);
+    let count = 0;
+    for (const key of [...keys].slice(0, most)) {
+      const line = this.lines.get(key);
+      const hold = line && holdOf(line, session);
+      if (line === undefined || hold === undefined || line.orphan) continue;
+      count++;
+      effects.notify({ session, recall: [key, hold.grant, HELD.I] });
+      this.lines.touch(key);
+      if (line.owner === session) this.state.disown(key, line);
+      this.state.release(key, line, session);
+      this.serveAll(key, line, at, effects);
+    }
+    return count;
+  }
+
+  /** Leaves the backup's own holds alone: an owner can name any session as its backup, without that session's consent. */
+  #freeOrphans(backup: number, at: Position, effects: Effects): number {
+    const keys = this.state.orphansOf(backup, this.limits.lines_per_command_max);
+    for (const key of keys) {
+      const line = this.lines.get(key);
+      if (line !== undefined) this.free(key, line, at, effects);
+    }
+    return keys.length;
   }
 
   // ---- lost owners
@@ -410,7 +486,7 @@ export class Lines implements Service<typeof CACHE> {
     if (line?.holds.some(({ grant }) => grant < at.moved)) {
       this.state.join(key, line, { index: at.index, session: 0, lane: 0, operation: EXPIRY, body: NOTHING });
       this.state.dated(key);
-      if (line.waiting.length === 1) this.recall(key, line, 0, { expiry: true }, effects);
+      if (line.waiting.length === 1) this.recall(key, line, 0, { expiry: true }, at, effects);
       return;
     }
     this.entries.write(key, { value: null, version: entry.version + 1, expires: 0, writers: entry.writers });

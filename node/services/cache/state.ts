@@ -27,6 +27,13 @@ export class LineState {
   private readonly waiters: BySession<number> = makeIndex(BY_SESSION);
   /** Orphaned lines, by the session of their backup. */
   private readonly orphans: BySession<null> = makeIndex(BY_SESSION);
+  /**
+   * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The times
+   * and their order are not stored and differ between replicas, so applying an entry must not depend on them.
+   */
+  readonly #recalledAt = new Map<number, Map<string, number>>();
+  /** The recalled holds, in an order that is the same on all replicas. */
+  readonly #recalled: BySession<null> = makeIndex(BY_SESSION);
   /** Bytes of all waiting requests. */
   waitingBytes = 0;
 
@@ -36,9 +43,12 @@ export class LineState {
     this.saved = tables.open('cache.saved', stringKey, { ...numberRow, since: 4 });
   }
 
-  restored(): void {
+  restored(time: number): void {
     for (const [key, line] of this.lines.scan()) {
-      for (const { session } of line.holds) this.holds.put([session, key], null);
+      for (const hold of line.holds) {
+        this.holds.put([hold.session, key], null);
+        if (hold.recall !== RECALL.none) this.#indexRecall(key, hold.session, time);
+      }
       for (const request of line.waiting) this.count(key, request, 1);
       if (line.orphan) this.orphans.put([line.backup, key], null);
     }
@@ -54,16 +64,25 @@ export class LineState {
   }
 
   /** Keys of the lines that a session has. */
-  heldBy(session: number): string[] {
-    return keysOf(this.holds, session);
+  heldBy(session: number, most?: number): string[] {
+    return keysOf(this.holds, session, most);
+  }
+
+  recalledFrom(session: number, most: number): string[] {
+    return keysOf(this.#recalled, session, most);
+  }
+
+  /** Each session that has a recalled hold, with the cluster time of its oldest recall in ms. */
+  *oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
+    for (const [session, times] of this.#recalledAt) yield [session, times.values().next().value ?? 0];
   }
 
   waitedForBy(session: number): string[] {
     return keysOf(this.waiters, session);
   }
 
-  orphansOf(session: number): string[] {
-    return keysOf(this.orphans, session);
+  orphansOf(session: number, most?: number): string[] {
+    return keysOf(this.orphans, session, most);
   }
 
   /** Keys that requests wait for, each once. */
@@ -105,11 +124,19 @@ export class LineState {
     // An array that grows gets room for 17 at once. Most lines have one hold.
     line.holds = others.length === 0 ? [hold] : [...others, hold];
     this.holds.put([hold.session, key], null);
+    this.#forgetRecall(key, hold.session);
+  }
+
+  /** Marks a hold as recalled. A stronger demand keeps the time of the first, so that a partial return gains no time. */
+  recall(key: string, hold: Hold, demand: number, time: number): void {
+    if (hold.recall === RECALL.none) this.#indexRecall(key, hold.session, time);
+    hold.recall = demand;
   }
 
   release(key: string, line: Line, session: number): void {
     line.holds = without(line, session);
     this.holds.delete([session, key]);
+    this.#forgetRecall(key, session);
   }
 
   /** The owner is gone, and its backup is being asked. */
@@ -122,7 +149,10 @@ export class LineState {
   disown(key: string, line: Line): void {
     if (line.orphan) this.orphans.delete([line.backup, key]);
     const hold = holdOf(line, line.owner);
-    if (hold?.recall === RECALL.share) hold.recall = RECALL.none;
+    if (hold?.recall === RECALL.share) {
+      hold.recall = RECALL.none;
+      this.#forgetRecall(key, hold.session);
+    }
     line.owner = 0;
     line.backup = 0;
     line.orphan = false;
@@ -164,6 +194,18 @@ export class LineState {
     this.entries.forget(key);
   }
 
+  #indexRecall(key: string, session: number, time: number): void {
+    this.#recalledAt.set(session, (this.#recalledAt.get(session) ?? new Map()).set(key, time));
+    this.#recalled.put([session, key], null);
+  }
+
+  #forgetRecall(key: string, session: number): void {
+    const times = this.#recalledAt.get(session);
+    if (!times?.delete(key)) return;
+    if (times.size === 0) this.#recalledAt.delete(session);
+    this.#recalled.delete([session, key]);
+  }
+
   private count(key: string, { session, body }: Request, by: 1 | -1): void {
     const requests = (this.waiters.get([session, key]) ?? 0) + by;
     if (requests === 0) this.waiters.delete([session, key]);
@@ -176,6 +218,11 @@ function without({ holds }: Line, session: number): readonly Hold[] {
   return holds.filter((hold) => hold.session !== session);
 }
 
-function keysOf<V>(index: BySession<V>, session: number): string[] {
-  return [...index.scan([session, ''], [session + 1, ''])].map(([[, key]]) => key);
+function keysOf<V>(index: BySession<V>, session: number, most = Number.POSITIVE_INFINITY): string[] {
+  const keys: string[] = [];
+  for (const [[, key]] of index.scan([session, ''], [session + 1, ''])) {
+    if (keys.length >= most) break;
+    keys.push(key);
+  }
+  return keys;
 }

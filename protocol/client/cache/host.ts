@@ -3,10 +3,12 @@
  * does a program with a near cache. The host uses callbacks only: in a node nothing may depend on when promises run.
  */
 import { type Alarms, Reminder } from '../../alarms.js';
+import { encode } from '../../codec.js';
+import type { CloseReason } from '../../connection.js';
 import type { Env } from '../../env.js';
 import { ConcordError } from '../../errors.js';
 import { COORDINATION } from '../../groups.js';
-import type { LineState } from '../../services/cache.js';
+import { CACHE_TTL_MS, type LineState } from '../../services/cache.js';
 import { OF_CACHE } from '../../services/sessions.js';
 import { groupOfShard, groupsOfShards, shardOf } from '../../shards.js';
 import type { Link, News } from '../links/link.js';
@@ -24,11 +26,6 @@ import { TakeWindow } from './take-window.js';
 import { Watch } from './watch.js';
 import { giveBody, LINE, readGiven, readGrant, recoverBody, saveBody, takeBody, type Wanted } from './wire.js';
 
-/**
- * TTL of the session of a cache, ms. When a cache has died, others wait for its lines until this time is over. If its node led `c`, the next leader begins
- * to count after its election, and both take less than 5 s.
- */
-const TTL_MS = 2500;
 /**
  * How long `close` waits for the end of the session, ms. In a program, and where the log takes nothing any more, it waits for the lines to be given back for as
  * long before that.
@@ -115,8 +112,8 @@ export class CacheHost<R> implements Service {
   constructor(settings: HostSettings, env: Env, handlers: HostHandlers<R>) {
     const { clientId, cluster } = settings;
     // `timeout_ms` is for calls of programs, and this cache makes none.
-    const session = { clientId, ttl_ms: TTL_MS, follow: true, purpose: OF_CACHE };
-    this.#connection = new ClusterConnection({ ...session, cluster, nodes: [], timeout_ms: TTL_MS }, env);
+    const session = { clientId, ttl_ms: CACHE_TTL_MS, follow: true, purpose: OF_CACHE };
+    this.#connection = new ClusterConnection({ ...session, cluster, nodes: [], timeout_ms: CACHE_TTL_MS }, env);
     this.#connection.watch(this);
     this.alarms = this.#connection.alarms;
     this.links = this.#connection.links;
@@ -281,6 +278,16 @@ export class CacheHost<R> implements Service {
     this.#connection.lane(COORDINATION).submitOwn(task, Number.POSITIVE_INFINITY, () => done(result));
   }
 
+  /** Sends `line.reclaim` to a shard. `done` gets the number of lines, which is 0 if the command failed. */
+  reclaim(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void {
+    let lines = 0;
+    const take = ({ value }: { readonly value: unknown }) => {
+      lines = Number(value);
+    };
+    const task: Task = { operation: LINE.reclaim, name: '', body: encode([session, asBackup]), fence: '', take };
+    this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, () => done(lines));
+  }
+
   /** Gives all lines back, ends the session, and closes the connections. If nobody waits for the session of a node, it is left to expire. */
   close(done: () => void, surroundings: Surroundings = PROGRAM): void {
     const { isNeeded, isCutOff, patience_ms } = surroundings;
@@ -339,8 +346,11 @@ export class CacheHost<R> implements Service {
 
   // ---- the links
 
-  linkDown(link: Link): void {
+  linkDown(link: Link, _wasUp: boolean, reason: CloseReason): void {
     for (const watch of this.#watches.values()) watch.lost(link);
+    // The user or the secret was removed, so no recall can arrive, and the lease would allow hits for 2 s more.
+    if (!this.#isNode && reason.error?.code === 'LOGIN_FAILED')
+      this.do((controller, now_ms) => controller.evictAll(now_ms));
   }
 
   linkNews(_link: Link, news: News): void {

@@ -15,6 +15,7 @@ export const LINE = {
   watch: operations['line.watch'].number,
   recover: operations['line.recover'].number,
   save: operations['line.save'].number,
+  reclaim: operations['line.reclaim'].number,
 } as const;
 
 export function takeBody(mode: TakeMode, backup: number): Buffer {

@@ -1,0 +1,105 @@
+/**
+ * Limits how long a holder that is not a node's cache can keep a recalled line. Runs on the leader of each shard.
+ *
+ * A near cache serves hits until its session can have expired, so taking its line earlier would allow stale reads. The
+ * leader of `c` therefore stops renewing the session (renewal-gate.ts), and the lines are freed when it expires. A
+ * session with a longer TTL than a cache's has no such protection: `line.reclaim` takes its lines, and it stays open.
+ */
+import { OVERDUE_SESSIONS_MAX } from '../../protocol/messages.js';
+import { CACHE, CACHE_TTL_MS } from '../../protocol/services/cache.js';
+import type { Replica } from '../replicas/replica.js';
+import { Lines } from '../services/cache/lines.js';
+import type { Directory } from '../services/sessions.js';
+
+/** Age of a recall from which its holder is overdue, ms. With the TTL and the commits that follow, the total is below 3 s. */
+const GRACE_MS = 200;
+const RECLAIM_MS = GRACE_MS + CACHE_TTL_MS;
+/** Interval between checks, and between reports of overdue sessions, ms. */
+const CHECK_MS = 50;
+
+const { lines_per_command_max } = CACHE.limits;
+
+interface Groups extends Directory {
+  readonly coordination: Replica;
+  shards(): Iterable<Replica>;
+}
+
+export interface RecallLimitHost {
+  /** Sends the overdue sessions of all shards that this node leads to the leader of `c`. */
+  report(sessions: number[]): void;
+  reclaim(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void;
+}
+
+export class RecallLimit {
+  readonly #groups: Groups;
+  readonly #host: RecallLimitHost;
+  /** The `line.reclaim` commands in flight. */
+  readonly #reclaiming = new Set<string>();
+  #checkAt = Number.NEGATIVE_INFINITY;
+  #isWatching = false;
+  #hasReported = false;
+
+  constructor(groups: Groups, host: RecallLimitHost) {
+    this.#groups = groups;
+    this.#host = host;
+  }
+
+  /**
+   * Returns the monotonic time of the next check, ms. While no recall is watched it returns Infinity, so that an idle
+   * node does not wake: heartbeats and keepalives cause enough turns to notice a new recall.
+   */
+  turn(now: number): number {
+    if (now >= this.#checkAt) {
+      this.#checkAt = now + CHECK_MS;
+      this.#check();
+    }
+    return this.#isWatching ? this.#checkAt : Number.POSITIVE_INFINITY;
+  }
+
+  #check(): void {
+    const overdue = new Set<number>();
+    this.#isWatching = false;
+    if (!this.#groups.coordination.suspended)
+      for (const shard of this.#groups.shards())
+        if (shard.raft.leads && !shard.suspended && shard.stopped === null) this.#checkShard(shard, overdue);
+    if (overdue.size > 0 || this.#hasReported) this.#host.report([...overdue].slice(0, OVERDUE_SESSIONS_MAX));
+    this.#hasReported = overdue.size > 0;
+  }
+
+  #checkShard(shard: Replica, overdue: Set<number>): void {
+    const lines = shard.machine.service(Lines);
+    if (lines === undefined) return;
+    for (const [session, time] of lines.oldestRecalls()) {
+      const ttl_ms = this.#ttlOfClient(session);
+      if (ttl_ms === undefined) continue;
+      this.#isWatching = true;
+      const age_ms = shard.time - time;
+      if (ttl_ms <= CACHE_TTL_MS) {
+        if (age_ms >= GRACE_MS) overdue.add(session);
+      } else if (age_ms >= RECLAIM_MS) this.#reclaim(shard, session, false);
+    }
+    // Only the cache of a node receives an owner's writes, so no other backup has anything to recover.
+    for (const backup of lines.awaited()) {
+      if (this.#ttlOfClient(backup) === undefined) continue;
+      this.#isWatching = true;
+      this.#reclaim(shard, backup, true);
+    }
+  }
+
+  /** Returns undefined for a session that is not open, and for a node's cache, which can hold acknowledged writes. */
+  #ttlOfClient(session: number): number | undefined {
+    const { sessions } = this.#groups;
+    const isNodeCache = sessions.nodeOf(session) !== undefined && sessions.userOf(session) === '';
+    return isNodeCache ? undefined : sessions.find(session)?.ttl_ms;
+  }
+
+  #reclaim(shard: Replica, session: number, asBackup: boolean): void {
+    const id = `${shard.raft.id} ${session} ${asBackup}`;
+    if (this.#reclaiming.has(id) || shard.outdated(CACHE.operations['line.reclaim'].since) !== '') return;
+    this.#reclaiming.add(id);
+    this.#host.reclaim(shard.raft.id, session, asBackup, (count) => {
+      this.#reclaiming.delete(id);
+      if (count === lines_per_command_max.value) this.#reclaim(shard, session, asBackup);
+    });
+  }
+}

@@ -1,0 +1,60 @@
+/**
+ * Delays the keepalives of sessions that are late in returning a recalled line (recall-limit.ts). Runs on the leader of
+ * `c`. A cache that returns the line in time keeps its session and all other lines; otherwise the session expires.
+ * Delaying a keepalive is always safe, so none of this state is replicated.
+ */
+
+/** A report that is not repeated counts for this long, ms. Its sender may have failed. */
+const REPORT_MS = 1000;
+
+interface Report {
+  readonly sessions: ReadonlySet<number>;
+  /** Monotonic ms. */
+  readonly until: number;
+}
+
+export class RenewalGate {
+  /** By the node that sent the report. */
+  readonly #reports = new Map<string, Report>();
+  /** By session. The request limit of each connection bounds their number. */
+  readonly #delayed = new Map<number, (() => void)[]>();
+
+  /** Replaces the overdue sessions of the shards that `node` leads. */
+  report(node: string, sessions: readonly number[], now: number): void {
+    if (sessions.length === 0) this.#reports.delete(node);
+    else this.#reports.set(node, { sessions: new Set(sessions), until: now + REPORT_MS });
+    this.#release();
+  }
+
+  /** Calls `renew` as soon as the session is not overdue. */
+  admit(session: number, renew: () => void): void {
+    const delayed = this.#delayed.get(session);
+    if (delayed !== undefined) delayed.push(renew);
+    else if (this.#isOverdue(session)) this.#delayed.set(session, [renew]);
+    else renew();
+  }
+
+  /** Drops expired reports. Returns the monotonic time at which the next report expires, ms. */
+  turn(now: number): number {
+    let next = Number.POSITIVE_INFINITY;
+    if (this.#reports.size === 0) return next;
+    for (const [node, { until }] of this.#reports) {
+      if (until <= now) this.report(node, [], now);
+      else next = Math.min(next, until);
+    }
+    return next;
+  }
+
+  #isOverdue(session: number): boolean {
+    for (const { sessions } of this.#reports.values()) if (sessions.has(session)) return true;
+    return false;
+  }
+
+  #release(): void {
+    for (const [session, delayed] of this.#delayed) {
+      if (this.#isOverdue(session)) continue;
+      this.#delayed.delete(session);
+      for (const renew of delayed) renew();
+    }
+  }
+}
