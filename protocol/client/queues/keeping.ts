@@ -1,5 +1,5 @@
 /** Whether a queue keeps what becomes of its jobs. Workers ask that only where handlers return something, and now and then. */
-import { isUnknownCommand } from '../../errors.js';
+import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -36,7 +36,8 @@ export class Keeping {
       return isOn;
     } catch (error) {
       // A node of an earlier release keeps nothing. When the answer was lost, results are sent, and the queue keeps them or not.
-      return !isUnknownCommand(error);
+      // Without permission a result would be rejected, whereas a plain acknowledgement is still allowed.
+      return !isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'FORBIDDEN');
     }
   }
 }

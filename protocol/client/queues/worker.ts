@@ -30,7 +30,7 @@ const PATIENCE_MS = 2 ** 31 - 1;
 /** Messages are confirmed before a handler gets them: it may compute from then on, and send nothing. */
 const RECEIVING: Manner = { prompt: true };
 /** After these errors no second attempt helps. UNKNOWN_COMMAND is none of them: the cluster may just be being updated. */
-const FINAL: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'CLOSED']);
+const FINAL: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
 export class Worker<Job> {
   readonly #source: Source;

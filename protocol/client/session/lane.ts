@@ -17,7 +17,7 @@ import type { Hops } from './hops.js';
 import { Pipeline } from './pipeline.js';
 import { readReply } from './reply.js';
 import type { Session } from './session.js';
-import { failureError, leavesNumber, treatmentOf } from './treatment.js';
+import { failureError, isPermanent, leavesNumber, treatmentOf } from './treatment.js';
 import type { Receipt } from './types.js';
 
 /** Commands that are pending in one lane. */
@@ -432,12 +432,12 @@ export class Lane implements Keeper {
 
   /**
    * The caller gets `error`: at once if the command has surely not run. The number goes to another command if it was the last one and is surely free;
-   * otherwise a `lane.void` uses it up. A `lane.void` itself is sent again, and so are steadfast commands.
-   * The exception is a job result that the disks have no room for: it would block the acknowledgements that free space.
+   * otherwise a `lane.void` uses it up. A `lane.void` itself is sent again, and so is a steadfast command, unless
+   * the rejection is permanent.
    */
   #refuse(call: Call, error: ConcordError): void {
     this.#pipeline.rewind(call);
-    if (call.void || (call.steadfast && !(call.lasting && error.code === 'NO_SPACE'))) {
+    if (call.void || (call.steadfast && !isPermanent(error.code))) {
       this.#pipeline.route.pause();
       return;
     }

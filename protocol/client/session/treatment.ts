@@ -26,6 +26,14 @@ const TREATMENTS: Partial<Record<ErrorCode, Treatment>> = {
 /** After these refusals the lane number is still unused, also when they come as a reply. */
 const NOT_RUN: ReadonlySet<string> = new Set(['RETRY', 'LANE_GAP', 'WINDOW_FULL', 'SESSION_EXPIRED']);
 
+/** Rejections that a retry of the same command would get again, possibly for ever. */
+const PERMANENT: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INVALID', 'TOO_BIG', 'NO_SPACE', 'UNKNOWN_COMMAND']);
+
+/** True if even a steadfast command must fail with `code`, because retrying it would block its lane. */
+export function isPermanent(code: ErrorCode): boolean {
+  return PERMANENT.has(code);
+}
+
 /** What to do about `code`. */
 export function treatmentOf(code: ErrorCode): Treatment {
   return TREATMENTS[code] ?? 'answer';
