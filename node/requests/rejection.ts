@@ -16,6 +16,11 @@ export function encodeVoidFor(command: Envelope): Buffer {
   return encodeEnvelope({ ...command, ...VOID });
 }
 
+/** Like `encodeVoidFor`, for a forbidden command. Its fence is dropped, because a fence needs a permission too. */
+export function encodeUnfencedVoidFor(command: Envelope): Buffer {
+  return encodeEnvelope({ ...command, ...VOID, fence: '' });
+}
+
 /**
  * Wraps `client` so that it receives `error` in place of VOID. Other responses pass unchanged: if an earlier leader has
  * accepted the command, the `lane.void` returns the cached response.
