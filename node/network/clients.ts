@@ -1,5 +1,6 @@
 /** The connections of clients: their running requests, and the limits at which a connection is no longer read. */
 import { type Connection, noTraffic } from '../../protocol/connection.js';
+import type { Scheduler } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message } from '../../protocol/messages.js';
@@ -243,9 +244,8 @@ export class Clients {
   /** Number of connections that belong to caches or to nodes that transfer chunks. */
   #ofNodes = 0;
 
-  /** `now`: monotonic ms. */
-  constructor(now: () => number) {
-    this.#sharing = new Sharing(now);
+  constructor(scheduler: Scheduler) {
+    this.#sharing = new Sharing(scheduler);
   }
 
   get size(): number {

@@ -90,7 +90,7 @@ export class Network {
     this.#max = connectionsMax(world.process?.descriptors, options.connections);
     this.#options = options;
     this.#handlers = handlers;
-    this.clients = new Clients(() => world.scheduler.now());
+    this.clients = new Clients(world.scheduler);
     this.members = new Members(world, options, () => this.address, handlers);
     this.peers = this.members.peers;
     this.#silence = new Silence(world.scheduler, () => this.clients.all());

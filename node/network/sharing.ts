@@ -1,7 +1,12 @@
 /**
  * Shares a node among its users. While several of them ask for something, none has more than a small part under way: what a user asks beyond that waits here, so
  * that the others do not wait behind it. A user who is alone has the whole node.
+ *
+ * A request in flight can wait for a later request of the same user: an append waits for the previous append's commit,
+ * and a read waits for a near cache to return its line. So each user also has a guaranteed rate, at which requests start
+ * however many are in flight.
  */
+import type { Scheduler, Timer } from '../../protocol/env.js';
 
 /** A user counts as there until this long after his last request has ended, ms. */
 const THERE_MS = 100;
@@ -12,6 +17,11 @@ const THERE_MS = 100;
 const TOGETHER_MAX = 64;
 const BYTES_MAX = 32 << 10;
 
+/** The guaranteed rate is TOGETHER_MAX requests or BYTES_MAX bytes in this time, ms. */
+const SHARE_MS = 10;
+/** Large requests postpone the next guaranteed start by at most this time, ms. */
+const DEBT_MS_MAX = 50;
+
 /** A request that waits until earlier ones have ended. */
 interface Waiting {
   readonly bytes: number;
@@ -21,7 +31,7 @@ interface Waiting {
 
 /** The users who ask this node for something. */
 export class Sharing {
-  readonly #now: () => number;
+  readonly scheduler: Scheduler;
   /** Users with requests under way. */
   readonly #busy = new Set<Share>();
   /** Who of the others has ended last, and when. */
@@ -30,8 +40,8 @@ export class Sharing {
   /** When somebody else than that one has ended. */
   #otherAt = Number.NEGATIVE_INFINITY;
 
-  constructor(now: () => number) {
-    this.#now = now;
+  constructor(scheduler: Scheduler) {
+    this.scheduler = scheduler;
   }
 
   begins(user: Share): void {
@@ -45,12 +55,12 @@ export class Sharing {
       this.#otherAt = this.#lastAt;
       this.#last = user;
     }
-    this.#lastAt = this.#now();
+    this.#lastAt = this.scheduler.now();
   }
 
   isAlone(user: Share): boolean {
     if (this.#busy.size > (this.#busy.has(user) ? 1 : 0)) return false;
-    return this.#now() - (user === this.#last ? this.#otherAt : this.#lastAt) > THERE_MS;
+    return this.scheduler.now() - (user === this.#last ? this.#otherAt : this.#lastAt) > THERE_MS;
   }
 }
 
@@ -61,6 +71,9 @@ export class Share {
   #bytes = 0;
   readonly #waiting: Waiting[] = [];
   #isGoing = false;
+  /** After this time, monotonic ms, the guaranteed rate allows another request. Every request that starts counts. */
+  #guaranteedAt = Number.NEGATIVE_INFINITY;
+  #timer: Timer | undefined;
 
   constructor(sharing: Sharing) {
     this.#sharing = sharing;
@@ -75,6 +88,7 @@ export class Share {
 
   wait(bytes: number, begin: () => boolean): void {
     this.#waiting.push({ bytes, begin });
+    this.#wakeLater();
   }
 
   ended(requests: number, bytes: number): void {
@@ -95,15 +109,28 @@ export class Share {
     }
     this.#waiting.splice(0, next);
     this.#isGoing = false;
+    this.#wakeLater();
+  }
+
+  #wakeLater(): void {
+    if (this.#timer !== undefined || this.#waiting.length === 0) return;
+    this.#timer = this.#sharing.scheduler.after(SHARE_MS, () => {
+      this.#timer = undefined;
+      this.#go();
+    });
   }
 
   #begin(bytes: number): void {
     if (this.#requests === 0) this.#sharing.begins(this);
     this.#requests++;
     this.#bytes += bytes;
+    const now = this.#sharing.scheduler.now();
+    const cost_ms = SHARE_MS * Math.max(1 / TOGETHER_MAX, bytes / BYTES_MAX);
+    this.#guaranteedAt = Math.min(Math.max(this.#guaranteedAt, now - SHARE_MS) + cost_ms, now + DEBT_MS_MAX);
   }
 
   #hasRoom(): boolean {
-    return (this.#requests < TOGETHER_MAX && this.#bytes < BYTES_MAX) || this.#sharing.isAlone(this);
+    if (this.#requests < TOGETHER_MAX && this.#bytes < BYTES_MAX) return true;
+    return this.#guaranteedAt < this.#sharing.scheduler.now() || this.#sharing.isAlone(this);
   }
 }

@@ -20,7 +20,7 @@ describe('client connections of a node', () => {
 
   beforeEach(() => {
     world = new Loopback();
-    clients = new Clients(() => 0);
+    clients = new Clients(world.scheduler);
     asked = [];
     heard = [];
     const met = (socket: Socket) => {

@@ -10,10 +10,16 @@ describe('users of one node', () => {
   let greedy: Share;
   let modest: Share;
   let begun: number;
+  let timers: { readonly at: number; readonly task: () => void }[];
 
   beforeEach(() => {
     now = 1000;
-    const sharing = new Sharing(() => now);
+    timers = [];
+    const after = (delay_ms: number, task: () => void) => {
+      timers.push({ at: now + delay_ms, task });
+      return { cancel() {} };
+    };
+    const sharing = new Sharing({ now: () => now, after, defer: (task) => task() });
     greedy = new Share(sharing);
     modest = new Share(sharing);
     begun = 0;
@@ -23,6 +29,15 @@ describe('users of one node', () => {
     for (let i = 0; i < count; i++)
       if (greedy.takes(bytes)) begun++;
       else greedy.wait(bytes, () => ++begun > 0);
+  }
+
+  function pass(ms: number): void {
+    for (const end = now + ms; now < end; ) {
+      now++;
+      for (const timer of timers.splice(0))
+        if (timer.at <= now) timer.task();
+        else timers.push(timer);
+    }
   }
 
   it('have all of it while they are alone', () => {
@@ -77,5 +92,40 @@ describe('users of one node', () => {
     ask(1);
     greedy.ended(1, 0);
     expect(begun).to.equal(MOST + 1);
+  });
+
+  it('start a request after a short delay even if their large request in flight never ends', () => {
+    modest.takes(0);
+    ask(1, 1_000_000);
+    ask(1);
+    expect(begun).to.equal(1);
+    pass(60);
+    expect(begun).to.equal(2);
+  });
+
+  it('are not delayed by their own stalled requests while their load is light', () => {
+    modest.takes(0);
+    for (let i = 1; i <= 1000; i++) {
+      pass(1);
+      ask(1);
+      expect(begun).to.equal(i);
+    }
+  });
+
+  it('get only the guaranteed rate while none of their requests ends', () => {
+    modest.takes(0);
+    ask(5000);
+    pass(100);
+    expect(begun).to.equal(11 * MOST);
+  });
+
+  it('get nothing in addition while their requests end faster than the guaranteed rate', () => {
+    modest.takes(0);
+    ask(50_000);
+    for (let i = 0; i < 100; i++) {
+      pass(1);
+      greedy.ended(MOST / 2, 0);
+    }
+    expect(begun).to.equal(MOST + (100 * MOST) / 2);
   });
 });

@@ -11,7 +11,7 @@ describe('a client that says nothing', () => {
   /** Whether such a client is still there after so many minutes, one of which it may speak in. */
   function isLeft(minutes: number, login: boolean, speaks = -1): boolean {
     const world = new Loopback();
-    const clients = new Clients(() => 0);
+    const clients = new Clients(world.scheduler);
     const silence = new Silence(world.scheduler, () => clients.all());
     const handlers = {
       ready(connection: Parameters<Clients['add']>[0]) {
