@@ -8,6 +8,7 @@ import { Tally } from '../counts/tally.js';
 import { FenceFloor } from '../leader/fence-floor.js';
 import { OutOfTouch } from '../leader/out-of-touch.js';
 import { Planner, type ProblemReporter } from '../leader/planner.js';
+import { Revoker } from '../leader/revoker.js';
 import { SessionWatch } from '../leader/session-expiry.js';
 import { Sweeper } from '../leader/sweeper.js';
 import type { RaftGroup } from '../raft/group.js';
@@ -34,7 +35,7 @@ import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
 import { ReadBudget } from '../services/read-cache.js';
 import type { Sessions } from '../services/sessions.js';
 import { Tables } from '../services/tables.js';
-import type { Users } from '../services/users/users.js';
+import type { UserChange, Users } from '../services/users/users.js';
 import { whyElsewhere } from '../shards/queue-shards.js';
 import type { StoredRow } from '../world/state-store.js';
 import { type CoreOptions, coreOf } from './group-core.js';
@@ -71,6 +72,8 @@ export interface GroupsOptions extends CoreOptions {
   readonly shards: number;
   /** Bytes of messages in memory. */
   readonly memory_budget: number;
+  /** True if clients must log in. Default: false. */
+  readonly hasLogins?: boolean;
   /** Limits for the state machines. */
   readonly limits?: MachineLimits;
 }
@@ -93,6 +96,8 @@ export interface GroupsHost {
   rowsBehind(group: GroupId, key: Buffer): IterableIterator<StoredRow>;
   /** Called when a version of a file was removed. */
   forgotten(version: Version): void;
+  /** These users were changed or removed. Null: any user may have been. */
+  usersChanged?(users: ReadonlySet<string> | null): void;
   readonly integrity?: IntegrityHooks;
   readonly scheduleProblem?: ProblemReporter;
 }
@@ -138,6 +143,7 @@ export interface GroupsOutput {
 
 export class Groups {
   readonly multi: MultiRaft;
+  readonly hasLogins: boolean;
   readonly counts = new ServiceCounts();
   /** Counts of commands and reads of all groups by outcome. */
   readonly commands = new Tally();
@@ -158,6 +164,9 @@ export class Groups {
   /** The term in which each group was transferred because this node stops. */
   readonly #parted = new Map<GroupId, number>();
   readonly #sweepers: Sweeper[] = [];
+  readonly #revokers: Revoker[] = [];
+  /** Changes of users in the entry of `c` that is being applied. */
+  #userChanges: UserChange[] = [];
   readonly #hosted: Hosted[] = [];
   /** Groups with something to do. A turn looks only at these, because of many groups only a few are busy at a time. */
   readonly #busy = new Set<Hosted>();
@@ -174,6 +183,7 @@ export class Groups {
 
   constructor(options: GroupsOptions, host: GroupsHost) {
     this.#host = host;
+    this.hasLogins = options.hasLogins ?? false;
     this.multi = new MultiRaft(options.self, options.settings);
     this.#logCache = new LogCache(options.settings.log_cache_bytes_max);
     this.#unwritten_max = options.memory_budget * UNWRITTEN_SHARE_MAX;
@@ -510,12 +520,15 @@ export class Groups {
       slowest: this.#slowest,
       applied: (one, applied) => {
         if (applied.ended.length > 0 || one === this.#coordination) this.#sessionsMoved(applied.ended);
+        if (this.#userChanges.length > 0) this.#usersChanged();
       },
     });
+    const revoker = new Revoker(replica, this);
+    this.#revokers.push(revoker);
     this.#replicas.set(id, replica);
     const hosted: Hosted = {
       replica,
-      watchers: watchersOf(replica),
+      watchers: [revoker, ...watchersOf(replica)],
       dueAt: 0,
       roomUntil: 0,
       countedAt: 0,
@@ -545,10 +558,30 @@ export class Groups {
     this.#moved = true;
     this.#sessionsMoved([]);
     this.#sweep();
+    for (const revoker of this.#revokers) revoker.reset();
+    this.#host.usersChanged?.(null);
+  }
+
+  #usersChanged(): void {
+    const changes = this.#userChanges;
+    this.#userChanges = [];
+    const revocations = changes.flatMap(({ revocation }) => (revocation?.sessions.length ? [revocation] : []));
+    if (revocations.length > 0) {
+      for (const revoker of this.#revokers) revoker.revoke(revocations);
+      this.lookAtAll();
+    }
+    this.#host.usersChanged?.(new Set(changes.map(({ user }) => user)));
   }
 
   #coordinationMachine(): Coordination {
-    return coordinationMachine(new Tables(), this.#limits, this.counts, (version) => this.#host.forgotten(version));
+    return coordinationMachine(
+      new Tables(),
+      this.#limits,
+      this.counts,
+      (version) => this.#host.forgotten(version),
+      // `replaced` follows a replay, and covers its changes.
+      (change) => this.#coordination.suspended || this.#userChanges.push(change),
+    );
   }
 
   #shardMachine(id: GroupId): GroupMachine {

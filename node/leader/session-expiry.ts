@@ -7,6 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { type OnConfirm, proposalOf, type Replica } from '../replicas/replica.js';
 import { ENTRY_SESSIONS_MAX, expireEntry } from '../services/entry.js';
 import type { Directory } from '../services/sessions.js';
+import type { Users } from '../services/users/users.js';
 
 /** Least time between two checks for expired sessions, cluster ms: it limits the work when many sessions expire one by one. */
 const CHECK_MS = 100;
@@ -18,11 +19,15 @@ const PROPOSE_AGAIN_MS = 2000;
  */
 const URGENT_SHARE = 1 / 2;
 
+interface UserDirectory extends Directory {
+  readonly users: Users;
+}
+
 export class SessionWatch {
   /** Sessions whose end was proposed since this process began. */
   expired = 0;
   readonly #replica: Replica;
-  readonly #directory: Directory;
+  readonly #directory: UserDirectory;
   /** On a leader: for each session, the cluster time of its last acknowledged keepalive. */
   readonly #renewed = new Map<number, number>();
   /** Sessions that have heard from this leader that they live. */
@@ -35,7 +40,7 @@ export class SessionWatch {
   #watching = false;
   #checkAt = Number.POSITIVE_INFINITY;
 
-  constructor(replica: Replica, directory: Directory) {
+  constructor(replica: Replica, directory: UserDirectory) {
     this.#replica = replica;
     this.#directory = directory;
   }
@@ -128,7 +133,7 @@ export class SessionWatch {
       }
       const renewed = this.#renewed.get(id);
       if (renewed === undefined) this.#renewed.set(id, now);
-      const due = (renewed ?? now) + ttl_ms;
+      const due = this.#isOrphan(id) ? now : (renewed ?? now) + ttl_ms;
       if (due > now) next = Math.min(next, due);
       else if (over.length < ENTRY_SESSIONS_MAX) over.push(id);
       else next = now;
@@ -138,6 +143,13 @@ export class SessionWatch {
     this.expired += over.length;
     for (const id of over) this.#ending.set(id, now);
     this.#replica.propose(proposalOf(expireEntry(over)), null);
+  }
+
+  /** True if the session has outlived its user: it was opened during the removal, or release 0.2.0 removed the user. */
+  #isOrphan(session: number): boolean {
+    const { sessions, users } = this.#directory;
+    const user = sessions.userOf(session);
+    return user !== '' && users.find(user) === undefined && !sessions.isCacheOfOther(session, 0);
   }
 
   #stop(): void {

@@ -145,7 +145,11 @@ export class Replica {
   #pausedUntil = 0;
   /** Runs that are being read from disk to be applied. */
   #loading = new Set<Run>();
+  /** While true, proposals stay queued and no entry lets time pass (leader/revoker.ts). */
+  holdsProposals = false;
   #queue: Queued[] = [];
+  /** Number of proposals at the front of the queue that come before every other entry, even the date. */
+  #leading = 0;
   #queuedBytes = 0;
   /** By index, the client that waits for the entry. All were proposed since this node has led. */
   readonly #waiters = new InOrder<Waiter>();
@@ -262,6 +266,7 @@ export class Replica {
     const definite = stoppedError(this.raft.id, stop, true);
     for (const { waiter } of this.#queue.splice(0)) if (waiter !== null) this.#giveUp(waiter, definite);
     this.#queuedBytes = 0;
+    this.#leading = 0;
     this.#dropClients(stoppedError(this.raft.id, stop, false));
     const reads = [...this.#came.splice(0), ...[...this.#asked.values()].flat(), ...this.#confirmed.splice(0)];
     this.#asked.clear();
@@ -317,6 +322,13 @@ export class Replica {
     this.#queuedBytes += proposal.payload.length;
     if (waiter !== null && waiter.session !== 0) this.#attached.add(waiter.session, waiter.client);
     this.#host.wake();
+  }
+
+  /** Queues proposals before all others. */
+  proposeFirst(proposals: readonly Proposal[]): void {
+    this.#queue.unshift(...proposals.map((proposal) => ({ proposal, waiter: null })));
+    this.#leading += proposals.length;
+    for (const { payload } of proposals) this.#queuedBytes += payload.length;
   }
 
   /** A command has been proposed. Caches that hold lines which it needs are told before it is committed, so that they give them back meanwhile. */
@@ -375,19 +387,21 @@ export class Replica {
    */
   flush(): void {
     this.#ask();
-    if (this.#awaitsClocks()) return;
+    if (this.holdsProposals || this.#awaitsClocks()) return;
     const isDue = this.#isDue();
     if (this.#queue.length === 0 && !isDue) return;
     const now = this.#host.now();
     if (!isDue && this.#gathering.waits(this.#inHand(), now)) return;
     this.#gathering.leaves(now);
     const queue = this.#queue;
+    const leading = this.#leading;
     this.#queue = [];
     this.#queuedBytes = 0;
+    this.#leading = 0;
     const date = this.#dateFor(isDue);
     if (date !== undefined) {
       const version = this.outdated(RULES_V4) === '' ? RULES_V4 : DATES_SINCE;
-      queue.unshift({ proposal: proposalOf(this.#dates.entry(date, version), version), waiter: null });
+      queue.splice(leading, 0, { proposal: proposalOf(this.#dates.entry(date, version), version), waiter: null });
     } else if (isDue) queue.push({ proposal: proposalOf(tickEntry()), waiter: null });
     this.#tickProposed ||= isDue;
     const first = this.raft.propose(
@@ -412,6 +426,9 @@ export class Replica {
           ? new ConcordError('NO_LEADER', `${this.raft.id} is changing its leader`)
           : new ConcordError('NOT_LEADER');
     for (const { waiter } of queue) if (waiter !== null) this.#giveUp(waiter, error);
+    // No client retries a revocation, and later commands must not overtake it.
+    const isKept = ({ proposal }: Queued, i: number) => i < leading || proposal.kind === ENTRY_KINDS.revoke;
+    if (this.raft.leads) this.proposeFirst(queue.filter(isKept).map(({ proposal }) => proposal));
   }
 
   #inHand(): InHand {

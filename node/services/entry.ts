@@ -3,6 +3,8 @@ import { decode, encode } from '../../protocol/codec.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { packRights, RIGHTS, unpackRights } from '../../protocol/services/users.js';
+import type { Revocation } from './claims.js';
 
 /** Kind bytes. 0 to 15 belong to the consensus core. Numbers are never used twice. */
 export const ENTRY_KINDS = {
@@ -29,6 +31,8 @@ export const ENTRY_KINDS = {
   digest: 24,
   /** Replaces `plan` with times that follow the wall clock: [[queue, name, `made`, `last`, next, problem]...]. In shards. Version 4. */
   wallPlan: 25,
+  /** Ends the waits and holds of sessions that these permissions do not cover: [[rights, [ids]]...]. Version 4. */
+  revoke: 26,
   /** The cluster has its first members: [full name, number of shards, copies of each, [newcomers]]. This and the following in group `c`. */
   found: 32,
   /** Shards should have other replicas: [moves]. */
@@ -41,6 +45,9 @@ export const ENTRY_KINDS = {
 
 /** Most sessions in one sweep or expiry; further ones wait for the next entry. */
 export const ENTRY_SESSIONS_MAX = 10_000;
+
+/** Maximum number of users in a `revoke` entry. The permissions of one user can take 50 KB. */
+const REVOCATIONS_MAX = 16;
 
 /** Most schedules that one entry plans. Further ones are planned by the next entry. */
 export const PLANS_MAX = 100;
@@ -73,6 +80,7 @@ export type Entry =
   | { readonly kind: 'firstCommand'; readonly alive: number; readonly envelope: Envelope }
   | { readonly kind: 'sweep'; readonly horizon: number; readonly sessions: readonly number[] }
   | { readonly kind: 'expire'; readonly sessions: readonly number[] }
+  | { readonly kind: 'revoke'; readonly revocations: readonly Revocation[] }
   | { readonly kind: 'tick' | 'digest' }
   | { readonly kind: 'fences'; readonly floor: number }
   | { readonly kind: 'date'; readonly wall: number; readonly set: boolean; readonly spread?: number }
@@ -95,6 +103,7 @@ export type Housekeeping = Exclude<Entry, { envelope: Envelope }>;
 const INDEX_BYTES = 6;
 const SWEEP = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
 const EXPIRE = list(u53, ENTRY_SESSIONS_MAX);
+const REVOKE = list(tuple(RIGHTS, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
 const FENCES = tuple(u53);
 const DATE = tuple(u53, flag);
 const SPREAD_DATE = tuple(u53, flag, u53);
@@ -131,6 +140,24 @@ export function sweepEntry(horizon: number, sessions: readonly number[]): Buffer
 /** The entry that ends at most ENTRY_SESSIONS_MAX sessions in `c` whose TTL has passed. */
 export function expireEntry(sessions: readonly number[]): Buffer {
   return withHead(ENTRY_KINDS.expire, 1, encode(sessions));
+}
+
+/** The entries that apply these revocations, each with at most ENTRY_SESSIONS_MAX sessions. */
+export function revokeEntries(revocations: readonly Revocation[]): Buffer[] {
+  const entries: unknown[][] = [];
+  let room = 0;
+  for (const { rights, sessions } of revocations)
+    for (let from = 0; from < sessions.length; ) {
+      if (room === 0 || entries.at(-1)?.length === REVOCATIONS_MAX) {
+        entries.push([]);
+        room = ENTRY_SESSIONS_MAX;
+      }
+      const part = sessions.slice(from, from + room);
+      entries.at(-1)?.push([packRights(rights), part]);
+      from += part.length;
+      room -= part.length;
+    }
+  return entries.map((rows) => withHead(ENTRY_KINDS.revoke, 1, encode(rows)));
 }
 
 /** The entry that only lets cluster time pass. */
@@ -207,6 +234,11 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
       }
       case ENTRY_KINDS.expire:
         return { kind: 'expire', sessions: EXPIRE.check(decode(bytes.subarray(1))) };
+      case ENTRY_KINDS.revoke: {
+        const rows = REVOKE.check(decode(bytes.subarray(1)));
+        const revocations = rows.map(([rights, sessions]) => ({ rights: unpackRights(rights), sessions }));
+        return { kind: 'revoke', revocations };
+      }
       case ENTRY_KINDS.tick:
         return bytes.length === 1 ? TICK : undefined;
       case ENTRY_KINDS.digest:

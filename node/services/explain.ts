@@ -34,6 +34,10 @@ export function explainEntry(bytes: Buffer): Explanation {
       return explain('sweep', 0, `sweep ${countOf(entry.sessions.length)} ended by ${entry.horizon}`);
     case 'expire':
       return explain('expire', 0, `expire ${countOf(entry.sessions.length)}: ${entry.sessions.slice(0, 16).join(' ')}`);
+    case 'revoke': {
+      const ids = entry.revocations.flatMap(({ sessions }) => sessions);
+      return explain('revoke', 0, `revoke permissions of ${countOf(ids.length)}: ${ids.slice(0, 16).join(' ')}`);
+    }
     case 'tick':
       return explain('tick', 0, 'tick');
     case 'digest':

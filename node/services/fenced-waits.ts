@@ -9,6 +9,8 @@
 import type { Fence } from '../../protocol/fence.js';
 import { text, tuple, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { writes } from '../../protocol/rights.js';
+import type { WaitClaim } from './claims.js';
 import { pairKey, tupleKey } from './keys.js';
 import { plainRow } from './stored-table.js';
 import { type Index, makeIndex, type Table } from './table.js';
@@ -52,6 +54,13 @@ export class FencedWaits {
     if (this.byFence.size === 0) return [];
     const rows = this.byFence.scan([by.lock, 0, 0, 0], [by.lock, by.token, 0, 0]);
     return [...rows].map(([[lock, token, session, lane]]) => ({ lock, token, session, lane }));
+  }
+
+  /** A fenced command needs the permission for the lock of its fence, besides its own. */
+  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    for (const session of sessions)
+      for (const [[, lane], [lock]] of this.byCommand.scan([session, 0], [session + 1, 0]))
+        yield { session, lane, need: writes('lock', lock) };
   }
 
   /** A command has its outcome. */

@@ -3,6 +3,7 @@ import type { Envelope } from '../../protocol/envelope.js';
 import { FENCE_RULE, type Fence, readFence } from '../../protocol/fence.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { LANES } from '../../protocol/services/lanes.js';
+import type { HoldClaim, Revocation, WaitClaim } from './claims.js';
 import type { Cut } from './cut.js';
 import { Dates } from './dates.js';
 import { StateDigest } from './digest.js';
@@ -30,7 +31,8 @@ import {
   type Unplanned,
 } from './machine.js';
 import { Operations } from './operations.js';
-import { Rules } from './rules.js';
+import { RevocationCheck, revokedWait } from './revocation.js';
+import { RULES_V4, Rules } from './rules.js';
 import type { Sessions } from './sessions.js';
 import { numberRow } from './stored-table.js';
 import type { Table } from './table.js';
@@ -191,6 +193,8 @@ export class GroupMachine {
       moved,
       rules,
     };
+    // Before time passes, because a message or a lock that is due now must not go to a forbidden wait.
+    if (entry?.kind === 'revoke' && rules >= RULES_V4) this.#endWaits(new RevocationCheck(entry.revocations), at);
     for (const service of this.services) if (isDue(service, at)) service.advance?.(at, this.effects);
     let session = 0;
     let lane = 0;
@@ -272,6 +276,14 @@ export class GroupMachine {
   *sessions(): IterableIterator<number> {
     yield* this.lanes.sessions();
     for (const session of this.awaited()) if (this.lanes.find(session) === undefined) yield session;
+  }
+
+  /** The revocations that would end a wait or a hold here. */
+  violated(revocations: readonly Revocation[]): Revocation[] {
+    const check = new RevocationCheck(revocations);
+    const claims = [...this.#forbiddenWaits(check), ...this.#forbiddenHolds(check)];
+    const affected = new Set(claims.map(({ session }) => session));
+    return revocations.filter(({ sessions }) => sessions.some((session) => affected.has(session)));
   }
 
   /** The index of `c` up to which ended sessions were swept from this shard. */
@@ -378,6 +390,10 @@ export class GroupMachine {
       case 'sweep':
         if (this.directory !== undefined) return false;
         this.sweep(entry.horizon, entry.sessions);
+        return true;
+      case 'revoke':
+        if (at.rules < RULES_V4) return false;
+        for (const hold of this.#forbiddenHolds(new RevocationCheck(entry.revocations))) hold.end(at, this.effects);
         return true;
       case 'fences':
         if (this.directory !== undefined) return false;
@@ -493,6 +509,21 @@ export class GroupMachine {
   /** Removes commands from the lines in which they wait. */
   private leave(commands: readonly CommandId[], at: Position): void {
     for (const service of this.services) service.abandon?.(commands, at, this.effects);
+  }
+
+  #forbiddenWaits(check: RevocationCheck): WaitClaim[] {
+    return [...this.services, this.fencedWaits].flatMap((one) => check.forbidden(one.waitClaims?.(check.sessions)));
+  }
+
+  #forbiddenHolds(check: RevocationCheck): HoldClaim[] {
+    return this.services.flatMap((one) => check.forbidden(one.holdClaims?.(check.sessions)));
+  }
+
+  #endWaits(check: RevocationCheck, at: Position): void {
+    const byCommand = new Map(this.#forbiddenWaits(check).map((wait) => [`${wait.session} ${wait.lane}`, wait]));
+    const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.lane - b.lane);
+    if (waits.length > 0) this.leave(waits, at);
+    for (const wait of waits) this.settle(wait.session, wait.lane, revokedWait(wait));
   }
 
   private sweep(horizon: number, sessions: readonly number[]): void {

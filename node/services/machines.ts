@@ -18,7 +18,7 @@ import { Queues } from './queues/queues.js';
 import { type SemaphoreLimits, Semaphores } from './semaphores/semaphores.js';
 import { Sessions } from './sessions.js';
 import { Tables } from './tables.js';
-import { type UserLimits, Users } from './users/users.js';
+import { type OnUserChange, type UserLimits, Users } from './users/users.js';
 
 /** Limits. Tests may set lower ones. */
 export interface MachineLimits {
@@ -60,6 +60,7 @@ export function coordinationMachine(
   limits: MachineLimits = {},
   counts = new ServiceCounts(),
   forgotten?: Forgotten,
+  userChanged?: OnUserChange,
 ): Coordination {
   const sessions = new Sessions(tables, limits.sessions_max);
   const clientOf = (session: number) => sessions.find(session)?.client ?? '';
@@ -69,7 +70,7 @@ export function coordinationMachine(
   const fences = new Fences(tables, limits.fence_marks_max, (index) => locks.floor(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
   const files = new Files(tables, () => cluster.members(), limits.files, forgotten);
-  const users = new Users(tables, limits.users);
+  const users = new Users(tables, sessions, limits.users, userChanged);
   const services = [sessions, locks, semaphores, cluster, files, users];
   const machine = new GroupMachine(COORDINATION, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };

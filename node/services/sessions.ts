@@ -7,7 +7,7 @@ import type { ArgumentOf } from '../../protocol/operations.js';
 import { isPrintable } from '../../protocol/printable.js';
 import { isCacheClient, nodeOfCache } from '../../protocol/services/cache.js';
 import { OF_CACHE, SESSIONS } from '../../protocol/services/sessions.js';
-import type { Housekeeping } from './entry.js';
+import { ENTRY_SESSIONS_MAX, type Housekeeping } from './entry.js';
 import { numberKey } from './keys.js';
 import {
   type Command,
@@ -70,6 +70,8 @@ export class Sessions implements Service<typeof SESSIONS> {
   private readonly namesakes: Table<number, number>;
   /** The user of each session, where a login is needed: numbers of foreign sessions could be guessed. */
   private readonly users: Table<number, string>;
+  /** Derived from `users`: the sessions of each user, ascending. */
+  readonly #byUser = new Map<string, Set<number>>();
   private readonly sessions_max: number;
   readonly handlers: Handlers<typeof SESSIONS> = {
     'session.open': (argument, command, at) => this.open(argument, command, at),
@@ -89,6 +91,10 @@ export class Sessions implements Service<typeof SESSIONS> {
     this.sessions_max = sessions_max;
   }
 
+  restored(): void {
+    for (const [id, user] of this.users.scan()) this.#index(id, user);
+  }
+
   get size(): number {
     return this.table.size;
   }
@@ -101,6 +107,16 @@ export class Sessions implements Service<typeof SESSIONS> {
   /** The user who opened the session; '' when no login was needed. */
   userOf(id: number): string {
     return this.users.get(id) ?? '';
+  }
+
+  /** The open sessions of a user, ascending. */
+  ofUser(user: string): number[] {
+    return [...(this.#byUser.get(user) ?? [])];
+  }
+
+  /** Ends sessions of a removed user. A cache serves hits until its lease is over, so its session ends by its TTL. */
+  endOfUser(user: string, at: Position, effects: Effects): void {
+    for (const id of this.ofUser(user).slice(0, ENTRY_SESSIONS_MAX)) this.close(id, 0, at, effects);
   }
 
   /** True when the session is no longer kept alive. */
@@ -164,9 +180,15 @@ export class Sessions implements Service<typeof SESSIONS> {
     if (at.dated && command.name !== OF_CACHE && nodeOfCache(client) !== undefined)
       this.namesakes.put(at.index, at.index);
     const { principal = '' } = command;
-    if (principal !== '' && (at.version === undefined || at.version >= OWNED_SINCE))
+    if (principal !== '' && (at.version === undefined || at.version >= OWNED_SINCE)) {
       this.users.put(at.index, principal);
+      this.#index(at.index, principal);
+    }
     return result(writeInteger(at.index));
+  }
+
+  #index(id: number, user: string): void {
+    this.#byUser.set(user, (this.#byUser.get(user) ?? new Set<number>()).add(id));
   }
 
   private isNamesake(id: number): boolean {
@@ -184,6 +206,9 @@ export class Sessions implements Service<typeof SESSIONS> {
   private end(id: number, effects: Effects): boolean {
     this.leaving.delete(id);
     this.namesakes.delete(id);
+    const user = this.userOf(id);
+    const ofUser = this.#byUser.get(user);
+    if (ofUser?.delete(id) && ofUser.size === 0) this.#byUser.delete(user);
     this.users.delete(id);
     if (!this.table.delete(id)) return false;
     effects.end(id);

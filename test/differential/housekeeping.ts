@@ -11,12 +11,14 @@ import {
   type Housekeeping,
   placeEntry,
   planEntry,
+  revokeEntries,
   settledEntry,
   sweepEntry,
   tickEntry,
   wallPlanEntry,
 } from '../../node/services/entry.js';
 import { Queues } from '../../node/services/queues/queues.js';
+import { KINDS } from '../../protocol/rights.js';
 import type { Clients } from './clients.js';
 import type { Dice } from './dice.js';
 import type { ReplicaPair } from './pair.js';
@@ -40,6 +42,12 @@ export class Housekeeper {
     digest: digestEntry,
     sweep: () => sweepEntry(this.#clients.horizon, this.#someSessions()),
     expire: () => expireEntry(this.#someSessions()),
+    revoke: () => {
+      const rights = this.#dice
+        .subset(KINDS, 0.3)
+        .map((kind) => ({ level: this.#dice.pick(['read', 'write'] as const), kind, names: '*' }));
+      return revokeEntries([{ rights, sessions: this.#someSessions() }])[0] ?? tickEntry();
+    },
     fences: () => fencesEntry(this.#dice.below(this.#pair.index + 1)),
     date: () => {
       this.#offset = Math.max(1, this.#offset + this.#dice.pick(CLOCK_STEPS_MS));

@@ -59,6 +59,16 @@ export class Ending {
     return result(writeIntegers([after_ms === 0 && holds.length > 0 ? token : 0, holds.length]));
   }
 
+  /** Revokes a hold whose user has lost the permission. Its delay applies, because the holder may still be at work. */
+  forbid(hold: Hold, now: Moment): void {
+    const { lock, delay_ms } = hold;
+    this.take(hold, LOCK_NEWS.revoked, now);
+    if (delay_ms > 0) this.state.delay(lock, Math.max(lock.delayUntil, now.at.time + delay_ms));
+    this.granting.serve(now);
+    this.state.write();
+    this.news.deliver(now.effects);
+  }
+
   /** Handles what has become due by the passing of time. */
   comeDue(due: Due, now: Moment): void {
     switch (due.what) {

@@ -104,6 +104,10 @@ export class EventListeners {
     }
   }
 
+  ofSession(session: number): Iterable<Listener> {
+    return this.#waiters.ofSession(session);
+  }
+
   abandon(session: number, lane: number): void {
     const listener = this.#waiters.abandon(session, lane);
     if (listener !== undefined) this.#review(listener.name);

@@ -21,7 +21,7 @@ import { RULES_V4 } from '../rules.js';
 import type { RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
-import { EventListeners } from './event-listeners.js';
+import { EventListeners, type Listener } from './event-listeners.js';
 import { EventLog, spanOf } from './event-log.js';
 import type { QueueLimits } from './limits.js';
 import { UsageRanking } from './usage-ranking.js';
@@ -211,6 +211,10 @@ export class JobEvents {
       this.drop(queue);
     }
     this.listeners.answerExpired(at, effects);
+  }
+
+  listenersOf(session: number): Iterable<Listener> {
+    return this.listeners.ofSession(session);
   }
 
   abandon(session: number, lane: number): void {

@@ -8,8 +8,10 @@ import type { Right } from '../../../protocol/rights.js';
 import { USER_NAME, USER_RULE } from '../../../protocol/secret.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
 import { packRights, RIGHTS, SECRET_HASH_BYTES, USERS, unpackRights } from '../../../protocol/services/users.js';
+import type { Revocation } from '../claims.js';
 import { stringKey } from '../keys.js';
 import {
+  type Effects,
   type Handlers,
   type Holdings,
   type Outcome,
@@ -19,6 +21,8 @@ import {
   type Service,
 } from '../machine.js';
 import { Page } from '../paging.js';
+import { RULES_V4 } from '../rules.js';
+import type { Sessions } from '../sessions.js';
 import type { RowForm } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -31,6 +35,16 @@ export interface User {
   /** Cluster time at which it is gone, or 0: never. */
   readonly ends: number;
 }
+
+/** A user was created, changed or removed. */
+export interface UserChange {
+  readonly user: string;
+  /** Null if the user has kept every permission. */
+  readonly revocation: Revocation | null;
+}
+
+/** Called while an entry is applied, so it must only record the change. */
+export type OnUserChange = (change: UserChange) => void;
 
 /** Limits that a test may turn down. */
 export type UserLimits = ValuesOf<typeof USERS.limits>;
@@ -57,11 +71,13 @@ export class Users implements Service<typeof USERS> {
   readonly declaration = USERS;
   private readonly table: Table<string, User>;
   private readonly limits: UserLimits;
+  readonly #sessions: Sessions;
+  readonly #changed: OnUserChange;
   /** Told from the rows: when the first of them ends. */
   private next = Number.POSITIVE_INFINITY;
   readonly handlers: Handlers<typeof USERS> = {
-    'user.set': (argument, _command, at) => this.set(argument, at),
-    'user.remove': ([name]) => this.remove(name),
+    'user.set': (argument, _command, at, effects) => this.set(argument, at, effects),
+    'user.remove': ([name], _command, at, effects) => this.remove(name, at, effects),
     'user.list': (argument, _command, { time }) => result(encode(this.list(argument, time).rows)),
     'user.page': (argument, _command, { time }) => {
       const { rows, hasMore } = this.list(argument, time);
@@ -69,7 +85,14 @@ export class Users implements Service<typeof USERS> {
     },
   };
 
-  constructor(tables: Tables, limits: UserLimits = valuesOf(USERS.limits)) {
+  constructor(
+    tables: Tables,
+    sessions: Sessions,
+    limits: UserLimits = valuesOf(USERS.limits),
+    changed: OnUserChange = () => {},
+  ) {
+    this.#sessions = sessions;
+    this.#changed = changed;
     this.table = tables.open('users', stringKey, USER_ROW);
     this.limits = limits;
   }
@@ -77,6 +100,10 @@ export class Users implements Service<typeof USERS> {
   restored(): void {
     this.next = Number.POSITIVE_INFINITY;
     for (const [, { ends }] of this.table.scan()) if (ends > 0) this.next = Math.min(this.next, ends);
+  }
+
+  get size(): number {
+    return this.table.size;
   }
 
   find(name: string): User | undefined {
@@ -91,10 +118,17 @@ export class Users implements Service<typeof USERS> {
     return isFirst || isSecond;
   }
 
-  private remove(name: string): Outcome {
+  private remove(name: string, at: Position, effects: Effects): Outcome {
     const isGone = this.table.delete(name);
+    this.#endSessions(name, at, effects);
     this.restored();
     return result(encode(isGone ? name : null));
+  }
+
+  /** Before the switch, the leader ends these sessions as if they had expired (leader/session-expiry.ts). */
+  #endSessions(user: string, at: Position, effects: Effects): void {
+    this.#changed({ user, revocation: { rights: [], sessions: this.#sessions.ofUser(user) } });
+    if (at.rules >= RULES_V4) this.#sessions.endOfUser(user, at, effects);
   }
 
   private list([after, most]: ArgumentOf<'user.list'>, time: number): Page {
@@ -106,9 +140,14 @@ export class Users implements Service<typeof USERS> {
     return page;
   }
 
-  advance({ time }: Position): void {
+  advance(at: Position, effects: Effects): void {
+    const { time } = at;
     if (time < this.next) return;
-    for (const [name, { ends }] of this.table.scan()) if (ends > 0 && ends <= time) this.table.delete(name);
+    for (const [name, { ends }] of this.table.scan()) {
+      if (ends === 0 || ends > time) continue;
+      this.table.delete(name);
+      this.#endSessions(name, at, effects);
+    }
     this.restored();
   }
 
@@ -120,7 +159,7 @@ export class Users implements Service<typeof USERS> {
     return { users: { held: this.table.size, limit: this.limits.users_max } };
   }
 
-  private set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
+  private set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position, effects: Effects): Outcome {
     const known = this.table.get(name);
     if (!USER_NAME.test(name)) return refusal('INVALID', `the name of a user is ${USER_RULE}`);
     if (hash !== null && hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', 'a SHA-256 has 32 bytes');
@@ -132,9 +171,21 @@ export class Users implements Service<typeof USERS> {
     const kept = known?.secrets.slice(0, stay) ?? [];
     const secrets = [...(hash === null ? [] : [Buffer.from(hash)]), ...kept].slice(0, this.limits.secrets_max);
     this.table.put(name, { rights, secrets, ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
+    // A new user must not inherit the sessions of a removed user with the same name.
+    if (known === undefined) this.#endSessions(name, at, effects);
+    else {
+      const revocation = keepsAll(known.rights, rights) ? null : { rights, sessions: this.#sessions.ofUser(name) };
+      this.#changed({ user: name, revocation });
+    }
     this.restored();
     return result(encode([packRights(rights), secrets.length]));
   }
+}
+
+function keepsAll(before: readonly Right[], after: readonly Right[]): boolean {
+  return before.every((old) =>
+    after.some(({ level, kind, names }) => level === old.level && kind === old.kind && names === old.names),
+  );
 }
 
 function saturate(time: number): number {

@@ -1,0 +1,97 @@
+/**
+ * Ends the waits and holds of users who have lost a permission. Users are kept in `c`, so the leader of each group
+ * copies the remaining permissions into its own log, where every replica applies them at the same index.
+ *
+ * A leader proposes that entry as soon as its node applies the change: after every command that the old permissions
+ * admitted, and before every later command. The entry can be lost with its leader. A new leader therefore proposes
+ * nothing until it has applied its log and compared all claims with the current permissions.
+ */
+import { proposalOf, type Replica } from '../replicas/replica.js';
+import type { Revocation } from '../services/claims.js';
+import { ENTRY_SESSIONS_MAX, revokeEntries, sweepEntry } from '../services/entry.js';
+import { RULES_V4 } from '../services/rules.js';
+import type { Directory } from '../services/sessions.js';
+import type { Users } from '../services/users/users.js';
+
+/** Delay before a new leader checks again whether it can compare, ms. */
+const RETRY_MS = 10;
+/** The same delay while a member runs release 0.2.0, which cannot apply revocations, or while `c` is stopped, ms. */
+const POSTPONED_RETRY_MS = 500;
+
+export interface RevokerHost extends Directory {
+  readonly coordination: Replica;
+  readonly users: Users;
+  /** True if clients must log in. A restarted node cannot tell that from its users, which it may not have applied. */
+  readonly hasLogins: boolean;
+}
+
+export class Revoker {
+  readonly #replica: Replica;
+  readonly #host: RevokerHost;
+  /** The term in which all claims were compared, or 0. */
+  #comparedIn = 0;
+  #retryAt = Number.POSITIVE_INFINITY;
+
+  constructor(replica: Replica, host: RevokerHost) {
+    this.#replica = replica;
+    this.#host = host;
+  }
+
+  /** This node has just applied an entry of `c` that takes permissions away. */
+  revoke(revocations: readonly Revocation[]): void {
+    const replica = this.#replica;
+    // Permissions that a restarted node replays may have been granted again since.
+    const isCurrent = this.#host.coordination.hasCaughtUp && replica.stopped === null;
+    if (!isCurrent || !replica.raft.leads || replica.outdated(RULES_V4) !== '') this.reset();
+    else for (const entry of revokeEntries(revocations)) replica.propose(proposalOf(entry, RULES_V4), null);
+  }
+
+  /** Changes of users may have been missed, for example because a snapshot has replaced them. */
+  reset(): void {
+    this.#comparedIn = 0;
+  }
+
+  /** Called at the end of each turn, before the replica proposes its batch. */
+  turn(now: number): void {
+    const replica = this.#replica;
+    const { raft } = replica;
+    replica.holdsProposals = false;
+    this.#retryAt = Number.POSITIVE_INFINITY;
+    if (!raft.leads || raft.term === this.#comparedIn) return;
+    const { coordination, hasLogins, users } = this.#host;
+    if (!hasLogins && users.size === 0) return;
+    if (coordination.stopped !== null || replica.outdated(RULES_V4) !== '') this.#retryAt = now + POSTPONED_RETRY_MS;
+    else if (coordination.suspended || !coordination.hasCaughtUp || !raft.settled || replica.known < raft.log.last) {
+      replica.holdsProposals = true;
+      this.#retryAt = now + RETRY_MS;
+    } else {
+      this.#compare();
+      this.#comparedIn = raft.term;
+    }
+  }
+
+  deadline(): number {
+    return this.#retryAt;
+  }
+
+  #compare(): void {
+    const { coordination, sessions, users } = this.#host;
+    const { machine } = this.#replica;
+    const byUser = new Map<string, number[]>();
+    const ended: number[] = [];
+    for (const id of machine.sessions()) {
+      const user = sessions.userOf(id);
+      if (user !== '')
+        byUser
+          .set(user, byUser.get(user) ?? [])
+          .get(user)
+          ?.push(id);
+      else if (id <= coordination.known && !sessions.alive(id) && ended.length < ENTRY_SESSIONS_MAX) ended.push(id);
+    }
+    const current = [...byUser].map(([user, ids]) => ({ rights: users.find(user)?.rights ?? [], sessions: ids }));
+    const proposals = revokeEntries(machine.violated(current)).map((entry) => proposalOf(entry, RULES_V4));
+    // The sessions of a removed user have ended, and no longer name their user.
+    if (ended.length > 0) proposals.push(proposalOf(sweepEntry(coordination.known, ended)));
+    this.#replica.proposeFirst(proposals);
+  }
+}

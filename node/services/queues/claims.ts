@@ -1,0 +1,43 @@
+/** The waits and holds of sessions at queues, for revocation. */
+import { reads, writes } from '../../../protocol/rights.js';
+import type { HoldClaim, WaitClaim } from '../claims.js';
+import type { Effects, Position } from '../machine.js';
+import type { Messages } from '../messages/messages.js';
+import type { Waiters } from '../waiters.js';
+import type { Stock } from './stock.js';
+
+export function* queueWaits(sessions: ReadonlySet<number>, waiters: Waiters, stock: Stock): Iterable<WaitClaim> {
+  for (const session of sessions) {
+    for (const { name, lane } of waiters.ofSession(session)) yield { session, lane, need: writes('queue', name) };
+    for (const { name, lane } of stock.events.listenersOf(session)) yield { session, lane, need: reads('queue', name) };
+  }
+}
+
+/**
+ * In-flight messages, and message groups that wait for the handler of a removed job. A message from `queue.take` is
+ * not a hold: its caller may have it already, and must be the only one. `serve` delivers what has become available.
+ */
+export function* queueHolds(
+  sessions: ReadonlySet<number>,
+  messages: Messages,
+  stock: Stock,
+  serve: (queue: string, at: Position, effects: Effects) => void,
+): Iterable<HoldClaim> {
+  const claim = (session: number, queue: string, release: (at: Position) => void): HoldClaim => ({
+    session,
+    need: writes('queue', queue),
+    end(at, effects) {
+      messages.pass(at.time);
+      release(at);
+      serve(queue, at, effects);
+    },
+  });
+  for (const session of sessions)
+    for (const [queue, id] of stock.holds.ofSession(session))
+      yield claim(session, queue, () => stock.endHold(queue, id));
+  for (const [queue, id, session] of messages.takenBy(sessions))
+    yield claim(session, queue, (at) => {
+      const spot = messages.find(queue)?.find(id);
+      if (spot !== undefined) stock.release(queue, spot, 0, at);
+    });
+}
