@@ -1,4 +1,5 @@
 /** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
+
 import { LOCKS } from '../../../protocol/services/locks.js';
 import type {
   Command,
@@ -11,6 +12,7 @@ import type {
   Readers,
   Service,
 } from '../machine.js';
+import { Scope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import { Asking } from './asking.js';
 import { LockCounts } from './counts.js';
@@ -21,6 +23,7 @@ import { Listing, type LockView } from './listing.js';
 import type { Mode } from './modes.js';
 import { News } from './news.js';
 import { type ClientOf, Refusals } from './refusals.js';
+import { holdOf } from './rows.js';
 import { LockState } from './state.js';
 import { readAcquire, readRelease } from './wire.js';
 
@@ -45,6 +48,8 @@ export class Locks implements Service<typeof LOCKS> {
     'lock.find': (argument, _asked, { time }) => this.listing.find(argument, time),
     'lock.list': (argument) => this.listing.list(argument),
     'lock.waits': (argument) => this.listing.waits(argument),
+    'lock.list_scoped': ([patterns, argument]) => this.listing.list(argument, new Scope(patterns)),
+    'lock.waits_scoped': ([patterns, argument]) => this.listing.waits(argument, new Scope(patterns)),
     'lock.fence': (argument) => this.listing.fence(argument),
   };
 
@@ -77,6 +82,12 @@ export class Locks implements Service<typeof LOCKS> {
     for (const owner of this.state.ownersOf(session))
       for (let hold = owner.first; hold !== undefined; hold = hold.next) holds++;
     return holds;
+  }
+
+  /** The mode in which an owner of `session` holds the lock; undefined if the owner does not hold it. */
+  modeOf(session: number, owner: number, name: string): Mode | undefined {
+    const lock = this.state.locks.get(name);
+    return lock && holdOf(lock, this.state.owner(session, owner, 0))?.mode;
   }
 
   /** Locks with a queue, and the locks that were granted last. */
