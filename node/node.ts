@@ -37,6 +37,7 @@ import { ForgottenError, type PeerMessage } from './raft/types.js';
 import type { Replica } from './replicas/replica.js';
 import { stoppedError } from './replicas/stop.js';
 import { Admin } from './requests/admin.js';
+import { Audit } from './requests/audit.js';
 import { BackupWord } from './requests/backup.js';
 import { certificateWord } from './requests/certificate.js';
 import { Commands } from './requests/commands.js';
@@ -45,6 +46,7 @@ import { logIn } from './requests/login.js';
 import { Reads } from './requests/reads.js';
 import { Redirects } from './requests/redirects.js';
 import { type Serving, serve } from './requests/requests.js';
+import { SessionAddresses } from './requests/session-addresses.js';
 import { RULES_V4 } from './services/rules.js';
 import { OlderCopyError, ReleasedError, StorageError } from './storage/errors.js';
 import type { Log, LogPlace } from './storage/log.js';
@@ -196,6 +198,8 @@ export class Node {
       () => this.#wakeIfBusy(),
       () => this.#network.members.identity.bootstrapped,
     );
+    const audit = new Audit(world.scheduler, handlers.event);
+    const addresses = new SessionAddresses(this.groups);
     this.#commands = new Commands(
       {
         now,
@@ -204,6 +208,8 @@ export class Node {
         lacksSpace: ({ raft }) => this.#fullDisk.refuses(raft, now()),
         elsewhere: (command) => this.groups.elsewhere(command),
         verify: (command, done) => this.files.verify(command, done),
+        watch: (client, command) =>
+          audit.watchCommand(command.session === 0 ? addresses.watchOpen(client) : client, command),
       },
       this.groups,
       this.groups.coordination,
@@ -226,7 +232,7 @@ export class Node {
       compare: (one, deadline, done) => this.integrity.comparisons.request(one, deadline, done),
       skip: (one, index, force, done) => this.integrity.skip(one, index, force, done),
       status: () => this.state(),
-      sessions: (after) => sessionRows(this.groups, options.id, after),
+      sessions: (after) => sessionRows(this.groups, options.id, after, addresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
       ring: (name) => ringAnswer(this.groups.map, name),
       cache: (word, argument, deadline_ms, done) => this.cache.order(word, argument, deadline_ms, done),
@@ -289,6 +295,8 @@ export class Node {
       commands: this.#commands,
       reads,
       admin: this.#admin,
+      audit,
+      addresses,
       status: this.#status,
       cache: this.cache,
       files: this.files,
@@ -311,6 +319,7 @@ export class Node {
         this.#status.touch();
         wake();
       },
+      audit,
       clientUp: (client) => client.push(this.#redirects.leaders()),
       clientDown: (client) => this.#clientDown(client),
       clientMessage: (client, message) => this.#fromClient(client, message),
@@ -685,6 +694,7 @@ export class Node {
   }
 
   #shut(done: () => void): void {
+    this.#serving.audit.close();
     this.integrity.comparisons.close();
     this.files.close(() => this.#network.close(() => this.#log.close(() => this.#keeper.close(done))));
   }

@@ -7,8 +7,7 @@
  * nothing until it has applied its log and compared all claims with the current permissions.
  */
 import { proposalOf, type Replica } from '../replicas/replica.js';
-import type { Revocation } from '../services/claims.js';
-import { ENTRY_SESSIONS_MAX, revokeEntries, sweepEntry } from '../services/entry.js';
+import { ENTRY_SESSIONS_MAX, type Revocation, revokeEntries, sweepEntry } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
 import type { Directory } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';

@@ -32,6 +32,8 @@ export interface Client {
   readonly number: number;
   /** The user that has logged in. Undefined for nodes, and where no login is needed: then everything is allowed. */
   readonly user?: string | undefined;
+  /** `host:port` of the other end of the connection. */
+  readonly address?: string;
   /** Sends the answer to a request, which ends it. */
   answer(message: Message): void;
   /** Sends what it was answered at once, so that it goes on while this turn does; or with the end of the turn, when more of it is under way. */

@@ -67,6 +67,10 @@ export class ClientConnection implements Client {
     return this.login?.user;
   }
 
+  get address(): string {
+    return this.connection.remote;
+  }
+
   get underWay(): number {
     return this.#underWay;
   }

@@ -54,6 +54,10 @@ export interface NetworkOptions extends MembersOptions {
 
 /** Events of clients and members. */
 export interface NetworkHandlers extends MembersHandlers {
+  readonly audit?: {
+    loginFailed(address: string, secret: Buffer, error: ConcordError): void;
+    relayed(user: string | null, address: string, member: string): void;
+  };
   clientUp(client: ClientConnection): void;
   clientDown(client: ClientConnection): void;
   clientMessage(client: ClientConnection, message: Message): void;
@@ -171,20 +175,26 @@ export class Network {
       this.#newcomers.delete(socket);
       const { id } = this.#options;
       if (hello.to === '' || hello.to === id) return this.#judge(hello);
-      if (hello.role === 'client') return this.#lead(hello, connection);
+      if (hello.role === 'client') return this.#lead(hello, connection, login);
       // What the sender knows of the member that it wanted says nothing about this one.
       return new ConcordError('WRONG_NODE', `expected ${hello.to}, this is ${id}`);
     };
     const judge = (hello: MessageOf<'hello'>, connection: Connection) => {
       if (socket.certified !== false) return admit(hello, connection);
-      if (hello.role === 'peer')
-        return new ConcordError('LOGIN_FAILED', 'a node has to show the certificate of the cluster');
+      if (hello.role === 'peer') {
+        const error = new ConcordError('LOGIN_FAILED', 'a node has to show the certificate of the cluster');
+        this.#handlers.audit?.loginFailed(socket.remote, hello.auth, error);
+        return error;
+      }
+      // Copied, because the login can end after the receive buffer was reused.
+      const secret = Buffer.from(hello.auth);
       let isLater = false;
       let answer: ReturnType<typeof admit> = null;
       this.#handlers.login(hello.auth, (found) => {
         if (found instanceof ConcordError) {
           answer = found;
           this.loginsFailed++;
+          this.#handlers.audit?.loginFailed(socket.remote, secret, found);
         } else if (this.clients.of(found.user) >= this.clients_max / 2) {
           answer = new ConcordError('TOO_MANY_CONNECTIONS', `${found.user} has half of all connections already`);
         } else {
@@ -268,14 +278,16 @@ export class Network {
     return outdated === '' ? [APPENDS, BATCHES] : [APPENDS];
   }
 
-  #lead(hello: MessageOf<'hello'>, connection: Connection): ConcordError | null {
+  #lead(hello: MessageOf<'hello'>, connection: Connection, login: Login | null): ConcordError | null {
     const { id } = this.#options;
     if (this.#closing) return new ConcordError('STOPPING', `${id} is stopping`);
     const address = this.peers.addressOf(hello.to);
     if (address === '') return new ConcordError('UNKNOWN_NODE', `${id} knows no member ${hello.to}`);
     const error = this.members.cutOff(hello.to) ?? this.#crowded();
-    if (error === null) this.relays.lead(connection, hello, address);
-    return error;
+    if (error !== null) return error;
+    this.#handlers.audit?.relayed(login?.user ?? null, connection.remote, hello.to);
+    this.relays.lead(connection, hello, address);
+    return null;
   }
 
   #unwelcome(hello: MessageOf<'hello'>): ConcordError | null {

@@ -1,4 +1,5 @@
 /** What a node says of itself: the state that panes and `status` show, and the rows of `sessions`. */
+
 import type {
   CacheState,
   Fault,
@@ -15,6 +16,7 @@ import type { Groups } from '../groups/groups.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Network } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
+import type { SessionAddresses } from '../requests/session-addresses.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { Queues } from '../services/queues/queues.js';
 import type { Sessions } from '../services/sessions.js';
@@ -46,6 +48,10 @@ export interface NodeFacts {
 export interface SessionRow {
   readonly id: number;
   readonly client: string;
+  /** null if the session was opened without a login. */
+  readonly user: string | null;
+  /** `host:port` of the client; null after a leader change, until the session's next keepalive. */
+  readonly address: string | null;
   /** The node that counts its TTL. */
   readonly node: string;
   readonly ttl: number;
@@ -174,7 +180,7 @@ function recentLocks(groups: Groups): LockState[] {
 }
 
 /** The sessions with ids greater than `after`, by id: as many as one answer holds. */
-export function sessionRows(groups: Groups, node: string, after = 0): SessionRow[] {
+export function sessionRows(groups: Groups, node: string, after = 0, addresses?: SessionAddresses): SessionRow[] {
   const rows: SessionRow[] = [];
   const now = groups.coordination.time;
   for (const { id, client, ttl_ms, opened } of groups.sessions.all(after + 1)) {
@@ -184,7 +190,8 @@ export function sessionRows(groups: Groups, node: string, after = 0): SessionRow
     const listening = groups.locks.isListening(id) ? 1 : 0;
     const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pending(id), -listening);
     const locks = groups.locks.holdsOf(id);
-    rows.push({ id, client, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null });
+    const origin = { user: groups.sessions.userOf(id) || null, address: addresses?.of(id) ?? null };
+    rows.push({ id, client, ...origin, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null });
   }
   return rows;
 }

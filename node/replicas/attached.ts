@@ -20,7 +20,8 @@ export class Attached {
 
   /** A connection is closed: nothing more is sent to it. */
   detach(client: Client): void {
-    for (const [session, attached] of this.#clients) if (attached === client) this.#clients.delete(session);
+    for (const [session, attached] of this.#clients)
+      if (attached.number === client.number) this.#clients.delete(session);
   }
 
   clear(): void {

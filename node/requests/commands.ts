@@ -48,6 +48,8 @@ export interface CommandHost {
   elsewhere(command: Envelope): ConcordError | undefined;
   /** Finds out whether there is what a command rests on, where no log can tell. False: nothing has to be found out, and `done` is not called. */
   verify(command: Envelope, done: (error: ConcordError | null) => void): boolean;
+  /** Returns the client through which the command must be answered, so that its outcome can be observed. */
+  watch?(client: Client, command: Envelope): Client;
 }
 
 interface Command {
@@ -118,6 +120,7 @@ export class Commands {
       fail(client, correlation, new ConcordError('INVALID', `the envelope: ${(error as Error).message}`));
       return;
     }
+    if (!isVerified) client = this.#host.watch?.(client, envelope) ?? client;
     const { group } = envelope;
     const replica = this.#host.replica(group);
     if (replica === undefined) {

@@ -1,4 +1,5 @@
 /** What clients ask of a node: each request goes to the part of it that answers. */
+
 import type { Connection } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -10,9 +11,12 @@ import { fail, type Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
 import { whyNot } from './access.js';
 import type { Admin } from './admin.js';
+import type { Audit } from './audit.js';
 import type { Commands } from './commands.js';
 import { isMonitoring } from './needs.js';
 import type { Reads } from './reads.js';
+import { scopeListing } from './scoped-listing.js';
+import type { SessionAddresses } from './session-addresses.js';
 
 /** Those who answer. */
 export interface Serving {
@@ -20,6 +24,8 @@ export interface Serving {
   readonly commands: Commands;
   readonly reads: Reads;
   readonly admin: Admin;
+  readonly audit: Audit;
+  readonly addresses: SessionAddresses;
   /** Pushes the state of this node. */
   readonly status: { subscribe(connection: Connection, interval_ms: number): void };
   readonly cache: NodeCache;
@@ -98,6 +104,13 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
   const { groups, reads, commands, admin, status } = serving;
   const refused = client.login && 'correlation' in message ? refusalOf(groups, client.login, message) : null;
   if (refused !== null && 'correlation' in message) {
+    const scoped =
+      refused.code === 'FORBIDDEN' && scopeListing(message, groups.users.find(client.user ?? '')?.rights ?? []);
+    if (scoped) {
+      dispatch(serving, client, scoped);
+      return;
+    }
+    serving.audit.rejected(client, message, refused);
     fail(client, message.correlation, refused);
     if (refused.code === 'LOGIN_FAILED') client.connection.refuse(refused.code, refused.message);
     return;
@@ -133,14 +146,15 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
         reads.misdirected++;
         fail(client, message.correlation, unfit);
       } else if (message.kind === 'command') commands.submit(client, message);
-      else reads.read(client, message);
+      else reads.read(serving.audit.watch(client, message), message);
       break;
     }
     case 'keepalive':
+      serving.addresses.record(message.session, client);
       reads.keepalive(client, message);
       break;
     case 'admin':
-      admin.ask(client, message);
+      admin.ask(serving.audit.watch(client, message), message);
       break;
     case 'subscribe':
       status.subscribe(client.connection, message.interval_ms);

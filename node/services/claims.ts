@@ -2,7 +2,7 @@
  * What sessions have in a Raft group beyond the request that was checked: waiting commands and holds. Each needs a
  * permission for as long as it lasts. Services only list their claims; group-machine.ts ends the forbidden ones.
  */
-import type { Need, Right } from '../../protocol/rights.js';
+import type { Need } from '../../protocol/rights.js';
 import type { Effects, Position } from './machine.js';
 
 export interface Claim {
@@ -19,10 +19,4 @@ export interface WaitClaim extends Claim {
 export interface HoldClaim extends Claim {
   /** Takes the hold from its session. Other holds may have ended since it was listed. */
   end(at: Position, effects: Effects): void;
-}
-
-/** The permissions that a user has left, and that user's sessions. */
-export interface Revocation {
-  readonly rights: readonly Right[];
-  readonly sessions: readonly number[];
 }

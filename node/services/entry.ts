@@ -3,8 +3,8 @@ import { decode, encode } from '../../protocol/codec.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
+import type { Right } from '../../protocol/rights.js';
 import { packRights, RIGHTS, unpackRights } from '../../protocol/services/users.js';
-import type { Revocation } from './claims.js';
 
 /** Kind bytes. 0 to 15 belong to the consensus core. Numbers are never used twice. */
 export const ENTRY_KINDS = {
@@ -73,6 +73,12 @@ export type Newcomer = readonly [id: string, address: string, incarnation: strin
 
 /** Where a shard should be from now on, unless its epoch has changed. `leader` may be ''. */
 export type Move = readonly [group: string, epoch: number, replicas: readonly string[], leader: string];
+
+/** The permissions that a user has left, and that user's sessions. */
+export interface Revocation {
+  readonly rights: readonly Right[];
+  readonly sessions: readonly number[];
+}
 
 /** A decoded entry. The body of an envelope is a slice of the entry's bytes. */
 export type Entry =

@@ -1,6 +1,7 @@
 /** Finds the claims that users' permissions no longer cover. Leaders use it to look, and state machines to apply. */
 import { needText, type Right } from '../../protocol/rights.js';
-import type { Claim, Revocation } from './claims.js';
+import type { Claim } from './claims.js';
+import type { Revocation } from './entry.js';
 import { type Outcome, refusal } from './machine.js';
 import { missingOf } from './users/rights.js';
 

@@ -3,7 +3,7 @@
  * kept is the SHA-256 of each.
  */
 import { clamped, opaque, ranged } from '../bounds.js';
-import { flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
+import { bytes, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
 import { KINDS, LEVELS, OPERATE, type Right, rightsText } from '../rights.js';
@@ -21,6 +21,9 @@ const limits = {
 /** Bytes of the hash of a secret. */
 export const SECRET_HASH_BYTES = 32;
 
+/** Bytes of the ID of a certificate authority, as a secret contains it. */
+export const AUTHORITY_ID_BYTES = 16;
+
 const name = text(LIMITS.name_length_max);
 const right = tuple(
   named('level', oneOf(...LEVELS)),
@@ -35,6 +38,9 @@ const USER_ROWS = list(
   tuple(named('name', name), named('rights', RIGHTS), named('secrets', u32), named('ms left, or 0', u53)),
   limits.user_rows_max.value,
 );
+
+/** The authority of each secret of a user, the newest first; nil if it was not recorded. */
+export const AUTHORITIES = list(orNull(bytes(AUTHORITY_ID_BYTES)), limits.secrets_max.value);
 
 /** A right as it travels. */
 export type PackedRight = readonly [level: Right['level'], kind: Right['kind'], names: string];
@@ -95,6 +101,33 @@ export const USERS = {
       result: tuple(USER_ROWS, named('more', flag)),
       meaning: '`[name after which to begin, most]` -> `[rows of user.list, whether more users follow]`.',
       text: () => 'user.page',
+    }),
+    'user.secret': command(166, {
+      since: 4,
+      needs: OPERATE,
+      grows: true,
+      argument: tuple(
+        name,
+        opaque('hash', SECRET_HASH_BYTES),
+        opaque('authority', AUTHORITY_ID_BYTES),
+        named('replaces', flag),
+      ),
+      result: tuple(named('rights', RIGHTS), named('secrets', u32)),
+      meaning:
+        '`[name, SHA-256 of a new secret, ID of its authority, replaces]`: adds a secret to a user and records its certificate authority. The newest previous secret stays. With `replaces`, the newest secret that is not for this authority stays, if there is one.',
+      text: ([of]) => `user ${of} with a new secret`,
+    }),
+    'user.authorities': read(167, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(name, most),
+      result: tuple(
+        list(tuple(named('name', name), named('authorities', AUTHORITIES)), limits.user_rows_max.value),
+        named('more', flag),
+      ),
+      meaning:
+        '`[name after which to begin, most]` -> `[rows, whether more users follow]`: the certificate authority of each secret of each user, the newest first. Nil for a secret that was added by `user.set`. The list of an invitation is empty.',
+      text: () => 'user.authorities',
     }),
   },
 } as const;

@@ -7,8 +7,16 @@ import { isPrintable } from '../../../protocol/printable.js';
 import type { Right } from '../../../protocol/rights.js';
 import { USER_NAME, USER_RULE } from '../../../protocol/secret.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
-import { packRights, RIGHTS, SECRET_HASH_BYTES, USERS, unpackRights } from '../../../protocol/services/users.js';
-import type { Revocation } from '../claims.js';
+import {
+  AUTHORITIES,
+  AUTHORITY_ID_BYTES,
+  packRights,
+  RIGHTS,
+  SECRET_HASH_BYTES,
+  USERS,
+  unpackRights,
+} from '../../../protocol/services/users.js';
+import type { Revocation } from '../entry.js';
 import { stringKey } from '../keys.js';
 import {
   type Effects,
@@ -32,6 +40,8 @@ export interface User {
   readonly rights: readonly Right[];
   /** SHA-256 of each, the newest first. */
   readonly secrets: readonly Buffer[];
+  /** The ID of the certificate authority of each secret, in the order of `secrets`; null or missing if unknown. */
+  readonly authorities?: readonly (Buffer | null)[];
   /** Cluster time at which it is gone, or 0: never. */
   readonly ends: number;
 }
@@ -57,10 +67,22 @@ const END: Field<number> = {
 const ROW = tuple(RIGHTS, list(bytes(SECRET_HASH_BYTES), USERS.limits.secrets_max.value), END);
 const USER_ROW: RowForm<string, User> = {
   since: 4,
-  pack: ({ rights, secrets, ends }) => [packRights(rights), secrets, ends],
+  // Only `user.secret` records an authority, so the fourth item (rows version 5) never appears before the switch.
+  pack: ({ rights, secrets, ends, authorities }) => [
+    packRights(rights),
+    secrets,
+    ends,
+    ...(authorities === undefined ? [] : [authorities]),
+  ],
   unpack(packed) {
-    const [rights, secrets, ends] = ROW.check(packed);
-    return { rights: unpackRights(rights), secrets: secrets.map((hash) => Buffer.from(hash)), ends: saturate(ends) };
+    const hasAuthorities = Array.isArray(packed) && packed.length === 4;
+    const [rights, secrets, ends] = ROW.check(hasAuthorities ? packed.slice(0, 3) : packed);
+    const ids = hasAuthorities ? AUTHORITIES.check(packed[3]) : [];
+    return {
+      rights: unpackRights(rights),
+      ...packSecrets(secrets.map((hash, i) => copySecret(hash, ids[i] ?? null))),
+      ends: saturate(ends),
+    };
   },
 };
 
@@ -77,6 +99,8 @@ export class Users implements Service<typeof USERS> {
   private next = Number.POSITIVE_INFINITY;
   readonly handlers: Handlers<typeof USERS> = {
     'user.set': (argument, _command, at, effects) => this.set(argument, at, effects),
+    'user.secret': (argument) => this.#addSecret(argument),
+    'user.authorities': (argument) => this.#listAuthorities(argument),
     'user.remove': ([name], _command, at, effects) => this.remove(name, at, effects),
     'user.list': (argument, _command, { time }) => result(encode(this.list(argument, time).rows)),
     'user.page': (argument, _command, { time }) => {
@@ -108,6 +132,10 @@ export class Users implements Service<typeof USERS> {
 
   find(name: string): User | undefined {
     return this.table.get(name);
+  }
+
+  all(): Iterable<readonly [name: string, user: User]> {
+    return this.table.scan();
   }
 
   /** Whether the secret with that hash is one of the user's. Takes as long for a name that there is not. */
@@ -168,9 +196,9 @@ export class Users implements Service<typeof USERS> {
     if (!rights.every(({ names }) => isPrintable(names))) return refusal('INVALID', 'names have no control characters');
     if (known === undefined && this.table.size >= this.limits.users_max)
       return refusal('USER_LIMIT', `the cluster has the ${this.limits.users_max} users that it may`);
-    const kept = known?.secrets.slice(0, stay) ?? [];
-    const secrets = [...(hash === null ? [] : [Buffer.from(hash)]), ...kept].slice(0, this.limits.secrets_max);
-    this.table.put(name, { rights, secrets, ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
+    const kept = known === undefined ? [] : secretsOf(known).slice(0, stay);
+    const secrets = [...(hash === null ? [] : [copySecret(hash, null)]), ...kept].slice(0, this.limits.secrets_max);
+    this.table.put(name, { rights, ...packSecrets(secrets), ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
     // A new user must not inherit the sessions of a removed user with the same name.
     if (known === undefined) this.#endSessions(name, at, effects);
     else {
@@ -180,6 +208,52 @@ export class Users implements Service<typeof USERS> {
     this.restored();
     return result(encode([packRights(rights), secrets.length]));
   }
+
+  #addSecret([name, hash, authority, replaces]: ArgumentOf<'user.secret'>): Outcome {
+    if (hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', 'a SHA-256 has 32 bytes');
+    if (authority.length !== AUTHORITY_ID_BYTES) return refusal('INVALID', 'the ID of an authority has 16 bytes');
+    const user = this.table.get(name);
+    if (user === undefined) return refusal('NO_SUCH_USER', `there is no user ${name}`, { name });
+    const previous = secretsOf(user);
+    const others = replaces ? previous.filter((secret) => !secret.authority?.equals(authority)) : [];
+    const kept = others.length > 0 ? others : previous;
+    const secrets = [copySecret(hash, authority), ...kept].slice(0, this.limits.secrets_max);
+    this.table.put(name, { rights: user.rights, ...packSecrets(secrets), ends: user.ends });
+    this.#changed({ user: name, revocation: null });
+    return result(encode([packRights(user.rights), secrets.length]));
+  }
+
+  #listAuthorities([after, most]: ArgumentOf<'user.authorities'>): Outcome {
+    const page = new Page(Math.min(most, this.limits.user_rows_max));
+    for (const [name, user] of this.table.scan(after)) {
+      if (name === after) continue;
+      if (!page.add([name, isInvitation(user) ? [] : secretsOf(user).map(({ authority }) => authority)])) break;
+    }
+    return result(encode([page.rows, page.hasMore]));
+  }
+}
+
+export function isInvitation({ rights }: User): boolean {
+  return rights.length > 0 && rights.every(({ level }) => level === 'join');
+}
+
+interface StoredSecret {
+  readonly hash: Buffer;
+  readonly authority: Buffer | null;
+}
+
+/** Copies, because decoded bytes share the memory of a whole frame. */
+function copySecret(hash: Buffer, authority: Buffer | null): StoredSecret {
+  return { hash: Buffer.from(hash), authority: authority && Buffer.from(authority) };
+}
+
+function secretsOf({ secrets, authorities }: User): StoredSecret[] {
+  return secrets.map((hash, i) => ({ hash, authority: authorities?.[i] ?? null }));
+}
+
+function packSecrets(secrets: readonly StoredSecret[]): Pick<User, 'secrets' | 'authorities'> {
+  const authorities = secrets.map(({ authority }) => authority);
+  return { secrets: secrets.map(({ hash }) => hash), ...(authorities.some((id) => id !== null) && { authorities }) };
 }
 
 function keepsAll(before: readonly Right[], after: readonly Right[]): boolean {

@@ -1,0 +1,150 @@
+/** The audit log: one line in the node's log for each operator action and each failed login. */
+import { decode } from '../../protocol/codec.js';
+import type { Scheduler } from '../../protocol/env.js';
+import type { Envelope } from '../../protocol/envelope.js';
+import type { ConcordError } from '../../protocol/errors.js';
+import { clip } from '../../protocol/fields.js';
+import type { Message } from '../../protocol/messages.js';
+import { REFUSAL } from '../../protocol/operations.js';
+import { readSecret } from '../../protocol/secret.js';
+import type { Client } from '../network/client.js';
+import { onAnswer } from '../network/on-answer.js';
+import { hostOf } from '../network/peers.js';
+import { type Action, actionOf, actionOfCommand } from './audit-actions.js';
+import { LineLimiter } from './line-limiter.js';
+
+/** The fields of an audit line. All are always present. */
+export type AuditLine = {
+  /** null for a client with the certificate of a node, and if authentication is disabled. */
+  readonly user: string | null;
+  /** `host:port` of the connection. */
+  readonly address: string | null;
+  readonly action: string;
+  readonly target: string;
+  readonly detail: string;
+  /** `ok`, an error code, or `unknown` if the action may have taken effect. */
+  readonly outcome: string;
+  /** `group/session/sequence number` of a command, which is the same for each retry on every node; otherwise ''. */
+  readonly request: string;
+  /** Above 0 only in the line that counts the lines omitted by the rate limit. */
+  readonly suppressed: number;
+};
+
+const WINDOW_MS = 10_000;
+/** Lines per window, for one host and for all hosts. */
+const CONNECTION_LINES = { each: 10, all: 100 };
+/** Lines per window about failed actions, for one user and for all users. Successful actions are never suppressed. */
+const FAILURE_LINES = { each: 100, all: 500 };
+/** Commands that are remembered to recognize retries. */
+const RECENT_MAX = 1024;
+const TEXT_LENGTH_MAX = 1024;
+
+/** After these definite errors nothing has happened and the client retries, usually on another node. */
+const TRANSIENT: ReadonlySet<string> = new Set([
+  'NOT_LEADER',
+  'NO_LEADER',
+  'NO_SUCH_GROUP',
+  'RETRY',
+  'OVERLOADED',
+  'STOPPING',
+  'LANE_GAP',
+  'WINDOW_FULL',
+]);
+
+/** The random part of a secret that was pasted where a name belongs. */
+const SECRET_PART = /(?<=@[\w.-]{1,253}\/)[\w-]{43}/g;
+
+const BLANK = { user: null, address: null, target: '', detail: '', request: '', suppressed: 0 } as const;
+
+export class Audit {
+  readonly #write: (line: AuditLine) => void;
+  readonly #logins: LineLimiter;
+  readonly #relays: LineLimiter;
+  readonly #failures: LineLimiter;
+  readonly #recent = new Set<string>();
+
+  constructor(scheduler: Scheduler, event: (event: string, facts: AuditLine) => void) {
+    this.#write = (line) => event('audit', line);
+    const counting = (action: string) => (suppressed: number) =>
+      this.#write({ ...BLANK, action, outcome: 'suppressed', suppressed });
+    this.#logins = new LineLimiter(scheduler, WINDOW_MS, CONNECTION_LINES, counting('login'));
+    this.#relays = new LineLimiter(scheduler, WINDOW_MS, CONNECTION_LINES, counting('relay'));
+    this.#failures = new LineLimiter(scheduler, WINDOW_MS, FAILURE_LINES, counting('failed actions'));
+  }
+
+  /** Returns the client through which a read or an admin request must be answered, so that its outcome is logged. */
+  watch(client: Client, message: Message): Client {
+    return this.#watch(client, actionOf(message));
+  }
+
+  /** Like `watch`, for a command whose envelope is already decoded. */
+  watchCommand(client: Client, envelope: Envelope): Client {
+    return this.#watch(client, actionOfCommand(envelope));
+  }
+
+  /** Logs a request that the permission check has rejected. */
+  rejected(client: Client, message: Message, { code }: ConcordError): void {
+    const { user = null, address = '' } = client;
+    if (code === 'LOGIN_FAILED') this.#logLogin(user, address, code);
+    else {
+      const action = actionOf(message);
+      if (action !== undefined) this.#log(user, address, action, code);
+    }
+  }
+
+  /** Logs a rejected hello. The user is the name in the secret, which is only a claim. */
+  loginFailed(address: string, secret: Buffer, { code }: ConcordError): void {
+    this.#logLogin(readSecret(secret.toString())?.user ?? null, address, code);
+  }
+
+  /**
+   * Logs a client that this node relays to `member`. That member sees only this node's address: a relay connects without
+   * its certificate, so the member could not trust an address that the relay passed on.
+   */
+  relayed(user: string | null, address: string, member: string): void {
+    if (this.#relays.admits(hostOf(address)))
+      this.#write({ ...BLANK, user, address, action: 'relay', target: member, outcome: 'ok' });
+  }
+
+  /** Logs the counts of suppressed lines that are still outstanding. */
+  close(): void {
+    for (const limiter of [this.#logins, this.#relays, this.#failures]) limiter.flush();
+  }
+
+  #watch(client: Client, action: Action | undefined): Client {
+    if (action === undefined) return client;
+    // Read now, because the connection can close before the action ends.
+    const { user = null, address = '' } = client;
+    return onAnswer(client, (response) => this.#log(user, address, action, outcomeOf(response)));
+  }
+
+  #logLogin(user: string | null, address: string, outcome: string): void {
+    if (this.#logins.admits(hostOf(address))) this.#write({ ...BLANK, user, address, action: 'login', outcome });
+  }
+
+  #log(user: string | null, address: string, what: Action, outcome: string): void {
+    if (TRANSIENT.has(outcome) || (what.isRoutine && outcome !== 'FORBIDDEN')) return;
+    const { request } = what;
+    const [action, target, detail] = [cleaned(what.action), cleaned(what.target), cleaned(what.detail)];
+    if (request !== '' && this.#isRetry(JSON.stringify([user, request, action, target, outcome]))) return;
+    if (outcome === 'ok' || outcome === 'unknown' || this.#failures.admits(user ?? ''))
+      this.#write({ user, address, action, target, detail, outcome, request, suppressed: 0 });
+  }
+
+  #isRetry(key: string): boolean {
+    if (this.#recent.has(key)) return true;
+    if (this.#recent.size === RECENT_MAX) this.#recent.delete(this.#recent.values().next().value as string);
+    this.#recent.add(key);
+    return false;
+  }
+}
+
+function outcomeOf(response: Message): string {
+  if (response.kind === 'failure') return response.definite ? response.code : 'unknown';
+  return response.kind === 'reply' && !response.ok ? REFUSAL.check(decode(response.result))[0] : 'ok';
+}
+
+/** JSON escapes control characters, but not the Unicode line separators at which some tools split lines. */
+function cleaned(text: string): string {
+  return clip(text.replace(SECRET_PART, '[hidden]'), TEXT_LENGTH_MAX).replace(/[\u0085\u2028\u2029]/g, ' ');
+}

@@ -1,0 +1,59 @@
+/** Limits log lines that clients can cause at will, so that a flood neither fills the disk nor hides other sources. */
+import type { Scheduler } from '../../protocol/env.js';
+
+/** Lines per window. */
+export interface LineLimits {
+  /** For one source. */
+  readonly each: number;
+  /** For all sources together. This also bounds the number of sources that are tracked. */
+  readonly all: number;
+}
+
+export class LineLimiter {
+  readonly #scheduler: Scheduler;
+  readonly #window_ms: number;
+  readonly #limits: LineLimits;
+  readonly #report: (suppressed: number) => void;
+  readonly #bySource = new Map<string, number>();
+  #admitted = 0;
+  #suppressed = 0;
+  /** Monotonic ms. */
+  #windowEnd = Number.NEGATIVE_INFINITY;
+  #timer: { cancel(): void } | undefined;
+
+  /** `report` is called at the end of each window in which lines were suppressed. */
+  constructor(scheduler: Scheduler, window_ms: number, limits: LineLimits, report: (suppressed: number) => void) {
+    this.#scheduler = scheduler;
+    this.#window_ms = window_ms;
+    this.#limits = limits;
+    this.#report = report;
+  }
+
+  /** Counts a line, and returns whether it may be written. */
+  admits(source: string): boolean {
+    const now = this.#scheduler.now();
+    if (now >= this.#windowEnd) {
+      this.flush();
+      this.#windowEnd = now + this.#window_ms;
+      this.#bySource.clear();
+      this.#admitted = 0;
+    }
+    const count = this.#bySource.get(source) ?? 0;
+    if (count < this.#limits.each && this.#admitted < this.#limits.all) {
+      this.#bySource.set(source, count + 1);
+      this.#admitted++;
+      return true;
+    }
+    this.#suppressed++;
+    this.#timer ??= this.#scheduler.after(this.#windowEnd - now, () => this.flush());
+    return false;
+  }
+
+  /** Reports the suppressed lines now. */
+  flush(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    if (this.#suppressed > 0) this.#report(this.#suppressed);
+    this.#suppressed = 0;
+  }
+}

@@ -1,0 +1,39 @@
+/**
+ * The address from which each session was opened or last renewed. Not replicated: a new leader of `c` learns an address
+ * from the session's next keepalive.
+ */
+import { decode } from '../../protocol/codec.js';
+import type { Client } from '../network/client.js';
+import { onAnswer } from '../network/on-answer.js';
+import type { Directory } from '../services/sessions.js';
+
+/** Entries of ended sessions that are tolerated in addition to one per open session. */
+const SLACK = 64;
+
+export class SessionAddresses {
+  readonly #directory: Directory;
+  readonly #addresses = new Map<number, string>();
+
+  constructor(directory: Directory) {
+    this.#directory = directory;
+  }
+
+  of(session: number): string | null {
+    return this.#addresses.get(session) ?? null;
+  }
+
+  /** Returns the client through which a `session.open` must be answered, so that its address is recorded. */
+  watchOpen(client: Client): Client {
+    return onAnswer(client, (response) => {
+      if (response.kind === 'reply' && response.ok) this.record(Number(decode(response.result)), client);
+    });
+  }
+
+  record(session: number, { address }: Client): void {
+    const { sessions } = this.#directory;
+    if (!address || !sessions.alive(session)) return;
+    this.#addresses.set(session, address);
+    if (this.#addresses.size <= 2 * sessions.size + SLACK) return;
+    for (const id of this.#addresses.keys()) if (!sessions.alive(id)) this.#addresses.delete(id);
+  }
+}
