@@ -8,6 +8,7 @@ import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
 import { NOTHING, OPERATE, READ_ALL, reads, writes } from '../rights.js';
+import { scoped } from './scoped.js';
 import { command, limit, type Naming, read } from './service.js';
 import { flagText, valueText } from './text.js';
 
@@ -109,6 +110,27 @@ const record = named('record', RECORD);
 
 /** When a write is done: always, if the version is so (0: no such key), or if the value is. */
 const CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('value'), value)));
+
+const LIST_LINES = read(87, {
+  since: 2,
+  needs: READ_ALL,
+  argument: tuple(key, key, rows),
+  takes: 'list takes a glob, a key and a limit',
+  result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
+  meaning:
+    '`[glob, key after which to begin, limit]` -> `[[key, version, how it is held, owner, sharers, requests that wait]...]` by key: those of one shard.',
+  text: ([glob]) => `lines ${glob}`,
+});
+
+const LIST_KEYS = read(89, {
+  since: 3,
+  needs: READ_ALL,
+  argument: tuple(key, key, rows),
+  result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
+  meaning:
+    '`[prefix, key after which to begin, limit]` -> `[[key, whether it has a value]...]` by key: those of one shard. Nil: a cache has the line alone, and only that one knows. There may be more behind any answer but an empty one.',
+  text: ([prefix]) => `keys ${prefix}`,
+});
 
 export const CACHE = {
   home: 'shard',
@@ -278,25 +300,10 @@ export const CACHE = {
         '`[]` -> nil, or `[version, how it is held, owner, backup, [sharers], requests that wait, bytes, time left]`. Held: 0 free, 1 shared, 2 owned, 3 owned by a session that has ended.',
       text: (_, name) => `line ${name}`,
     }),
-    'line.list': read(87, {
-      since: 2,
-      needs: READ_ALL,
-      argument: tuple(key, key, rows),
-      takes: 'list takes a glob, a key and a limit',
-      result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
-      meaning:
-        '`[glob, key after which to begin, limit]` -> `[[key, version, how it is held, owner, sharers, requests that wait]...]` by key: those of one shard.',
-      text: ([glob]) => `lines ${glob}`,
-    }),
-    'line.keys': read(89, {
-      since: 3,
-      needs: READ_ALL,
-      argument: tuple(key, key, rows),
-      result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
-      meaning:
-        '`[prefix, key after which to begin, limit]` -> `[[key, whether it has a value]...]` by key: those of one shard. Nil: a cache has the line alone, and only that one knows. There may be more behind any answer but an empty one.',
-      text: ([prefix]) => `keys ${prefix}`,
-    }),
+    'line.list': LIST_LINES,
+    'line.list_scoped': scoped(158, 'key', 'line.list', LIST_LINES),
+    'line.keys': LIST_KEYS,
+    'line.keys_scoped': scoped(159, 'key', 'line.keys', LIST_KEYS),
   },
 } as const;
 

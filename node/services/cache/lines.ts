@@ -3,6 +3,7 @@
  * by many caches as copies or by one alone. Requests are served in order, each once the caches have given back what it needs. A recall is a mark on a hold: the
  * cache is told again until it has given the line back.
  */
+
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { reads, writes } from '../../../protocol/rights.js';
@@ -29,6 +30,7 @@ import {
   TOO_MANY_PENDING,
 } from '../machine.js';
 import { RULES_V4 } from '../rules.js';
+import { Scope } from '../scope.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { writeInteger } from '../values.js';
@@ -92,6 +94,8 @@ export class Lines implements Service<typeof CACHE> {
     'line.find': (_, { name }, { date }) => this.listing.find(name, date),
     'line.list': (argument) => this.listing.list(argument),
     'line.keys': (argument, _asked, now) => this.listing.keys(argument, now),
+    'line.list_scoped': ([patterns, argument]) => this.listing.list(argument, new Scope(patterns)),
+    'line.keys_scoped': ([patterns, argument], _asked, now) => this.listing.keys(argument, now, new Scope(patterns)),
   };
 
   constructor(tables: Tables, values = new Values(), limits: LineLimits = LINE_LIMITS, counts = new LineCounts()) {

@@ -5,6 +5,8 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { LOCKS } from '../../../protocol/services/locks.js';
 import { SEMAPHORES } from '../../../protocol/services/semaphores.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
+import { writes } from '../../../protocol/rights.js';
+import type { HoldClaim, WaitClaim } from '../claims.js';
 import { compareStrings, stringKey, tupleKey } from '../keys.js';
 import { lockNameProblem } from '../locks/names.js';
 import type { ClientOf } from '../locks/refusals.js';
@@ -72,6 +74,8 @@ const HOLDERS_TOLD_MAX = 2;
 /** The semaphores of a cluster. */
 export class Semaphores implements Service<typeof SEMAPHORES> {
   readonly declaration = SEMAPHORES;
+  /** Notifies a holder whose permits were taken because its user has lost the permission. */
+  onForbidden: (session: number, owner: number, name: string, effects: Effects) => void = () => {};
   private readonly rows: Table<string, Semaphore>;
   /** Permits of owners. */
   private readonly permits: Table<BySession, number>;
@@ -115,6 +119,11 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
     return result(encode([row.limit, free(row), holders.rows, this.waiters.lengthOf(name)]));
   }
 
+  /** The number of permits that an owner of `session` holds. */
+  permitsOf(session: number, owner: number, name: string): number {
+    return this.permits.get([session, owner, name]) ?? 0;
+  }
+
   abandon(commands: readonly CommandId[], _at: Position, effects: Effects): void {
     const names = new Set<string>();
     for (const { session, lane } of commands) {
@@ -122,6 +131,23 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
       if (wait !== undefined) names.add(wait.name);
     }
     for (const name of [...names].sort(compareStrings)) this.serve(name, effects);
+  }
+
+  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    for (const session of sessions)
+      for (const { name, lane } of this.waiters.ofSession(session)) yield { session, lane, need: writes('sem', name) };
+  }
+
+  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    for (const session of sessions)
+      for (const [[, owner, name], permits] of this.permits.scan([session, 0, ''], [session + 1, 0, ''])) {
+        const end = (_at: Position, effects: Effects) => {
+          this.give(name, session, owner, -permits);
+          this.onForbidden(session, owner, name, effects);
+          this.serve(name, effects);
+        };
+        yield { session, need: writes('sem', name), end };
+      }
   }
 
   sessionsEnded(sessions: readonly number[], _at: Position, effects: Effects): void {

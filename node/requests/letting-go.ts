@@ -1,0 +1,66 @@
+/**
+ * Commands that a user may send without permission on the name, because they only give up what the session holds. The
+ * same operations can also affect other sessions or reveal state, so their declarations require the permission, and the
+ * leader checks the hold. `lock.release` and `line.give` cannot, and need no permission at all.
+ */
+import type { Envelope } from '../../protocol/envelope.js';
+import { type OperationName, operationOf } from '../../protocol/operations.js';
+import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
+import type { GroupMachine } from '../services/group-machine.js';
+import { Locks } from '../services/locks/locks.js';
+import { Queues } from '../services/queues/queues.js';
+import { Semaphores } from '../services/semaphores/semaphores.js';
+import { readArgument } from '../services/values.js';
+
+/** Release 0.2.0 of the client retries these until they consume their sequence number. */
+const RETRIED: ReadonlySet<OperationName | undefined> = new Set<OperationName>([
+  'queue.ack',
+  'queue.finish',
+  'queue.nack',
+  'queue.fail',
+  'queue.reject',
+  'lock.release',
+  'lock.convert',
+  'sem.release',
+  'line.give',
+]);
+
+/** True for an operation that can end a hold. A rejection of it must consume its sequence number (rejection.ts). */
+export function canLetGo(operation: number): boolean {
+  return RETRIED.has(operationOf(operation)?.name);
+}
+
+/** True if the command only gives up or weakens something that its session holds in the applied state of `machine`. */
+export function isLettingGo(machine: GroupMachine, { operation, session, name, fence, body }: Envelope): boolean {
+  // A fence raises the token that the group requires from all other holders of the lock.
+  if (fence !== '') return false;
+  const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
+    machine.service(Queues)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
+  const declared = operationOf(operation)?.name;
+  switch (declared) {
+    case 'queue.ack': {
+      const [receipts = [], followUps = []] = readArgument(declared, body) ?? [];
+      return receipts.length > 0 && followUps.length === 0 && receipts.every(holdsMessage);
+    }
+    case 'queue.nack':
+    case 'queue.fail':
+    case 'queue.reject': {
+      const argument = readArgument(declared, body);
+      return argument !== undefined && holdsMessage(argument);
+    }
+    case 'lock.convert': {
+      const argument = readArgument(declared, body);
+      if (argument === undefined) return false;
+      const [owner, lock, mode] = argument;
+      return mode <= (machine.service(Locks)?.modeOf(session, owner, lock) ?? 0);
+    }
+    case 'sem.release': {
+      const argument = readArgument(declared, body);
+      if (argument === undefined) return false;
+      const [owner, semaphore] = argument;
+      return (machine.service(Semaphores)?.permitsOf(session, owner, semaphore) ?? 0) > 0;
+    }
+    default:
+      return false;
+  }
+}
