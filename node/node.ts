@@ -44,8 +44,9 @@ import { Commands } from './requests/commands.js';
 import { Invited } from './requests/invited.js';
 import { logIn } from './requests/login.js';
 import { Reads } from './requests/reads.js';
+import { recheck } from './requests/recheck.js';
 import { Redirects } from './requests/redirects.js';
-import { type Serving, serve } from './requests/requests.js';
+import { accessStateOf, type Serving, serve } from './requests/requests.js';
 import { SessionAddresses } from './requests/session-addresses.js';
 import { RULES_V4 } from './services/rules.js';
 import { OlderCopyError, ReleasedError, StorageError } from './storage/errors.js';
@@ -145,6 +146,7 @@ export class Node {
         heads,
         repairing: options.identity.repairing,
         memory_budget: options.budgets.memory_budget,
+        hasLogins: world.certificate !== undefined,
         limits: { ...limitsFor(files), ...options.limits },
       },
       {
@@ -157,6 +159,7 @@ export class Node {
         forgotten: (version) => this.files.forgotten(version),
         row: (group, key) => store.get(this.#keeper.checkpoints.of(group)?.space ?? 0, key),
         rowsBehind: (group, key) => rowsBehind(store, this.#keeper.checkpoints.of(group)?.space ?? 0, key),
+        usersChanged: (users) => this.#recheck(users),
         scheduleProblem: (facts) => handlers.event('schedule problem', facts),
         integrity: {
           failed,
@@ -523,6 +526,19 @@ export class Node {
     const { members } = this.#network;
     if (this.files.isOpen && !(members.isBehind && members.ready().length > 0)) return null;
     return new ConcordError('NO_LEADER', `${this.#options.id} has just been started, and is catching up`);
+  }
+
+  #recheck(users: ReadonlySet<string> | null): void {
+    const { groups } = this;
+    recheck(
+      {
+        scheduler: this.#world.scheduler,
+        status: this.#status,
+        clients: () => this.#network.clients.all(),
+        state: () => (groups.coordination.suspended ? null : accessStateOf(groups)),
+      },
+      users,
+    );
   }
 
   #clientDown(client: ClientConnection): void {

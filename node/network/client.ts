@@ -4,11 +4,20 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { clip } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
+import type { Need } from '../../protocol/rights.js';
 
 /** The user that has logged in, and the SHA-256 of the secret that was shown. */
 export interface Login {
   readonly user: string;
   readonly hash: Buffer;
+}
+
+/** A request in words, and what it needs. */
+export interface Asked {
+  readonly what: string;
+  readonly needs: readonly Need[];
+  /** Who has sent it, as it says itself; null where it says nothing of it. */
+  readonly principal: string | null;
 }
 
 /** A request whose client wants to know where its time goes: what is noted on its way, until it is answered. */
@@ -43,6 +52,8 @@ export interface Client {
    * the earlier ones. `begin` calls `over` when it has answered.
    */
   inTurn(begin: (over: () => void) => void): void;
+  /** True if a revocation has failed the request. It must still be answered, and that answer is dropped. */
+  isCancelled?(correlation: number): boolean;
   /** Sends a message that no request waits for. */
   push(message: Message): void;
   /** The next request with that correlation is traced. */

@@ -7,7 +7,8 @@ import type { Message } from '../../protocol/messages.js';
 import { isCacheClient } from '../../protocol/services/cache.js';
 import { FILE_CLIENT } from '../../protocol/services/files.js';
 import { Budget } from './budget.js';
-import { type Client, failureOf, type Login, type Traced } from './client.js';
+import { type Asked, type Client, failureOf, type Login, type Traced } from './client.js';
+import { OpenRequests } from './open-requests.js';
 import { Share, Sharing } from './sharing.js';
 
 /**
@@ -17,6 +18,12 @@ import { Share, Sharing } from './sharing.js';
 const RESULTS_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;
 /** Long answers that are made for one client at the same time. */
 const LONG_MAX = 8;
+
+/** A permitted request that waits at this node. */
+export interface TrackedRequest {
+  readonly kind: Message['kind'];
+  readonly asked: Asked;
+}
 
 /** The connection of one client. A request is running from `begin` to `answer`. */
 export class ClientConnection implements Client {
@@ -46,6 +53,8 @@ export class ClientConnection implements Client {
   readonly #waiting: ((over: () => void) => void)[] = [];
   /** By correlation. Absent where nobody has traced anything, as nearly everywhere. */
   #traced: Map<number, Traced> | undefined;
+  /** Undefined until a user sends a request that is not a command. */
+  #open: OpenRequests<TrackedRequest> | undefined;
 
   constructor(
     connection: Connection,
@@ -155,11 +164,28 @@ export class ClientConnection implements Client {
     if (this.#share !== undefined && !this.#isClosed) this.#ended('correlation' in message ? message.correlation : 0);
     if (this.#heavy.size > 0 && 'correlation' in message) this.#answered(message.correlation);
     const fits = message.kind !== 'reply' || this.connection.waiting + message.result.length <= RESULTS_BYTES_MAX;
-    this.#send(fits ? message : tooMuch(message.correlation));
+    const isWanted = this.#open === undefined || !('correlation' in message) || this.#open.end(message.correlation);
+    if (isWanted) this.#send(fits ? message : tooMuch(message.correlation));
     if (this.#traced !== undefined && 'correlation' in message) this.#told(message.correlation);
     if (!this.#paused || this.#underWay > LIMITS.requests_max / 2) return;
     this.#paused = false;
     this.#setReading();
+  }
+
+  /** Records a request until it is answered, so that `cancel` can find it. */
+  track(correlation: number, request: TrackedRequest): void {
+    this.#open ??= new OpenRequests();
+    this.#open.add(correlation, request);
+  }
+
+  /** Fails the tracked requests for which `whyNot` returns an error. They count towards limits until their work ends. */
+  cancel(whyNot: (request: TrackedRequest) => ConcordError | null): void {
+    for (const [correlation, error] of this.#open?.cancel(whyNot) ?? [])
+      this.#send({ kind: 'failure', correlation, ...failureOf(error) });
+  }
+
+  isCancelled(correlation: number): boolean {
+    return this.#open?.isCancelled(correlation) ?? false;
   }
 
   letGo(): void {

@@ -56,6 +56,14 @@ export class StatusFeed {
     this.#subscribers.delete(watcher);
   }
 
+  /** Ends a subscription that is no longer permitted. The last push has only the reason. */
+  revoke(watcher: Watcher, reason: string): void {
+    const subscriber = this.#subscribers.get(watcher);
+    if (subscriber === undefined) return;
+    this.#subscribers.delete(watcher);
+    watcher.send({ kind: 'status', sequence: subscriber.sequence + 1, whole: false, state: { revoked: reason } });
+  }
+
   /** Something that the state shows may have changed. */
   touch(): void {
     this.#touched = true;

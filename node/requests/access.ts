@@ -1,12 +1,10 @@
 /** Whether a client may have what it asks for. Whoever showed the certificate of a node may, and everybody where there are none. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message } from '../../protocol/messages.js';
 import { needText } from '../../protocol/rights.js';
-import type { Login } from '../network/client.js';
+import type { Asked, Login } from '../network/client.js';
 import type { Sessions } from '../services/sessions.js';
 import { missingOf } from '../services/users/rights.js';
-import type { Users } from '../services/users/users.js';
-import { askedOf } from './needs.js';
+import type { User, Users } from '../services/users/users.js';
 
 /** State of `c`, as far as this node has applied it. */
 export interface AccessState {
@@ -16,11 +14,28 @@ export interface AccessState {
   readonly sessions: Sessions;
 }
 
-/** Why not, or null. A user is looked at with each request: what was changed counts for connections that are open. */
-export function whyNot({ known, users, sessions }: AccessState, login: Login, message: Message): ConcordError | null {
+/** For each login, the row of its user in which its secret was last found. */
+const verified = new WeakMap<Login, User>();
+
+/** LOGIN_FAILED if the user was removed. STOPPING, which makes a client reconnect, if only the secret was forgotten. */
+export function whyLoggedOut({ users }: AccessState, login: Login): ConcordError | null {
   const { user, hash } = login;
-  if (!users.knows(user, hash)) return new ConcordError('LOGIN_FAILED', `${user} or this secret of his was removed`);
-  const { what, needs, principal } = askedOf(message);
+  const row = users.find(user);
+  // Every change replaces the row, so the hashes need to be compared only once per change.
+  if (row !== undefined && verified.get(login) === row) return null;
+  if (row === undefined) return new ConcordError('LOGIN_FAILED', `user ${user} was removed`);
+  if (!users.knows(user, hash))
+    return new ConcordError('STOPPING', `this secret of ${user} was forgotten: reconnect with a current secret`);
+  verified.set(login, row);
+  return null;
+}
+
+/** Why the user's present permissions do not cover the request, or null. */
+export function whyForbidden(
+  { known, users, sessions }: AccessState,
+  user: string,
+  { what, needs, principal }: Asked,
+): ConcordError | null {
   if (principal !== null && principal !== user)
     return new ConcordError(
       'FORBIDDEN',

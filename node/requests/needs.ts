@@ -4,6 +4,7 @@ import { readFence } from '../../protocol/fence.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import { operationOf } from '../../protocol/operations.js';
 import { type Need, OPERATE, READ_ALL, reads, writes } from '../../protocol/rights.js';
+import type { Asked } from '../network/client.js';
 
 /** Bytes of files belong to no name: whoever knows their hash may have them, who may read any file. */
 const READS_BYTES: readonly Need[] = [{ level: 'read', kind: 'file', name: null }];
@@ -11,14 +12,6 @@ const WRITES_BYTES: readonly Need[] = [{ level: 'write', kind: 'file', name: nul
 
 /** Admin words that only look. All others change something, or cost a node much. */
 const LOOKING: ReadonlySet<string> = new Set(['status', 'log', 'metrics', 'sessions', 'ring', 'lines', 'faults']);
-
-/** A request in words, and what it needs. */
-export interface Asked {
-  readonly what: string;
-  readonly needs: readonly Need[];
-  /** Who has sent it, as it says itself; null where it says nothing of it. */
-  readonly principal: string | null;
-}
 
 /** What cannot be read needs everything: nobody who may do less comes any further with it. */
 export function askedOf(message: Message): Asked {

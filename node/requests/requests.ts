@@ -7,13 +7,13 @@ import type { Message } from '../../protocol/messages.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Groups } from '../groups/groups.js';
-import { fail, type Login } from '../network/client.js';
+import { type Asked, fail, type Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
-import { whyNot } from './access.js';
+import { type AccessState, whyForbidden, whyLoggedOut } from './access.js';
 import type { Admin } from './admin.js';
 import type { Audit } from './audit.js';
 import type { Commands } from './commands.js';
-import { isMonitoring } from './needs.js';
+import { askedOf, isMonitoring } from './needs.js';
 import type { Reads } from './reads.js';
 import { scopeListing } from './scoped-listing.js';
 import type { SessionAddresses } from './session-addresses.js';
@@ -39,14 +39,33 @@ export interface Serving {
 }
 
 /** Who has logged in may have what his rights allow: those that the cluster has given him, as soon as this node knows them. */
-function refusalOf(groups: Groups, login: Login, message: Message): ConcordError | null {
+function refusalOf(groups: Groups, login: Login, message: Message, asked: Asked): ConcordError | null {
   // A restarted node begins with the users of its checkpoint, who can have permissions that were revoked since. Only
   // monitoring is allowed by those, because operators need it most while `c` has no leader. A stopped replica cannot
   // catch up, and must accept `skip`.
   const { suspended, hasCaughtUp, stopped } = groups.coordination;
-  return suspended || (!hasCaughtUp && stopped === null && !isMonitoring(message))
-    ? new ConcordError('NO_LEADER', 'this node does not know yet who may do what')
-    : whyNot({ known: groups.coordination.known, users: groups.users, sessions: groups.sessions }, login, message);
+  if (suspended || (!hasCaughtUp && stopped === null && !isMonitoring(message)))
+    return new ConcordError('NO_LEADER', 'this node does not know yet who may do what');
+  const state = accessStateOf(groups);
+  return whyLoggedOut(state, login) ?? whyForbidden(state, login.user, asked);
+}
+
+export function accessStateOf({ coordination, users, sessions }: Groups): AccessState {
+  return { known: coordination.known, users, sessions };
+}
+
+/** Checks the permissions of a request. A request that can wait at this node is recorded for later checks. */
+function admit(
+  groups: Groups,
+  client: ClientConnection,
+  login: Login,
+  message: Message & { readonly correlation: number },
+): ConcordError | null {
+  const asked = askedOf(message);
+  const refused = refusalOf(groups, login, message, asked);
+  const { kind, correlation } = message;
+  if (refused === null && kind !== 'command' && kind !== 'keepalive') client.track(correlation, { kind, asked });
+  return refused;
 }
 
 /** Bytes that a large request holds on to until it is answered; 0 for a light one. */
@@ -102,7 +121,7 @@ function carryOut(serving: Serving, client: ClientConnection, message: Message):
 
 function dispatch(serving: Serving, client: ClientConnection, message: Message): void {
   const { groups, reads, commands, admin, status } = serving;
-  const refused = client.login && 'correlation' in message ? refusalOf(groups, client.login, message) : null;
+  const refused = client.login && 'correlation' in message ? admit(groups, client, client.login, message) : null;
   if (refused !== null && 'correlation' in message) {
     const scoped =
       refused.code === 'FORBIDDEN' && scopeListing(message, groups.users.find(client.user ?? '')?.rights ?? []);

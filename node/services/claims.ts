@@ -20,3 +20,11 @@ export interface HoldClaim extends Claim {
   /** Takes the hold from its session. Other holds may have ended since it was listed. */
   end(at: Position, effects: Effects): void;
 }
+
+/** A service with operations that are declared `lasting`. */
+export interface ClaimSource {
+  /** The commands of these sessions that wait here. The order must depend only on the rows and on `sessions`. */
+  waitClaims?(sessions: ReadonlySet<number>): Iterable<WaitClaim>;
+  /** What these sessions hold here. The order must depend only on the rows and on `sessions`. */
+  holdClaims?(sessions: ReadonlySet<number>): Iterable<HoldClaim>;
+}

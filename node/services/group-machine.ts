@@ -3,7 +3,7 @@ import type { Envelope } from '../../protocol/envelope.js';
 import { FENCE_RULE, type Fence, readFence } from '../../protocol/fence.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { LANES } from '../../protocol/services/lanes.js';
-import type { HoldClaim, WaitClaim } from './claims.js';
+import type { ClaimSource, HoldClaim, WaitClaim } from './claims.js';
 import type { Cut } from './cut.js';
 import { Dates } from './dates.js';
 import { StateDigest } from './digest.js';
@@ -84,7 +84,7 @@ export class GroupMachine {
   readonly fences: Fences;
   private readonly fencedWaits: FencedWaits;
   private readonly tables: Tables;
-  private readonly services: readonly Service[];
+  private readonly services: readonly (Service & ClaimSource)[];
   private readonly operations: Operations;
   private readonly lender: Lender | undefined;
   /** The table of sessions, in the group that keeps it. */
@@ -114,7 +114,7 @@ export class GroupMachine {
   constructor(
     group: string,
     tables: Tables,
-    services: readonly Service[],
+    services: readonly (Service & ClaimSource)[],
     directory: Sessions | undefined,
     limits?: LaneLimits,
     fences = new Fences(tables),

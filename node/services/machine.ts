@@ -5,7 +5,6 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { MetricType } from '../../protocol/metric.js';
 import type { METRICS, MetricName } from '../../protocol/metrics.js';
 import type { Operation, ServiceDeclaration } from '../../protocol/services/service.js';
-import type { HoldClaim, WaitClaim } from './claims.js';
 import type { Housekeeping } from './entry.js';
 
 /** The place of an entry in the log. */
@@ -206,10 +205,6 @@ export interface Service<D extends ServiceDeclaration = ServiceDeclaration> exte
    * after all of these have left: none of these may be served because another one left.
    */
   abandon?(commands: readonly CommandId[], at: Position, effects: Effects): void;
-  /** The commands of these sessions that wait here. The order must depend only on the rows and on `sessions`. */
-  waitClaims?(sessions: ReadonlySet<number>): Iterable<WaitClaim>;
-  /** What these sessions hold here. The order must depend only on the rows and on `sessions`. */
-  holdClaims?(sessions: ReadonlySet<number>): Iterable<HoldClaim>;
   /** Sessions have ended: removes what they held, and what waited for them. */
   sessionsEnded?(sessions: readonly number[], at: Position, effects: Effects): void;
   /** Sessions whose end this service has to learn although they may have no lane here, ascending. */

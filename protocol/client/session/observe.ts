@@ -88,6 +88,11 @@ export class Observers implements Service {
       return;
     }
     const known = this.#known(link);
+    if ('revoked' in state) {
+      known.state = undefined;
+      this.#refused(link, String(state.revoked));
+      return;
+    }
     const before = whole ? undefined : known.state;
     const groups = Object.entries({ ...before?.groups, ...state.groups }).filter(([, group]) => group !== null);
     known.state = { ...before, ...state, groups: Object.fromEntries(groups) };

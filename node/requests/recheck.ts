@@ -1,0 +1,58 @@
+/**
+ * Applies a change of users to the open connections of this node: their logins, status subscriptions, and requests that
+ * wait here. Commands that wait in a Raft group are ended through its log (leader/revoker.ts).
+ */
+import type { Connection } from '../../protocol/connection.js';
+import type { Scheduler } from '../../protocol/env.js';
+import { ConcordError } from '../../protocol/errors.js';
+import type { Message } from '../../protocol/messages.js';
+import type { Login } from '../network/client.js';
+import type { ClientConnection } from '../network/clients.js';
+import { type AccessState, whyForbidden, whyLoggedOut } from './access.js';
+import { askedOf } from './needs.js';
+
+/**
+ * A connection whose secret was forgotten is closed after this time, ms. It gets no new request executed, but those in
+ * flight can finish: the client probably has the user's newer secret, and reconnects with it.
+ */
+const DRAIN_MS = 300;
+
+const SUBSCRIPTION = askedOf({ kind: 'subscribe', correlation: 0, interval_ms: 1 });
+
+export interface RecheckHost {
+  readonly scheduler: Scheduler;
+  readonly status: { revoke(connection: Connection, reason: string): void };
+  clients(): Iterable<ClientConnection>;
+  /** Null while the state of `c` is being replaced. */
+  state(): AccessState | null;
+}
+
+/** Checks the connections of these users again. Null: those of all users. */
+export function recheck(host: RecheckHost, users: ReadonlySet<string> | null): void {
+  const state = host.state();
+  if (state === null) return;
+  for (const client of [...host.clients()])
+    if (client.login !== null && (users?.has(client.login.user) ?? true)) recheckOne(host, state, client, client.login);
+}
+
+function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnection, login: Login): void {
+  const { connection } = client;
+  const loggedOut = whyLoggedOut(state, login);
+  const unsubscribed = loggedOut ?? whyForbidden(state, login.user, SUBSCRIPTION);
+  if (unsubscribed !== null) host.status.revoke(connection, unsubscribed.message);
+  if (loggedOut?.code === 'LOGIN_FAILED') {
+    connection.refuse(loggedOut.code, loggedOut.message);
+    return;
+  }
+  if (loggedOut !== null) host.scheduler.after(DRAIN_MS, () => connection.end());
+  client.cancel(({ asked, kind }) => {
+    const error = whyForbidden(state, login.user, asked);
+    if (error?.code !== 'FORBIDDEN') return null;
+    return new ConcordError(error.code, error.message, { details: error.details, definite: !canTakeEffect(kind) });
+  });
+}
+
+/** An append only prepares a version. The client commits it with `file.put`, which is checked by itself. */
+function canTakeEffect(kind: Message['kind']): boolean {
+  return kind === 'cache_write' || kind === 'admin';
+}
