@@ -1,15 +1,24 @@
 /** Lists the sessions of a cluster, with as many questions as that takes. */
+import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import { SESSIONS } from '../../protocol/services/sessions.js';
 import { type Answer, answerOf, type Call } from './call.js';
 
-/** The names of clients by their sessions. They are shown beside answers of other groups, so the node that the command names is not asked. */
+/**
+ * The names of clients by their sessions; empty for a user who may not list sessions. They are shown beside responses of
+ * other groups, so the node that the command names is not asked.
+ */
 export async function clientsBySession(call: Call): Promise<ReadonlyMap<number, string>> {
-  const { result } = await listSessions(call, undefined);
-  return new Map(result.map(({ id, client }) => [Number(id), String(client)]));
+  try {
+    const { result } = await listSessions(call, undefined);
+    return new Map(result.map(({ id, client }) => [Number(id), String(client)]));
+  } catch (error) {
+    if (error instanceof ConcordError && error.code === 'FORBIDDEN') return new Map();
+    throw error;
+  }
 }
 
-const COLUMNS = ['id', 'client', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;
+const COLUMNS = ['id', 'client', 'user', 'address', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;
 
 /** A session, by columns. null: the cluster does not say. */
 export type SessionRow = Readonly<Record<(typeof COLUMNS)[number], unknown>>;

@@ -4,6 +4,7 @@
  */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import type { Delivery } from '../../protocol/delivery.js';
+import { ConcordError } from '../../protocol/errors.js';
 import type { Fence } from '../../protocol/fence.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import type { Argument, Flag, Kind, MessageToPut } from '../grammar/word.js';
@@ -39,8 +40,17 @@ export async function storedName(
   const composed = name.normalize('NFC');
   const spellings = new Set([composed, name, name.normalize('NFD')]);
   if (spellings.size === 1) return name;
-  for (const spelling of spellings) if (await FINDS[kind](spelling, cluster, options)) return spelling;
-  return composed;
+  // A permission usually covers only one spelling.
+  let permitted: string | undefined;
+  for (const spelling of spellings) {
+    try {
+      if (await FINDS[kind](spelling, cluster, options)) return spelling;
+      permitted ??= spelling;
+    } catch (error) {
+      if (!(error instanceof ConcordError) || error.code !== 'FORBIDDEN') throw error;
+    }
+  }
+  return permitted ?? composed;
 }
 
 /** The command with the names that there are. @throws ConcordError */

@@ -87,7 +87,7 @@ export interface Asked {
 /** A question to the node that the options name. @throws ConcordError */
 export type Question = (cluster: Cluster, options: CallOptions) => Promise<unknown>;
 
-/** Asks all members the same, sorted by id. @throws ConcordError UNREACHABLE when nobody answers and no keeper knows why; CANCELLED */
+/** Asks all members the same, sorted by id. @throws ConcordError UNREACHABLE when nobody answers and no keeper knows why; FORBIDDEN; CANCELLED */
 export async function askMembers(call: Call, question: Question): Promise<Asked[]> {
   const [cluster, keeper] = await Promise.all([call.cluster(), call.keeper()]);
   const local = new Map((keeper?.nodes ?? []).map((one) => [one.id, one]));
@@ -102,6 +102,9 @@ export async function askMembers(call: Call, question: Question): Promise<Asked[
       return answerFrom(cluster, question, { ...call.asking(id), timeout_ms: patience_ms });
     }),
   );
+  // Nodes that reject the user must not be reported as down.
+  const forbidden = answers.find((answer) => answer instanceof ConcordError && answer.code === 'FORBIDDEN');
+  if (forbidden !== undefined && answers.every((answer) => answer instanceof ConcordError)) throw forbidden;
   if (answers.every((answer) => answer instanceof ConcordError && !SPOKEN.has(answer.code)) && local.size === 0)
     throw new ConcordError('UNREACHABLE');
   return ids.map((id, i) => ({ id, address: addresses.get(id) ?? '', local: local.get(id), answer: answers[i] }));
