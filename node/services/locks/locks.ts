@@ -1,6 +1,7 @@
 /** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
 
 import { LOCKS } from '../../../protocol/services/locks.js';
+import type { HoldClaim, WaitClaim } from '../claims.js';
 import type {
   Command,
   CommandId,
@@ -15,6 +16,7 @@ import type {
 import { Scope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import { Asking } from './asking.js';
+import { lockHolds, lockWaits } from './claims.js';
 import { LockCounts } from './counts.js';
 import { Ending } from './ending.js';
 import { Granting, type Moment } from './granting.js';
@@ -117,6 +119,14 @@ export class Locks implements Service<typeof LOCKS> {
     }
     this.granting.serve({ at, effects });
     this.state.write();
+  }
+
+  waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    return lockWaits(sessions, this.state);
+  }
+
+  holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    return lockHolds(sessions, this.state, this.ending);
   }
 
   sessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {

@@ -7,6 +7,7 @@ import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { ACKED, DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
+import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Housekeeping } from '../entry.js';
 import { compareStrings } from '../keys.js';
 import { FORGOTTEN } from '../lanes.js';
@@ -49,6 +50,7 @@ import {
   writeMessage,
 } from '../values.js';
 import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
+import { queueHolds, queueWaits } from './claims.js';
 import { QueueCounts } from './counts.js';
 import { isBasicEvent } from './events.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
@@ -237,6 +239,17 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       this.loans.delete(session, lane);
       this.stock.events.abandon(session, lane);
     }
+  }
+
+  waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    return queueWaits(sessions, this.waiters, this.stock);
+  }
+
+  holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    return queueHolds(sessions, this.messages, this.stock, (queue, at, effects) => {
+      this.serve(queue, at, effects);
+      this.ease(at, effects);
+    });
   }
 
   /** All sessions leave their lines first, so that none of them gets what another one leaves behind. */
