@@ -37,14 +37,17 @@ import { ForgottenError, type PeerMessage } from './raft/types.js';
 import type { Replica } from './replicas/replica.js';
 import { stoppedError } from './replicas/stop.js';
 import { Admin } from './requests/admin.js';
+import { Audit } from './requests/audit.js';
 import { BackupWord } from './requests/backup.js';
 import { certificateWord } from './requests/certificate.js';
 import { Commands } from './requests/commands.js';
 import { Invited } from './requests/invited.js';
 import { logIn } from './requests/login.js';
 import { Reads } from './requests/reads.js';
+import { recheck } from './requests/recheck.js';
 import { Redirects } from './requests/redirects.js';
-import { type Serving, serve } from './requests/requests.js';
+import { accessStateOf, type Serving, serve } from './requests/requests.js';
+import { SessionAddresses } from './requests/session-addresses.js';
 import { RULES_V4 } from './services/rules.js';
 import { OlderCopyError, ReleasedError, StorageError } from './storage/errors.js';
 import type { Log, LogPlace } from './storage/log.js';
@@ -143,6 +146,7 @@ export class Node {
         heads,
         repairing: options.identity.repairing,
         memory_budget: options.budgets.memory_budget,
+        hasLogins: world.certificate !== undefined,
         limits: { ...limitsFor(files), ...options.limits },
       },
       {
@@ -155,6 +159,7 @@ export class Node {
         forgotten: (version) => this.files.forgotten(version),
         row: (group, key) => store.get(this.#keeper.checkpoints.of(group)?.space ?? 0, key),
         rowsBehind: (group, key) => rowsBehind(store, this.#keeper.checkpoints.of(group)?.space ?? 0, key),
+        usersChanged: (users) => this.#recheck(users),
         scheduleProblem: (facts) => handlers.event('schedule problem', facts),
         integrity: {
           failed,
@@ -196,6 +201,8 @@ export class Node {
       () => this.#wakeIfBusy(),
       () => this.#network.members.identity.bootstrapped,
     );
+    const audit = new Audit(world.scheduler, handlers.event);
+    const addresses = new SessionAddresses(this.groups);
     this.#commands = new Commands(
       {
         now,
@@ -204,6 +211,8 @@ export class Node {
         lacksSpace: ({ raft }) => this.#fullDisk.refuses(raft, now()),
         elsewhere: (command) => this.groups.elsewhere(command),
         verify: (command, done) => this.files.verify(command, done),
+        watch: (client, command) =>
+          audit.watchCommand(command.session === 0 ? addresses.watchOpen(client) : client, command),
       },
       this.groups,
       this.groups.coordination,
@@ -226,7 +235,7 @@ export class Node {
       compare: (one, deadline, done) => this.integrity.comparisons.request(one, deadline, done),
       skip: (one, index, force, done) => this.integrity.skip(one, index, force, done),
       status: () => this.state(),
-      sessions: (after) => sessionRows(this.groups, options.id, after),
+      sessions: (after) => sessionRows(this.groups, options.id, after, addresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
       ring: (name) => ringAnswer(this.groups.map, name),
       cache: (word, argument, deadline_ms, done) => this.cache.order(word, argument, deadline_ms, done),
@@ -289,6 +298,8 @@ export class Node {
       commands: this.#commands,
       reads,
       admin: this.#admin,
+      audit,
+      addresses,
       status: this.#status,
       cache: this.cache,
       files: this.files,
@@ -311,6 +322,7 @@ export class Node {
         this.#status.touch();
         wake();
       },
+      audit,
       clientUp: (client) => client.push(this.#redirects.leaders()),
       clientDown: (client) => this.#clientDown(client),
       clientMessage: (client, message) => this.#fromClient(client, message),
@@ -516,6 +528,19 @@ export class Node {
     return new ConcordError('NO_LEADER', `${this.#options.id} has just been started, and is catching up`);
   }
 
+  #recheck(users: ReadonlySet<string> | null): void {
+    const { groups } = this;
+    recheck(
+      {
+        scheduler: this.#world.scheduler,
+        status: this.#status,
+        clients: () => this.#network.clients.all(),
+        state: () => (groups.coordination.suspended ? null : accessStateOf(groups)),
+      },
+      users,
+    );
+  }
+
   #clientDown(client: ClientConnection): void {
     this.#status.unsubscribe(client.connection);
     this.#status.touch();
@@ -685,6 +710,7 @@ export class Node {
   }
 
   #shut(done: () => void): void {
+    this.#serving.audit.close();
     this.integrity.comparisons.close();
     this.files.close(() => this.#network.close(() => this.#log.close(() => this.#keeper.close(done))));
   }

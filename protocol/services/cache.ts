@@ -7,7 +7,8 @@ import { between, either, flag, list, named, oneOf, orNull, text, tuple, u32, u5
 import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
-import { READ_ALL, reads, writes } from '../rights.js';
+import { NOTHING, OPERATE, READ_ALL, reads, writes } from '../rights.js';
+import { scoped } from './scoped.js';
 import { command, limit, type Naming, read } from './service.js';
 import { flagText, valueText } from './text.js';
 
@@ -59,6 +60,12 @@ export const OWNED = { free: 0, shared: 1, owned: 2, orphan: 3 } as const;
 /** How the sessions of caches are called: one of a node, one of a program. What they hold in memory outlives no end that they do not expect. */
 export const CACHE_CLIENT = { node: 'cache:', near: 'near:' } as const;
 
+/**
+ * TTL of the session of a cache, ms. When a cache has died, others wait for its lines until this time is over. If its
+ * node led `c`, the next leader begins to count after its election, and both take less than 5 s.
+ */
+export const CACHE_TTL_MS = 2500;
+
 /** True for the name of a client that is a cache. */
 export function isCacheClient(name: string): boolean {
   return Object.values(CACHE_CLIENT).some((prefix) => name.startsWith(prefix));
@@ -104,6 +111,27 @@ const record = named('record', RECORD);
 /** When a write is done: always, if the version is so (0: no such key), or if the value is. */
 const CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('value'), value)));
 
+const LIST_LINES = read(87, {
+  since: 2,
+  needs: READ_ALL,
+  argument: tuple(key, key, rows),
+  takes: 'list takes a glob, a key and a limit',
+  result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
+  meaning:
+    '`[glob, key after which to begin, limit]` -> `[[key, version, how it is held, owner, sharers, requests that wait]...]` by key: those of one shard.',
+  text: ([glob]) => `lines ${glob}`,
+});
+
+const LIST_KEYS = read(89, {
+  since: 3,
+  needs: READ_ALL,
+  argument: tuple(key, key, rows),
+  result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
+  meaning:
+    '`[prefix, key after which to begin, limit]` -> `[[key, whether it has a value]...]` by key: those of one shard. Nil: a cache has the line alone, and only that one knows. There may be more behind any answer but an empty one.',
+  text: ([prefix]) => `keys ${prefix}`,
+});
+
 export const CACHE = {
   home: 'shard',
   limits,
@@ -145,10 +173,11 @@ export const CACHE = {
     ),
   },
   operations: {
-    // Who reads has to have the line, and who deletes too. What is written into it is refused where that is asked for.
+    // An exclusive line blocks all other readers, so every mode that can grant one needs write permission.
     'line.take': command(80, {
+      lasting: ['wait', 'hold'],
       since: 2,
-      needs: ([mode], name) => [mode === TAKE.X ? writes('key', name) : reads('key', name)],
+      needs: ([mode], name) => [mode === TAKE.S ? reads('key', name) : writes('key', name)],
       about: KEY,
       argument: tuple(named('u32', identifier('mode', between(TAKE.S, TAKE.X))), session),
       takes: 'the argument is none of this command',
@@ -159,7 +188,9 @@ export const CACHE = {
     }),
     'line.give': command(81, {
       since: 2,
-      needs: (lines) => lines.map(([key, , , , record]) => (record === null ? reads('key', key) : writes('key', key))),
+      // Returning a line affects and reveals only a hold of the caller's session.
+      needs: (lines) =>
+        lines.flatMap(([key, , keep, , record]) => (record === null && keep !== HELD.E ? NOTHING : writes('key', key))),
       argument: list(
         tuple(key, identifier('grant', u53), ranged('state', u32, HELD.I, HELD.E), session, orNull(record)),
         lines_per_command_max.value,
@@ -193,7 +224,17 @@ export const CACHE = {
         "`[owner, [[key, record]...]]` -> how many were newer than their rows. The sender is the backup of a cache that it does not hear, and writes down what it has, should it be lost too. That owner's lines stay as they are; from now on a record of it counts only if it is newer.",
       text: ([owner, lines]) => `save ${lines.length} lines of ${owner}`,
     }),
+    'line.reclaim': command(154, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(session, flag),
+      result: u53,
+      meaning:
+        '`[session, as backup]` -> number of lines: takes up to 1,000 lines from a session, recalled lines first. With `as backup`, frees the lines of ended owners that name the session as their backup. The leader of a shard sends it for a holder that exceeds the recall time limit.',
+      text: ([of, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${of}`,
+    }),
     'line.write': command(83, {
+      lasting: ['wait'],
       since: 2,
       needs: { ofName: (name) => writes('key', name) },
       grows: writesValue,
@@ -212,6 +253,7 @@ export const CACHE = {
       },
     }),
     'line.update': command(147, {
+      lasting: ['wait'],
       since: 4,
       needs: { ofName: (name) => writes('key', name) },
       grows: true,
@@ -223,6 +265,7 @@ export const CACHE = {
       text: ([written, version], name) => `update ${name} ${valueText(written)} --if-version ${version}`,
     }),
     'line.read': command(84, {
+      lasting: ['wait'],
       since: 2,
       about: KEY,
       needs: { ofName: (name) => reads('key', name) },
@@ -257,25 +300,10 @@ export const CACHE = {
         '`[]` -> nil, or `[version, how it is held, owner, backup, [sharers], requests that wait, bytes, time left]`. Held: 0 free, 1 shared, 2 owned, 3 owned by a session that has ended.',
       text: (_, name) => `line ${name}`,
     }),
-    'line.list': read(87, {
-      since: 2,
-      needs: READ_ALL,
-      argument: tuple(key, key, rows),
-      takes: 'list takes a glob, a key and a limit',
-      result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
-      meaning:
-        '`[glob, key after which to begin, limit]` -> `[[key, version, how it is held, owner, sharers, requests that wait]...]` by key: those of one shard.',
-      text: ([glob]) => `lines ${glob}`,
-    }),
-    'line.keys': read(89, {
-      since: 3,
-      needs: READ_ALL,
-      argument: tuple(key, key, rows),
-      result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
-      meaning:
-        '`[prefix, key after which to begin, limit]` -> `[[key, whether it has a value]...]` by key: those of one shard. Nil: a cache has the line alone, and only that one knows. There may be more behind any answer but an empty one.',
-      text: ([prefix]) => `keys ${prefix}`,
-    }),
+    'line.list': LIST_LINES,
+    'line.list_scoped': scoped(158, 'key', 'line.list', LIST_LINES),
+    'line.keys': LIST_KEYS,
+    'line.keys_scoped': scoped(159, 'key', 'line.keys', LIST_KEYS),
   },
 } as const;
 

@@ -7,6 +7,7 @@ import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../fie
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
 import { NOTHING, OPERATE, READ_ALL, reads, writes } from '../rights.js';
+import { scoped } from './scoped.js';
 import { command, limit, read } from './service.js';
 import { flagText, ownerText } from './text.js';
 
@@ -74,6 +75,34 @@ const granted = tuple(lock, mode, token);
 const holder = tuple(session, client, owner, mode, count('times'), ms('held'), ms('hold_left'), named('note', note));
 const waiter = tuple(session, client, owner, mode, ms('waited'), ms('left'), named('holds it in a weaker mode', flag));
 
+const LIST = read(38, {
+  since: 1,
+  needs: READ_ALL,
+  argument: either(tuple(name, ofSession, rows), tuple(name, ofSession, rows, name)),
+  takes: 'list takes a glob, a session and a limit',
+  result: list(
+    tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
+    rows_max,
+  ),
+  meaning:
+    '`[glob, session, limit]`: locks that are held or waited for, by name, those of one session or with 0 all. With the last name of an answer as a fourth element those that follow.',
+  text: ([glob, of]) => (of === 0 ? `locks ${glob}` : `locks ${glob} of ${of}`),
+});
+
+const WAITS = read(39, {
+  since: 1,
+  needs: READ_ALL,
+  argument: either(tuple(rows), tuple(rows, skip)),
+  takes: 'waits takes a limit',
+  result: list(
+    tuple(session, owner, named('mode asked', u32), session, owner, lock, named('mode held', u32)),
+    rows_max,
+  ),
+  meaning:
+    '`[limit]`, `[limit, skip]`: who waits for whom, without the first `skip`; the mode held is 0 for one who only stands before it in line.',
+  text: () => 'waits',
+});
+
 export const LOCKS = {
   home: 'c',
   limits,
@@ -108,6 +137,7 @@ export const LOCKS = {
   },
   operations: {
     'lock.acquire': command(32, {
+      lasting: ['wait', 'hold'],
       since: 1,
       needs: ([, locks]) => locks.map(([one]) => writes('lock', one)),
       grows: true,
@@ -135,7 +165,8 @@ export const LOCKS = {
     }),
     'lock.release': command(33, {
       since: 1,
-      needs: ([, one]) => [writes('lock', one)],
+      // Affects and reveals only a hold of the caller's session.
+      needs: NOTHING,
       argument: tuple(byOwner, name, shownToken, quantity('times', u32)),
       takes: 'release takes an owner, a lock, a token and how many times',
       result: tuple(mode, count('times still held'), token),
@@ -145,8 +176,10 @@ export const LOCKS = {
         `release ${one}${its === 0 ? '' : ` --token ${its}`}${times === 0 ? '' : ` x${times}`}${ownerText(by)}`,
     }),
     'lock.convert': command(34, {
+      lasting: ['wait', 'hold'],
       since: 1,
-      needs: ([, one]) => [writes('lock', one)],
+      // Converting to shared mode can only weaken a hold of the caller's session.
+      needs: ([, one, to]) => (to === LOCK_MODES.s ? NOTHING : [writes('lock', one)]),
       argument: tuple(byOwner, name, wantedMode, wait_ms, birth),
       takes: 'convert takes an owner, a lock, a mode, a wait and a birth',
       result: granted,
@@ -165,6 +198,7 @@ export const LOCKS = {
       text: ([one, after_ms]) => `revoke ${one}${flagText('after', after_ms)}`,
     }),
     'lock.news': command(36, {
+      lasting: ['wait'],
       since: 1,
       needs: NOTHING,
       argument: tuple(identifier('seq', u53), wait_ms),
@@ -197,32 +231,10 @@ export const LOCKS = {
         '`[lock]`: who holds it, and who is in the queue; at most 500 of both. `[lock, holders, queue]`: without the first so many of each.',
       text: ([one]) => `lock ${one}`,
     }),
-    'lock.list': read(38, {
-      since: 1,
-      needs: READ_ALL,
-      argument: either(tuple(name, ofSession, rows), tuple(name, ofSession, rows, name)),
-      takes: 'list takes a glob, a session and a limit',
-      result: list(
-        tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
-        rows_max,
-      ),
-      meaning:
-        '`[glob, session, limit]`: locks that are held or waited for, by name, those of one session or with 0 all. With the last name of an answer as a fourth element those that follow.',
-      text: ([glob, of]) => (of === 0 ? `locks ${glob}` : `locks ${glob} of ${of}`),
-    }),
-    'lock.waits': read(39, {
-      since: 1,
-      needs: READ_ALL,
-      argument: either(tuple(rows), tuple(rows, skip)),
-      takes: 'waits takes a limit',
-      result: list(
-        tuple(session, owner, named('mode asked', u32), session, owner, lock, named('mode held', u32)),
-        rows_max,
-      ),
-      meaning:
-        '`[limit]`, `[limit, skip]`: who waits for whom, without the first `skip`; the mode held is 0 for one who only stands before it in line.',
-      text: () => 'waits',
-    }),
+    'lock.list': LIST,
+    'lock.list_scoped': scoped(162, 'lock', 'lock.list', LIST),
+    'lock.waits': WAITS,
+    'lock.waits_scoped': scoped(163, 'lock', 'lock.waits', WAITS),
     'lock.fence': read(40, {
       since: 1,
       needs: ([one]) => [reads('lock', one)],

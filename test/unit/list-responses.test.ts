@@ -29,8 +29,10 @@ const LIMITED_BY_HANDLER: readonly OperationName[] = [
   'member.page',
   'line.watch',
   'file.list',
+  'file.list_scoped',
   'user.list',
   'user.page',
+  'user.authorities',
 ];
 
 /** Upper bounds for the encoding of a field's largest value. */

@@ -1,5 +1,7 @@
 /** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
+
 import { LOCKS } from '../../../protocol/services/locks.js';
+import type { HoldClaim, WaitClaim } from '../claims.js';
 import type {
   Command,
   CommandId,
@@ -11,8 +13,10 @@ import type {
   Readers,
   Service,
 } from '../machine.js';
+import { Scope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import { Asking } from './asking.js';
+import { lockHolds, lockWaits } from './claims.js';
 import { LockCounts } from './counts.js';
 import { Ending } from './ending.js';
 import { Granting, type Moment } from './granting.js';
@@ -21,6 +25,7 @@ import { Listing, type LockView } from './listing.js';
 import type { Mode } from './modes.js';
 import { News } from './news.js';
 import { type ClientOf, Refusals } from './refusals.js';
+import { holdOf } from './rows.js';
 import { LockState } from './state.js';
 import { readAcquire, readRelease } from './wire.js';
 
@@ -45,6 +50,8 @@ export class Locks implements Service<typeof LOCKS> {
     'lock.find': (argument, _asked, { time }) => this.listing.find(argument, time),
     'lock.list': (argument) => this.listing.list(argument),
     'lock.waits': (argument) => this.listing.waits(argument),
+    'lock.list_scoped': ([patterns, argument]) => this.listing.list(argument, new Scope(patterns)),
+    'lock.waits_scoped': ([patterns, argument]) => this.listing.waits(argument, new Scope(patterns)),
     'lock.fence': (argument) => this.listing.fence(argument),
   };
 
@@ -79,6 +86,12 @@ export class Locks implements Service<typeof LOCKS> {
     return holds;
   }
 
+  /** The mode in which an owner of `session` holds the lock; undefined if the owner does not hold it. */
+  modeOf(session: number, owner: number, name: string): Mode | undefined {
+    const lock = this.state.locks.get(name);
+    return lock && holdOf(lock, this.state.owner(session, owner, 0))?.mode;
+  }
+
   /** Locks with a queue, and the locks that were granted last. */
   recentLocks(): LockView[] {
     return this.listing.recent();
@@ -106,6 +119,14 @@ export class Locks implements Service<typeof LOCKS> {
     }
     this.granting.serve({ at, effects });
     this.state.write();
+  }
+
+  waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    return lockWaits(sessions, this.state);
+  }
+
+  holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    return lockHolds(sessions, this.state, this.ending);
   }
 
   sessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {

@@ -2,10 +2,12 @@
  * The service of a shard that keeps its queues. It gives messages to commands that ask for some, or lets them wait in line for the next. A queue consists of its
  * messages, its line and its settings; nothing is kept of a queue that has none of these.
  */
+
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
+import { ACKED, DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
+import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Housekeeping } from '../entry.js';
 import { compareStrings } from '../keys.js';
 import { FORGOTTEN } from '../lanes.js';
@@ -34,6 +36,7 @@ import { failuresOf } from '../messages/states.js';
 import { malformed } from '../operations.js';
 import { RecentNames } from '../recent-names.js';
 import { RULES_V4 } from '../rules.js';
+import { Scope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import {
   type Delivery,
@@ -47,6 +50,7 @@ import {
   writeMessage,
 } from '../values.js';
 import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
+import { queueHolds, queueWaits } from './claims.js';
 import { QueueCounts } from './counts.js';
 import { isBasicEvent } from './events.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
@@ -153,6 +157,8 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     }),
     'queue.list': (argument, _asked, now) =>
       result(encode(list(this.stock, this.waiters, this.schedules, argument, now))),
+    'queue.list_scoped': ([patterns, argument], _asked, now) =>
+      result(encode(list(this.stock, this.waiters, this.schedules, argument, now, new Scope(patterns)))),
     'queue.find': about((_, queue, now) => {
       const { events, rates } = this.stock;
       const row = rowOf(this.stock, this.waiters, queue, now);
@@ -221,12 +227,29 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       .filter(({ ready, delayed, taken, dead, sessions }) => ready + delayed + taken + dead + sessions.length > 0);
   }
 
+  /** True if that delivery of a message is in flight, and was made to `session`. */
+  isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
+    const { how, spot } = this.stock.judge(queue, id, delivery);
+    return how === ACKED.done && spot?.chunk.fateOf(spot.slot).holder === session;
+  }
+
   abandon(commands: readonly CommandId[]): void {
     for (const { session, lane } of commands) {
       this.waiters.abandon(session, lane);
       this.loans.delete(session, lane);
       this.stock.events.abandon(session, lane);
     }
+  }
+
+  waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    return queueWaits(sessions, this.waiters, this.stock);
+  }
+
+  holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    return queueHolds(sessions, this.messages, this.stock, (queue, at, effects) => {
+      this.serve(queue, at, effects);
+      this.ease(at, effects);
+    });
   }
 
   /** All sessions leave their lines first, so that none of them gets what another one leaves behind. */
