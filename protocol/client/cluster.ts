@@ -52,6 +52,11 @@ export class Client implements Cluster {
     return this.#connection.session.info;
   }
 
+  /** For `with-lock`; not part of `Cluster`. See `Session.sureFor_ms`. */
+  get sessionSureFor_ms(): number {
+    return this.#connection.session.sureFor_ms;
+  }
+
   get members(): readonly Member[] {
     return this.#connection.links.members;
   }

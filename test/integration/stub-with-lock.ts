@@ -9,6 +9,7 @@ const lock = { name: 'k', token: 1, fence: 'k:1', signal: new AbortController().
 const around = {
   environment: process.env,
   killAfter_ms: 5000,
+  safeFor_ms: () => Number(process.env['SAFE_FOR_MS'] ?? Number.POSITIVE_INFINITY),
   outlivesTerminal: outlivesTerminal(),
   onSignal: onOwnSignals,
 };

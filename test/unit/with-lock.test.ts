@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { runGuarded, type Surroundings } from '../../tui/with-lock/guarded.js';
-import { startedBy } from '../../tui/with-lock/started.js';
+import { parsePs, startedBy } from '../../tui/with-lock/started.js';
 import { GrantedLock, GrantedLocks } from './granted-locks.js';
 
 /** Goes on for much longer than a test takes, but not for ever. */
@@ -137,11 +137,24 @@ function processesWith(file: string): number[] {
 }
 
 describe('what a program has started', () => {
-  const row = (pid: number, parent: number, marked = false) => ({ pid, parent, marked });
+  const row = (pid: number, parent: number, marked = false) => ({ pid, parent, marked, start: '7' });
+  const pidsOf = (...given: Parameters<typeof startedBy>) => startedBy(...given).map(({ pid }) => pid);
 
   it('is what descends from it, parents first, and what carries its mark', () => {
-    const listed = [row(1, 0), row(9, 30), row(30, 20), row(20, 1), row(21, 1), row(50, 1, true)];
-    expect(startedBy(20, listed)).to.deep.equal([20, 30, 9, 50]);
-    expect(startedBy(null, listed)).to.deep.equal([50]);
+    const listed = [row(1, 0), row(9, 30, true), row(30, 20), row(20, 1), row(21, 1), row(50, 1, true), row(51, 50)];
+    expect(pidsOf([row(20, 1)], listed)).to.deep.equal([20, 50, 30, 51, 9]);
+    expect(pidsOf([], listed)).to.deep.equal([9, 50, 51]);
+  });
+
+  it('excludes a process that has reused the pid of the program', () => {
+    expect(pidsOf([{ pid: 20, start: '6' }], [row(20, 1), row(30, 20)])).to.deep.equal([]);
+  });
+
+  it('is read from the output of ps on macOS', () => {
+    const text =
+      '  20     1 Ss   Sat Dec  5 09:01:02 2026     make A=mark\n  21    20 Z+   Sat Dec  5 09:01:03 2026     (cc)\n';
+    expect(parsePs(text, 'mark')).to.deep.equal([
+      { pid: 20, parent: 1, start: 'Sat Dec  5 09:01:02 2026', marked: true },
+    ]);
   });
 });

@@ -1,5 +1,7 @@
 /** `concord with-lock` from the shell: gets the lock, runs the program, gives the lock back. */
+import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
+import { surelyLasts } from '../../protocol/clock-drift.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ShellOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
@@ -23,7 +25,7 @@ export async function runWithLock(
   options: ShellOptions & WithLockOptions,
 ): Promise<number> {
   const notes = standardError();
-  const terminal = terminalOf(options);
+  let terminal: Terminal | undefined;
   const tell = async (error: unknown): Promise<number> => {
     const reply = failed(`with-lock ${name}`, error, null);
     await notes.line(options.json ? renderJson(reply) : renderText(reply, null));
@@ -34,6 +36,7 @@ export async function runWithLock(
   try {
     if (options.readonly)
       throw new ConcordError('NOT_ALLOWED', 'with-lock changes something, and --readonly only reads');
+    terminal = terminalOf(options);
     const held = await acquired(name, terminal, options);
     return held === null ? EXIT.interrupted : await guarded(held, program, options, { notes, tell });
   } catch (error) {
@@ -41,7 +44,7 @@ export async function runWithLock(
     // The program was not started: that is sure, whatever became of the lock.
     return code === EXIT.unknown ? EXIT.failed : code;
   } finally {
-    await terminal.leave().catch(tell);
+    await terminal?.leave().catch(tell);
     stopIgnoring();
   }
 }
@@ -88,15 +91,21 @@ interface Telling {
 async function guarded(
   { lock, cluster }: Held,
   program: readonly string[],
-  { killAfter, timeout }: ShellOptions & WithLockOptions,
+  { killAfter, timeout, hold, delay }: ShellOptions & WithLockOptions,
   { notes, tell }: Telling,
 ): Promise<number> {
   const stopNews = cluster.onLockNews((news) => {
     if (news.lock === lock.name && news.kind === 'asked') void notes.line(newsText(news));
   });
+  const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + surelyLasts(hold);
+  const safeFor_ms = () => {
+    const session_ms = cluster instanceof Client ? cluster.sessionSureFor_ms : 0;
+    return Math.min(session_ms + surelyLasts(delay), holdEnd_ms - performance.now());
+  };
   const { code, failure } = await runGuarded(lock, program, {
     environment: process.env,
     killAfter_ms: killAfter,
+    safeFor_ms,
     outlivesTerminal: outlivesTerminal(),
     onSignal: onOwnSignals,
   });

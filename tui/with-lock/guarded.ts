@@ -4,13 +4,16 @@ import { randomUUID } from 'node:crypto';
 import { constants } from 'node:os';
 import type { Lock } from '../../protocol/client/types.js';
 import { withoutHangup } from '../terminal/nohup.js';
-import { Started } from './started.js';
+import { identify, Started } from './started.js';
+import { Watchdog } from './watchdog.js';
 
 /** What the program is run with. */
 export interface Surroundings {
   readonly environment: NodeJS.ProcessEnv;
   /** Time between SIGTERM and SIGKILL when the lock is lost, ms. */
   readonly killAfter_ms: number;
+  /** Remaining time for which the lock cannot go to another holder if this process dies now, ms. Default: no limit. */
+  safeFor_ms?(): number;
   /** The program goes on when its terminal is closed. */
   readonly outlivesTerminal: boolean;
   /** Calls back with the signals that are to be passed on. Returns the way to stop. */
@@ -21,7 +24,7 @@ export interface Surroundings {
 export interface Ended {
   /** The exit code for the shell: that of the program, 128 + n if signal n ended the program, 126 or 127 if it never ran. */
   readonly code: number;
-  /** Why the program never ran; null if it did. */
+  /** Why the program never ran, or why the watchdog made it end; otherwise null. */
   readonly failure: string | null;
 }
 
@@ -33,7 +36,7 @@ const SIGNALLED = 128;
 /** The part of a lock that is used here. */
 export type Guard = Pick<Lock, 'name' | 'token' | 'fence' | 'signal'>;
 
-/** The variable that marks the processes of this program, with a value of its own: see started.ts. */
+/** The variable that marks the processes of this program, with a value of its own: see started.ts. If `with-lock` is nested, it has one value for each level. */
 const MARK = 'CONCORD_WITH_LOCK';
 
 /** Signals that ask a program to end. */
@@ -47,7 +50,8 @@ export async function runGuarded(guard: Guard, program: readonly string[], aroun
   const [file = '', ...words] = around.outlivesTerminal ? withoutHangup(program) : program;
   const { name, token, fence } = guard;
   const mark = randomUUID();
-  const own = { CONCORD_LOCK: name, CONCORD_TOKEN: String(token), CONCORD_FENCE: fence, [MARK]: mark };
+  const marks = `${around.environment[MARK] ?? ''} ${mark}`.trim();
+  const own = { CONCORD_LOCK: name, CONCORD_TOKEN: String(token), CONCORD_FENCE: fence, [MARK]: marks };
   let started: Started | undefined;
   let isAsked = false;
   // Listen before the program begins: it must never run while a signal could end or stop this process alone.
@@ -56,20 +60,36 @@ export async function runGuarded(guard: Guard, program: readonly string[], aroun
     started?.signal(signal);
   });
   const end = () => started?.end(around.killAfter_ms);
+  let watchdogFailure: string | null = null;
+  // Start it first, so that there is no moment in which the program runs without it.
+  const watchdog = new Watchdog({
+    mark,
+    killAfter_ms: around.killAfter_ms,
+    safeFor_ms: () => (guard.signal.aborted ? 0 : (around.safeFor_ms?.() ?? Number.POSITIVE_INFINITY)),
+    onFailure(message) {
+      watchdogFailure ??= message;
+      void end();
+    },
+  });
   try {
     const child = spawn(file, words, { stdio: 'inherit', env: { ...around.environment, ...own } });
     const ended = endOf(child, file);
-    if (child.pid !== undefined) started = new Started(child.pid, `${MARK}=${mark}`);
-    if (guard.signal.aborted) void end();
+    if (child.pid !== undefined) {
+      const root = identify(child.pid);
+      watchdog.watch(root);
+      started = new Started(root, mark);
+    }
+    if (guard.signal.aborted || watchdogFailure !== null) void end();
     else guard.signal.addEventListener('abort', end, { once: true });
     const { code, failure, bySignal } = await ended;
     started?.rootEnded();
-    if (bySignal || isAsked || guard.signal.aborted) await end();
-    return { code, failure };
+    if (bySignal || isAsked || guard.signal.aborted || watchdogFailure !== null) await end();
+    return { code, failure: failure ?? watchdogFailure };
   } catch (error) {
     return cannotRun(file, error as NodeJS.ErrnoException);
   } finally {
     guard.signal.removeEventListener('abort', end);
+    watchdog.dismiss();
     stopPassing();
   }
 }

@@ -13,30 +13,52 @@ import { procText } from '../proc-text.js';
 /** Time between two looks at which processes are left, ms. */
 const LOOK_MS = 50;
 
-/** A process as the system lists it. */
-export interface Listed {
+/** Identifies a process even after its pid has been reused. */
+export interface ProcessIdentity {
   readonly pid: number;
+  /** When the process started, in the system's own notation; '' if the system does not tell. */
+  readonly start: string;
+}
+
+/** A process as the system lists it. */
+export interface Listed extends ProcessIdentity {
   readonly parent: number;
   readonly marked: boolean;
 }
 
-/** The program `root` (null once it has ended) and the processes that it has started. Parents come first: a shell must not begin its next step. */
-export function startedBy(root: number | null, listed: readonly Listed[]): number[] {
-  const found = new Set(root === null ? [] : [root]);
-  for (const pid of found) for (const other of listed) if (other.parent === pid) found.add(other.pid);
-  for (const { pid, marked } of listed) if (marked) found.add(pid);
-  return [...found];
+/** The `known` processes, the marked ones, and all their descendants. Parents come first: a shell must not begin its next step. */
+export function startedBy(known: readonly ProcessIdentity[], listed: readonly Listed[]): Listed[] {
+  const starts = new Map(known.map(({ pid, start }) => [pid, start]));
+  const seeds = listed.filter(({ pid, start, marked }) => marked || starts.get(pid) === start);
+  const found = new Set(seeds);
+  const addChildren = (set: Set<Listed>) => {
+    for (const { pid } of set) for (const other of listed) if (other.parent === pid) set.add(other);
+    return set;
+  };
+  const pids = new Set([...addChildren(found)].map(({ pid }) => pid));
+  return [...addChildren(new Set([...found].filter(({ parent }) => !pids.has(parent))))];
+}
+
+/** The identity of a child of this process whose exit has not been handled yet, so that its pid is still its own. */
+export function identify(pid: number): ProcessIdentity {
+  return {
+    pid,
+    start: process.platform === 'linux' ? readStat(pid).start : runPs('-o', 'lstart=', '-p', `${pid}`).trim(),
+  };
 }
 
 /** A running program with all processes that it has started. */
 export class Started {
   readonly #mark: string;
-  #root: number | null;
+  #root: ProcessIdentity | null;
+  /** The processes of the last look. One that has cleared its environment is thus still found after its parent has ended. */
+  #known: readonly ProcessIdentity[];
   #ending: Promise<void> | null = null;
 
   /** `mark`: a text that stands in the environment of this program, and of no other. */
-  constructor(root: number, mark: string) {
+  constructor(root: ProcessIdentity | null, mark: string) {
     this.#root = root;
+    this.#known = root === null ? [] : [root];
     this.#mark = mark;
   }
 
@@ -75,12 +97,17 @@ export class Started {
   }
 
   #all(): number[] {
-    return startedBy(this.#root, process.platform === 'linux' ? listProc(this.#mark) : listPs(this.#mark));
+    const listed = process.platform === 'linux' ? listProc(this.#mark) : listPs(this.#mark);
+    const root = this.#root;
+    // Without a process list, only the program itself can be signalled.
+    if (listed.length === 0) return root !== null && send(root.pid, 0) ? [root.pid] : [];
+    this.#known = startedBy(this.#known, listed);
+    return this.#known.map(({ pid }) => pid);
   }
 }
 
 /** False when there is no such process, or it is another user's. */
-function send(pid: number, signal: NodeJS.Signals): boolean {
+function send(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(pid, signal);
   } catch {
@@ -91,26 +118,45 @@ function send(pid: number, signal: NodeJS.Signals): boolean {
 function listProc(mark: string): Listed[] {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   return pids.flatMap((pid) => {
-    const stat = procText(`${pid}/stat`);
-    // State and parent stand behind the name, which is in parentheses and may contain some.
-    const [state = 'Z', parent] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+    const { state, parent, start } = readStat(pid);
     if ('ZX'.includes(state)) return [];
-    return [{ pid: Number(pid), parent: Number(parent), marked: procText(`${pid}/environ`).includes(mark) }];
+    return [{ pid: Number(pid), parent, start, marked: procText(`${pid}/environ`).includes(mark) }];
   });
+}
+
+function readStat(pid: number | string): { readonly state: string; readonly parent: number; readonly start: string } {
+  const stat = procText(`${pid}/stat`);
+  // The fields from the third on stand behind the name, which is in parentheses and may contain some. The start time is the 22nd.
+  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  return { state: fields[0] ?? 'Z', parent: Number(fields[1]), start: fields[19] ?? '' };
 }
 
 /** For macOS and the BSDs, whose `ps` shows the environment behind the command. */
 function listPs(mark: string): Listed[] {
-  let text: string;
-  try {
-    const words = ['-A', '-E', '-ww', '-o', 'pid=,ppid=,state=,command='];
-    text = execFileSync('ps', words, { encoding: 'latin1', maxBuffer: 2 ** 28, stdio: ['ignore', 'pipe', 'ignore'] });
-  } catch {
-    return [];
-  }
+  return parsePs(runPs('-A', '-E', '-ww', '-o', 'pid=,ppid=,state=,lstart=,command='), mark);
+}
+
+/** Parses the columns pid, ppid, state, lstart and command. */
+export function parsePs(text: string, mark: string): Listed[] {
   return text.split('\n').flatMap((line) => {
-    const [, pid, parent, state] = /^\s*(\d+)\s+(\d+)\s+(\S)/.exec(line) ?? [];
+    const [, pid, parent, state, start = ''] = /^\s*(\d+)\s+(\d+)\s+(\S)\S*\s+(.*?\d:\d\d:\d\d \d{4})/.exec(line) ?? [];
     if (pid === undefined || state === 'Z') return [];
-    return [{ pid: Number(pid), parent: Number(parent), marked: line.includes(mark) }];
+    return [{ pid: Number(pid), parent: Number(parent), start, marked: line.includes(mark) }];
   });
+}
+
+/** '' if `ps` fails. */
+function runPs(...words: string[]): string {
+  try {
+    // The notation of the start time must not depend on the locale or the time zone.
+    const env = { ...process.env, LC_ALL: 'C', TZ: 'UTC' };
+    return execFileSync('ps', words, {
+      env,
+      encoding: 'latin1',
+      maxBuffer: 2 ** 28,
+      stdio: ['ignore', 'pipe', 'ignore'],
+    });
+  } catch {
+    return '';
+  }
 }

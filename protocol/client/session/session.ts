@@ -94,6 +94,11 @@ export class Session {
     return { id: this.#id, state: this.#overdue ? 'suspended' : this.#state };
   }
 
+  /** Remaining time in which the cluster cannot let the session expire, ms. Negative once that time has passed. */
+  get sureFor_ms(): number {
+    return Math.max(this.#sureUntil_ms, this.#keptUntil_ms) - this.#alarms.now();
+  }
+
   /** True while the cluster cannot have ended the session. `now_ms`: the present time, if the caller knows it. */
   sure(now_ms = this.#alarms.now()): boolean {
     if (this.#state === 'open' && now_ms >= this.#sureUntil_ms) this.#runOut(now_ms);

@@ -1,0 +1,90 @@
+/** The watchdog ends the program when `with-lock` cannot. Real processes, and a stub for the lock. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { procText } from '../../tui/proc-text.js';
+import { until } from './until.js';
+
+const STUB = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
+/** Ignores SIGTERM, and has descendants without the mark, without a parent, and in another session. Prints all pids. */
+const STUBBORN = [
+  `env -i /bin/sh -c 'trap "" TERM; exec /bin/sleep 100' & a=$!`,
+  'b=$(setsid sleep 100 >/dev/null 2>&1 & echo $!)',
+  'echo "pids $$ $a $b."',
+  'wait',
+].join('\n');
+
+(process.platform === 'linux' ? describe : describe.skip)('the watchdog of with-lock', () => {
+  let child: ChildProcess;
+  let pids: number[] = [];
+  let output = '';
+  const isRunning = (pid: number) => /\) [^ZX]/.test(procText(`${pid}/stat`));
+  const allEnded = () => until('the program has ended', () => !pids.some(isRunning));
+  const watchdogs = () =>
+    procText(`${child.pid}/task/${child.pid}/children`)
+      .split(' ')
+      .filter((pid) => procText(`${pid}/comm`) === 'lock-watchdog\n')
+      .map(Number);
+
+  /** `safeFor_ms`: for how long the stub claims that its lock cannot expire. Its --kill-after is 5 s. */
+  async function start(script: string, safeFor_ms: number): Promise<void> {
+    const env = { ...process.env, SAFE_FOR_MS: `${safeFor_ms}` };
+    child = spawn(process.execPath, [STUB, 'sh', '-c', script], { env, detached: true });
+    output = '';
+    child.stdout?.on('data', (text) => (output += text));
+    await until('the program runs', () => /pids .*\./.test(output));
+    pids = (/pids (.*)\./.exec(output)?.[1] ?? '').split(' ').map(Number);
+  }
+
+  afterEach(() => {
+    child.kill('SIGKILL');
+    for (const pid of pids.filter(isRunning)) process.kill(pid, 'SIGKILL');
+  });
+
+  it('kills the program and its descendants after SIGKILL, and leaves no stream open', async () => {
+    await start(STUBBORN, 300);
+    const closed = once(child, 'close');
+    child.kill('SIGKILL');
+    await allEnded();
+    await closed;
+  });
+
+  it('sends SIGTERM first while the lock cannot expire @long', async () => {
+    await start('trap "echo cleaned; exit" TERM; echo "pids $$."; sleep 100 & wait', 60_000);
+    const closed = once(child, 'close');
+    child.kill('SIGKILL');
+    await closed;
+    expect(output).to.contain('cleaned');
+  });
+
+  it('ends a program that kills with-lock as its first action @long', async () => {
+    await start('kill -KILL $PPID; echo "pids $$."; exec sleep 100', 300);
+    await allEnded();
+  });
+
+  it('ends descendants in another session if the process group is killed @long', async () => {
+    await start(STUBBORN, 300);
+    process.kill(-Number(child.pid), 'SIGKILL');
+    await allEnded();
+  });
+
+  it('is restarted if it is killed @long', async () => {
+    await start(STUBBORN, 60_000);
+    await until('the watchdog runs', () => watchdogs().length === 1);
+    const [first = Number.NaN] = watchdogs();
+    process.kill(first, 'SIGKILL');
+    await until('another watchdog runs', () => watchdogs().some((pid) => pid !== first));
+    expect(pids.every(isRunning)).to.equal(true);
+    child.kill('SIGKILL');
+    await allEnded();
+  });
+
+  it('ends the program if with-lock is stopped until its lock may expire @long', async () => {
+    await start(STUBBORN, 1500);
+    child.kill('SIGSTOP');
+    await allEnded();
+    child.kill('SIGCONT');
+    expect(await once(child, 'exit')).to.deep.equal([143, null]);
+  });
+});

@@ -1,0 +1,55 @@
+/** The watchdog process of `with-lock`. See watchdog.ts. */
+import { machineTime } from '../../protocol/clock.js';
+import { outliveSignals } from './signals.js';
+import { Started } from './started.js';
+import type { Report } from './watchdog.js';
+
+const TICK_MS = 100;
+/**
+ * After this many ticks without a report, `with-lock` counts as stopped. While it reports, it handles the loss of the
+ * lock itself. Ticks are counted instead of time, because a sleep of the machine silences both processes.
+ */
+const SILENT_TICKS_MAX = 7;
+/** A stopped `with-lock` may still continue, so its program gets SIGTERM only this long before SIGKILL. */
+const STOPPED_GRACE_MS = 1000;
+/** Time to find and kill the processes before the lock can expire. */
+const MARGIN_MS = 2 * TICK_MS;
+
+let report: Report | undefined;
+let partialLine = '';
+let silentTicks = 0;
+let isEnding = false;
+
+function remainingTime({ safeUntil_ms }: Report): number {
+  return safeUntil_ms === null ? Number.POSITIVE_INFINITY : safeUntil_ms - MARGIN_MS - machineTime();
+}
+
+async function endProgram(): Promise<void> {
+  if (isEnding) return;
+  isEnding = true;
+  if (report !== undefined) {
+    const grace_ms = Math.max(0, Math.min(report.killAfter_ms, remainingTime(report)));
+    await new Started(report.root, report.mark).end(grace_ms);
+  }
+  process.exit(0);
+}
+
+// `pkill -f with-lock` and `killall node` must not kill the watchdog together with `with-lock`.
+process.title = 'lock-watchdog';
+outliveSignals();
+process.stdout.on('error', () => {});
+process.stdin.setEncoding('utf8');
+process.stdin.on('data', (text: string) => {
+  const lines = (partialLine + text).split('\n');
+  partialLine = lines.pop() ?? '';
+  const last = lines.at(-1);
+  if (last !== undefined) report = JSON.parse(last) as Report;
+  silentTicks = 0;
+});
+process.stdin.on('end', endProgram).on('error', endProgram);
+setInterval(() => {
+  if (isEnding || report === undefined || ++silentTicks < SILENT_TICKS_MAX) return;
+  if (remainingTime(report) > Math.min(report.killAfter_ms, STOPPED_GRACE_MS)) return;
+  process.stdout.write('ending\n');
+  void endProgram();
+}, TICK_MS);

@@ -1,0 +1,107 @@
+/**
+ * The watchdog ends the program if `with-lock` cannot, because it was killed, has crashed or is stopped. It is a
+ * process (watchdog-main.ts) that reads reports from a pipe, which the kernel closes however `with-lock` ends.
+ */
+import { type ChildProcessByStdio, spawn } from 'node:child_process';
+import type { Readable, Writable } from 'node:stream';
+import { fileURLToPath } from 'node:url';
+import { machineTime } from '../../protocol/clock.js';
+import type { ProcessIdentity } from './started.js';
+
+const PROGRAM = fileURLToPath(new URL('./watchdog-main.js', import.meta.url));
+const REPORT_MS = 200;
+/** A watchdog that is killed is restarted, unless it has died this often in a row, each time within `SHORT_LIFE_MS`. */
+const SHORT_LIVES_MAX = 10;
+const SHORT_LIFE_MS = 1000;
+
+/** One line of JSON to the watchdog. Each report is complete, so a restarted watchdog needs no earlier one. */
+export interface Report {
+  readonly mark: string;
+  /** Null until the program has been spawned. The mark finds the program in that interval. */
+  readonly root: ProcessIdentity | null;
+  readonly killAfter_ms: number;
+  /** The lock cannot go to another holder before this `machineTime`. Null if there is no limit. */
+  readonly safeUntil_ms: number | null;
+}
+
+export interface WatchdogOptions extends Pick<Report, 'mark' | 'killAfter_ms'> {
+  /** Remaining time for which the lock cannot go to another holder, in milliseconds. */
+  safeFor_ms(): number;
+  /** The program must end: the watchdog cannot run, or has begun to end the program. */
+  onFailure(message: string): void;
+}
+
+export class Watchdog {
+  readonly #options: WatchdogOptions;
+  readonly #timer: NodeJS.Timeout;
+  #child: ChildProcessByStdio<Writable, Readable, null> | null = null;
+  #root: ProcessIdentity | null = null;
+  #shortLives = 0;
+
+  /** Does not wait for the watchdog to start: the pipe keeps the reports, and the end of the pipe, until it reads. */
+  constructor(options: WatchdogOptions) {
+    this.#options = options;
+    this.#timer = setInterval(() => this.#report(), REPORT_MS);
+    this.#start();
+  }
+
+  watch(root: ProcessIdentity): void {
+    this.#root = root;
+    this.#report();
+  }
+
+  /** To be called once the program has ended. Processes that the program has left behind continue. */
+  dismiss(): void {
+    clearInterval(this.#timer);
+    this.#child?.kill('SIGKILL');
+    this.#child = null;
+  }
+
+  #start(): void {
+    const { NODE_OPTIONS: _options, NODE_EXTRA_CA_CERTS: _ca, CONCORD_SECRET: _secret, ...env } = process.env;
+    const started_ms = performance.now();
+    try {
+      // In a session of its own it gets no signal from the terminal or to the process group. It inherits no stream, so
+      // it does not keep a pipeline open.
+      const child = spawn(process.execPath, [PROGRAM], {
+        cwd: '/',
+        env,
+        detached: true,
+        windowsHide: true,
+        stdio: ['pipe', 'pipe', 'ignore'],
+      });
+      child.on('error', (error) => this.#fail(error.message));
+      if (child.pid === undefined) return;
+      this.#child = child;
+      child.stdin.on('error', () => {});
+      child.stdout.once('data', () =>
+        this.#options.onFailure(
+          'the program was ended because with-lock was stopped until its lock was about to expire',
+        ),
+      );
+      child.once('exit', (code, signal) => {
+        if (this.#child !== child) return;
+        this.#child = null;
+        this.#shortLives = performance.now() - started_ms < SHORT_LIFE_MS ? this.#shortLives + 1 : 0;
+        if (this.#shortLives < SHORT_LIVES_MAX) this.#start();
+        else this.#fail(`it keeps exiting with ${signal ?? `code ${code}`}`);
+      });
+      this.#report();
+    } catch (error) {
+      this.#fail((error as Error).message);
+    }
+  }
+
+  #fail(cause: string): void {
+    this.#options.onFailure(`the program was ended because the watchdog of with-lock cannot run: ${cause}`);
+  }
+
+  #report(): void {
+    const { mark, killAfter_ms, safeFor_ms } = this.#options;
+    // In this order, a pause between the two clocks makes the time earlier and never later.
+    const until_ms = machineTime() + safeFor_ms();
+    const safeUntil_ms = Number.isFinite(until_ms) ? until_ms : null;
+    const report: Report = { mark, root: this.#root, killAfter_ms, safeUntil_ms };
+    this.#child?.stdin.write(`${JSON.stringify(report)}\n`);
+  }
+}
