@@ -56,8 +56,8 @@ function diagnose(text: string): string {
   return `holds no secret; expected ${FORMAT}`;
 }
 
-/** Replaces the part of a secret after the slash. */
-export const REDACTED = '[redacted]';
+/** Replaces the part of a secret after the slash. It has no punctuation, so a redacted command still parses. */
+const REDACTED = 'REDACTED';
 
 const KEY = /(?<=[\w.-])(@[\w.-]{1,253}\/)([\w-]{12,})/g;
 
@@ -71,4 +71,26 @@ export function redactSecrets(text: string): string {
   return text.replace(KEY, (all, cluster: string, key: string) =>
     key.length >= 43 || (/.[A-Z]/.test(key) && /[a-z]/.test(key)) ? `${cluster}${REDACTED}` : all,
   );
+}
+
+/** Copies arrays and plain objects with the secrets in their strings and bytes redacted. */
+export function redactSecretsIn<T>(value: T): T {
+  if (typeof value === 'string') return redactSecrets(value) as T;
+  if (Array.isArray(value)) return value.map(redactSecretsIn) as T;
+  if (Buffer.isBuffer(value)) return redactBytes(value) as T;
+  if (typeof value !== 'object' || value === null || Object.getPrototypeOf(value) !== Object.prototype) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, redactSecretsIn(inner)])) as T;
+}
+
+function redactBytes(bytes: Buffer): Buffer {
+  return bytes.includes('@') ? Buffer.from(redactSecrets(bytes.toString('latin1')), 'latin1') : bytes;
+}
+
+/** Like `redactSecrets`, for JSON text, in which bytes have the form `{"$bytes":"<base64>"}`. */
+export function redactSecretsInJson(json: string): string {
+  return redactSecrets(json).replace(/("\$bytes":")([^"]*)/g, (_, before: string, base64: string) => {
+    const bytes = Buffer.from(base64, 'base64');
+    const redacted = redactBytes(bytes);
+    return before + (redacted.equals(bytes) ? base64 : redacted.toString('base64'));
+  });
 }

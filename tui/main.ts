@@ -7,6 +7,7 @@ import type { ShellOptions } from './options.js';
 import { EXIT } from './plain/exit-code.js';
 import { runGiven, runInput } from './plain/line-mode.js';
 import { codeOfOutput, standardError, standardOutput } from './plain/standard-streams.js';
+import { onLoginWarning } from './session/login.js';
 import { runProgram } from './shell/program.js';
 import { hasScreen } from './terminal/environment.js';
 
@@ -14,6 +15,8 @@ import { hasScreen } from './terminal/environment.js';
 async function interact(options: ShellOptions): Promise<number> {
   const isTerminal = process.stdin.isTTY === true && process.stdout.isTTY === true;
   if (!isTerminal || options.plain || options.json || !hasScreen(process.env)) return runInput(options);
+  // A line on stderr would damage the screen.
+  onLoginWarning(() => {});
   // Not before: a program that `with-lock` starts would have it too, and npm install less there.
   await import('./env.js');
   const { runOnScreen } = await import('./shell/screen-mode.js');
@@ -48,6 +51,7 @@ async function main(): Promise<number> {
     await standardError().line('error: an argument is no UTF-8: set the terminal to it, or give the bytes as hex:00ff');
     return EXIT.usage;
   }
+  onLoginWarning((message) => void standardError().line(`warning: ${message}`));
   try {
     return await runProgram(words, version, {
       interact,
@@ -58,7 +62,11 @@ async function main(): Promise<number> {
       certs: (folder, options) => import('./shell/machines-mode.js').then(({ runCerts }) => runCerts(folder, options)),
       renew: (options) => import('./shell/renew-mode.js').then(({ runRenew }) => runRenew(options)),
       doctor: (options) => import('./shell/doctor-mode.js').then(({ runDoctor }) => runDoctor(options)),
-      dashboard: (options) => import('./shell/dashboard-mode.js').then(({ runOnDashboard }) => runOnDashboard(options)),
+      dashboard: async (options) => {
+        onLoginWarning(() => {});
+        const { runOnDashboard } = await import('./shell/dashboard-mode.js');
+        return runOnDashboard(options);
+      },
       replay: async (file, options) => {
         await import('./env.js');
         const { runReplay } = await import('./shell/replay-mode.js');

@@ -1,6 +1,8 @@
 /** The client library of Concord: `const cluster = await connect({ nodes: ['127.0.0.1:7101'] })`. */
 import { isAddress } from '../address.js';
 import { LIMITS } from '../limits.js';
+import { SecretStore } from '../secret-store.js';
+import { decodeText } from '../secret-text.js';
 import { realEnv } from '../tcp.js';
 import { SecretNetwork } from '../tls/secret-network.js';
 import { Client } from './cluster.js';
@@ -27,7 +29,8 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
   if (typeof options !== 'object' || options === null)
     invalid(`connect takes options, { nodes: ['127.0.0.1:7101'] } at least, not ${shown(options)}`);
   CLUSTER_OPTIONS.connect.check(options);
-  const env = options.env ?? envOf(options);
+  const { secret, ca } = options;
+  let env = options.env ?? { ...realEnv(), deputy: deputyOfProcess };
   const settings: Settings = {
     nodes: nodesOf(options.nodes),
     cluster: options.cluster ?? '',
@@ -37,15 +40,22 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
     timeout_ms: timeoutOf(options.timeout_ms, TIMEOUT_MS),
   };
   checkSettings(settings);
+  if (options.env === undefined && secret !== undefined) {
+    const authorities = caOf(ca);
+    env = { ...env, network: new SecretNetwork(await SecretStore.open(secret, settings.timeout_ms), authorities) };
+  }
   const client = new Client(settings, env, env.deputy?.());
   await client.connect();
   return client;
 }
 
-/** The real one, and whoever has a secret shows it. @throws ConcordError INVALID */
-function envOf({ secret, ca }: ConnectOptions): NonNullable<ConnectOptions['env']> {
-  const plain = { ...realEnv(), deputy: deputyOfProcess };
-  return secret === undefined ? plain : { ...plain, network: new SecretNetwork(secret, ca) };
+/** @throws ConcordError INVALID */
+function caOf(ca: unknown): string | undefined {
+  if (ca === undefined) return undefined;
+  // A list is not declared, but tls.connect() takes one, and so it has always worked.
+  if (Array.isArray(ca)) return ca.map(caOf).join('\n');
+  if (typeof ca === 'string' || ArrayBuffer.isView(ca)) return decodeText(ca).replace(/^\uFEFF/, '');
+  return invalid(`\`ca\` must be PEM text as a string or a Buffer, got ${shown(ca)}`);
 }
 
 /** @throws ConcordError INVALID */

@@ -28,12 +28,13 @@ export interface ConnectOptions {
   /** Follow redirects and wait for elections. Default true. With false, calls end in NOT_LEADER, MOVED or NO_LEADER. */
   readonly follow?: boolean;
   /**
-   * Of a cluster on several machines: what an operator was shown for this program by `user`, or a function that tells it, asked for each connection. With one,
-   * nothing is said to a node that is not of that cluster.
+   * The user's secret, as the `user` command printed it, for a cluster with TLS. Bytes can be UTF-8 or UTF-16. A function is
+   * called for each new connection, and can be async. If it fails at a reconnect, or takes more than 5 s, the client emits a
+   * process warning and retries. With a secret, the client sends nothing to a node of another cluster.
    */
-  readonly secret?: string | (() => string);
-  /** Certificates of the authorities that may vouch for the nodes, PEM. Default: the one by whose key the secret knows them. */
-  readonly ca?: string;
+  readonly secret?: string | Uint8Array | (() => string | Uint8Array | PromiseLike<string | Uint8Array>);
+  /** Certificates of the CAs that the client trusts, PEM. Default: the CA that the secret identifies. */
+  readonly ca?: string | Uint8Array;
   /** TTL of the session, ms, 1,000 to 3,600,000. Default 10,000. */
   readonly ttl_ms?: number;
   /** Time allowed for a call that names none, ms. Default 5,000. */

@@ -1,14 +1,14 @@
 /** How a terminal shows who it is to a cluster on other machines: by a secret, or on a node by the certificate of that. */
-import { readFileSync } from 'node:fs';
 import type { Env, Network } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { readSecrets, type Secret } from '../../protocol/secret.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import type { Secret } from '../../protocol/secret.js';
+import { SecretStore } from '../../protocol/secret-store.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
+import { readSecretFile } from './secret-file.js';
 
 /** Where what is shown stands. */
 export type Login =
@@ -20,6 +20,13 @@ export type Login =
 /** What new secrets of the same cluster have in common with the one that is shown. */
 export type Common = Pick<Secret, 'tls_name' | 'root'>;
 
+let warn = (_message: string) => {};
+
+/** Sets where a failure to read the secret at a reconnect is reported. By default only commands that fail report it. */
+export function onLoginWarning(listener: (message: string) => void): void {
+  warn = listener;
+}
+
 /** The world in which that is shown, and what secrets of that cluster say; null: nobody asks. @throws ConcordError BAD_CONFIG */
 export function loggedIn(login: Login): { readonly env: Env; readonly common: Common | null } {
   const env = realEnv();
@@ -30,13 +37,21 @@ export function loggedIn(login: Login): { readonly env: Env; readonly common: Co
   }
   const variable = process.env['CONCORD_SECRET'] ?? '';
   if (login.by === 'variable' && variable === '') return { env, common: null };
-  // Read anew for each connection: whoever renews it need not stop what runs.
-  const source = () => (login.by === 'variable' ? variable : secretIn(login.file));
-  const origin = login.by === 'variable' ? 'CONCORD_SECRET' : login.file;
-  const [secret] = readSecrets(source()) ?? [];
-  if (secret === undefined)
-    throw new ConcordError('BAD_CONFIG', `${origin} holds no secret: that is user@cluster/ and 43 characters`);
-  return within(new SecretNetwork(source), secret);
+  const store = openStore(login.by === 'variable' ? null : login.file, variable);
+  return within(new SecretNetwork(store), store.current[0]);
+}
+
+/** A file is read again for each connection, so that a new secret needs no restart. @throws ConcordError BAD_CONFIG */
+function openStore(file: string | null, variable: string): SecretStore {
+  try {
+    if (file === null) return SecretStore.from(variable, { origin: 'CONCORD_SECRET' });
+    return SecretStore.from(() => readSecretFile(file), {
+      origin: `the secret file ${file}`,
+      warn: (text) => warn(text),
+    });
+  } catch (error) {
+    throw new ConcordError('BAD_CONFIG', (error as Error).message);
+  }
 }
 
 /** Shows the certificate of the node as it is at each connection: it may be renewed meanwhile, by this very terminal. */
@@ -44,7 +59,11 @@ function ownNetwork(paths: CertificatePaths, credentials: Credentials): Network 
   const network = new TlsNetwork(credentials);
   return {
     connect(...asked) {
-      network.use(ownCredentials(paths));
+      try {
+        network.use(ownCredentials(paths));
+      } catch {
+        // The files can be missing or mismatched while they are replaced. A reconnect runs in a timer and must not throw.
+      }
       return network.connect(...asked);
     },
     listen: (...asked) => network.listen(...asked),
@@ -56,13 +75,5 @@ function ownCredentials(paths: CertificatePaths): Credentials {
     return readCredentials(paths);
   } catch (error) {
     throw new ConcordError('BAD_CONFIG', `the certificate of this node: ${(error as Error).message}`);
-  }
-}
-
-function secretIn(file: string): string {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (error) {
-    throw new ConcordError('BAD_CONFIG', `${file} cannot be read: ${systemMessage(error)}`);
   }
 }

@@ -19,12 +19,22 @@ export async function answered<T>(
   try {
     result = await run();
   } catch (error) {
-    const reply = failed(command, error, null);
-    await (json ? out.line(renderJson(reply)) : standardError().line(renderText(reply, null)));
-    return exitCodeOf(reply);
+    return reportFailure(command, error, { json }, out);
   }
   await out.line(json ? renderJson(succeeded(command, { result }, null)) : text(result));
   return codeOf(result);
+}
+
+/** Prints an error as one line on stderr, or as one JSON object on `out`. Returns the exit code. */
+export async function reportFailure(
+  command: string,
+  error: unknown,
+  { json }: Pick<ShellOptions, 'json'>,
+  out: Output,
+): Promise<number> {
+  const reply = failed(command, error, null);
+  await (json ? out.line(renderJson(reply)) : standardError().line(renderText(reply, null)));
+  return exitCodeOf(reply);
 }
 
 /** Says to people why there is nothing to see. Returns the exit code. */

@@ -1,5 +1,7 @@
 /** The command line of `concord`: its options, and every word as a subcommand. */
 import { Argument, Command } from 'commander';
+import { ConcordError } from '../../protocol/errors.js';
+import { redactSecrets } from '../../protocol/secret-text.js';
 import { runCommand } from '../batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, benchCommands } from '../bench/options.js';
 import { DRILL_DEFAULTS, type DrillOptions, drillCommand } from '../drill/options.js';
@@ -9,6 +11,7 @@ import { entries } from '../grammar/words.js';
 import { addOptions, DEFAULTS, type ShellOptions, withAddresses } from '../options.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { WITH_LOCK_DEFAULTS, type WithLockOptions, withLockCommand } from '../with-lock/options.js';
+import { reportFailure } from './answered.js';
 import { completionScript, SHELLS, type Shell } from './completion.js';
 import { WordCommand } from './word-command.js';
 
@@ -27,7 +30,7 @@ export interface Actions {
   /** Writes certificate and key of a new cluster into a folder. */
   certs(folder: string, options: ShellOptions): Promise<number>;
   /** Gives all members a new certificate. */
-  renew(options: ShellOptions & { readonly yes: boolean }): Promise<number>;
+  renew(options: ShellOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
   /** Says what is wrong with cluster and machine, and how to mend it. */
   doctor(options: ShellOptions): Promise<number>;
   /** Shows what all nodes do. */
@@ -60,7 +63,7 @@ export async function runProgram(
     .exitOverride()
     .configureOutput({
       writeOut: (text) => void standardOutput().raw(text),
-      writeErr: complain,
+      writeErr: (text) => complain(redactSecrets(text)),
     })
     .argument('[word...]', 'a command; or one of the subcommands below')
     .addHelpText('after', `\n${help('exit').split('\n\n')[1]}`)
@@ -72,7 +75,15 @@ export async function runProgram(
     (act: (words: string[], options: ShellOptions) => Promise<number>, usual: boolean) =>
     async (...given: unknown[]): Promise<void> => {
       const command = given.at(-1) as Command;
-      code = await act(command.args, await optionsOf(usual, program, command));
+      const options = await optionsOf(usual, program, command);
+      try {
+        code = await act(command.args, options);
+      } catch (error) {
+        // A mode can fail before it reports errors itself, for example on an unreadable secret.
+        if (!(error instanceof ConcordError)) throw error;
+        const line = lineOf(command === program ? command.args : [...namesOf(command), ...command.args]);
+        code = await reportFailure(line, error, options, standardOutput());
+      }
     };
   const add = (command: Command, action: (words: string[], options: ShellOptions) => Promise<number>, usual = true) => {
     program.addCommand(command.copyInheritedSettings(program).action(act(action, usual)));
@@ -116,9 +127,16 @@ export async function runProgram(
   add(certs, ([folder = '.'], options) => actions.certs(folder, options), false);
   const renew = addOptions(new Command('renew').description('give all members a new certificate'))
     .option('--yes', 'programs have secrets for it: show it, and forget the old one')
+    .option('--force', 'with --yes: finish even if some users have no secret for the new certificate')
     .copyInheritedSettings(program);
   certs.addCommand(
-    renew.action(act((_, options) => actions.renew({ ...options, yes: renew.opts()['yes'] === true }), true)),
+    renew.action(
+      act(
+        (_, options) =>
+          actions.renew({ ...options, yes: renew.opts()['yes'] === true, force: renew.opts()['force'] === true }),
+        true,
+      ),
+    ),
   );
   add(
     addOptions(
@@ -178,6 +196,11 @@ export async function runProgram(
   );
   await program.parseAsync([...words], { from: 'user' });
   return code;
+}
+
+/** The words that select a subcommand, as in `certs renew`. */
+function namesOf(command: Command): string[] {
+  return command.parent === null ? [] : [...namesOf(command.parent), command.name()];
 }
 
 const EXEC_HELP = [

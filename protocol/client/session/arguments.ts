@@ -2,9 +2,11 @@
  * Arguments of programs, checked before anything is registered or sent. Types do not hold programs in JavaScript: for them null means that an option is
  * not given, and any other wrong value ends the call at once, with an error that names it.
  */
+
 import { ConcordError } from '../../errors.js';
 import { FENCE_RULE, readFence } from '../../fence.js';
 import { LIMITS } from '../../limits.js';
+import { redactSecrets } from '../../secret-text.js';
 import { Hops } from './hops.js';
 import type { CallOptions, Receipt } from './types.js';
 
@@ -31,7 +33,10 @@ export function invalid(message: string): never {
 
 /** A wrong value, as errors show it. */
 export function shown(value: unknown): string {
-  if (typeof value === 'string') return JSON.stringify(value.length > 40 ? `${value.slice(0, 40)}...` : value);
+  if (typeof value === 'string') {
+    const text = redactSecrets(value);
+    return JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}...` : text);
+  }
   if (typeof value === 'object' && value !== null) return `a value of type ${value.constructor?.name ?? 'object'}`;
   return typeof value === 'function' ? 'a function' : String(value);
 }

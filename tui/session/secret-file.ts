@@ -1,0 +1,64 @@
+/** Reads the file of `--secret-file`, which can also be a pipe or a descriptor that the shell has opened. */
+import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
+import { isatty } from 'node:tty';
+import { ConcordError } from '../../protocol/errors.js';
+import { redactSecrets, SECRET_BYTES_MAX } from '../../protocol/secret-text.js';
+import { systemMessage } from '../../protocol/system-message.js';
+
+const RETRY_MS = 10;
+
+/** The contents of pipes and descriptors by path. They can be read only once, and are needed for every reconnect. */
+const consumed = new Map<string, Buffer>();
+/** Paths that have been regular files. */
+const regular = new Set<string>();
+
+/** Returns at most one byte more than `SECRET_BYTES_MAX`. @throws ConcordError BAD_CONFIG */
+export function readSecretFile(path: string): Buffer {
+  try {
+    return consumed.get(path) ?? read(path);
+  } catch (error) {
+    const name = redactSecrets(path);
+    const advice = name === path ? '' : '; give the path of a file, or put the secret itself in CONCORD_SECRET';
+    throw new ConcordError('BAD_CONFIG', `the secret file ${name} cannot be read: ${causeOf(error)}${advice}`);
+  }
+}
+
+function causeOf(error: unknown): string {
+  return (error as NodeJS.ErrnoException).code === 'EISDIR' ? 'it is a directory' : systemMessage(error);
+}
+
+function read(path: string): Buffer {
+  // Linux cannot open /dev/stdin if it is a socket, as it is under Node.js and systemd, or a pipe of another user.
+  const inherited = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/.exec(path === '/dev/stdin' ? '/dev/fd/0' : path)?.[1];
+  // The first read waits for the writer of a FIFO. A read at a reconnect must not block the event loop.
+  const flags = constants.O_RDONLY | (regular.has(path) ? constants.O_NONBLOCK : 0);
+  const fd = inherited === undefined ? openSync(path, flags) : Number(inherited);
+  try {
+    const isRegular = inherited === undefined && fstatSync(fd).isFile();
+    if (regular.has(path) && !isRegular) throw new Error('it is no longer a regular file');
+    const bytes = readBounded(fd);
+    if (isRegular) regular.add(path);
+    else consumed.set(path, bytes);
+    return bytes;
+  } finally {
+    if (inherited === undefined) closeSync(fd);
+  }
+}
+
+function readBounded(fd: number): Buffer {
+  const buffer = Buffer.allocUnsafe(SECRET_BYTES_MAX + 1);
+  let length = 0;
+  while (length < buffer.length) {
+    try {
+      const count = readSync(fd, buffer, length, buffer.length - length, null);
+      length += count;
+      // On a terminal, Enter ends the secret.
+      if (count === 0 || isatty(fd)) break;
+    } catch (error) {
+      // An inherited pipe can be non-blocking.
+      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
+    }
+  }
+  return Buffer.from(buffer.subarray(0, length));
+}
