@@ -70,7 +70,7 @@ export async function* backupRecords(pieces: AsyncIterable<Buffer>): AsyncGenera
   const bytes = new Taker(pieces);
   const hash = createHash('sha256');
   const head = await bytes.take(HEAD_BYTES);
-  if (!MAGIC.equals(head.subarray(0, MAGIC.length))) throw unfit('is no backup of a cluster');
+  if (!isBackup(head)) throw unfit('is no backup of a cluster');
   const version = head.readUInt32BE(MAGIC.length);
   if (version !== VERSION) throw unfit(`has format ${version}, known is ${VERSION}: take a newer release of Concord`);
   hash.update(head);
@@ -143,4 +143,9 @@ class Taker {
     this.#length += value.length;
     return true;
   }
+}
+
+/** True if a file that starts with `head` is a backup of any version. */
+export function isBackup(head: Buffer): boolean {
+  return MAGIC.equals(head.subarray(0, MAGIC.length));
 }

@@ -1,4 +1,5 @@
 /** What a batch tells programs: one object a step, its keys always there, and a last one with the totals. */
+import { redactSecretsIn } from '../../protocol/secret-text.js';
 import { toJson } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
 import type { Batch } from './batch.js';
@@ -10,7 +11,7 @@ export function stepJson(ended: Ended, { file }: Batch): string {
   const { line, column } = step.place;
   const place = `${file}:${line}:${column}`;
   const facts = { step: step.number, client, place, outcome, expected, why, runs, tries };
-  return JSON.stringify({ ...keys(reply, outcome === 'held'), ...facts });
+  return JSON.stringify({ ...keys(reply, outcome === 'held'), ...redactSecretsIn(facts) });
 }
 
 /** The last object: the batch itself as a command, with its totals, or null when nothing was run. */
@@ -29,8 +30,19 @@ export function endJson(reply: Reply, totals: Totals | null): string {
   return JSON.stringify({ ...keys({ ...reply, result }, reply.ok && (totals?.code ?? 0) === 0), ...facts, end: true });
 }
 
+/** The result is not redacted: it is data for a program, and the only way for a batch to obtain a secret from `user`. */
 function keys(reply: Reply, ok: boolean): object {
   const { command, result, error, node, group, term, index, ms, found } = reply;
-  const all = { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms };
+  const all = {
+    command: redactSecretsIn(command),
+    ok,
+    result: toJson(result),
+    error: toJson(error),
+    node,
+    group,
+    term,
+    index,
+    ms,
+  };
   return found === undefined ? all : { ...all, found };
 }

@@ -1,5 +1,6 @@
 /** What a batch tells people: a line for each step, a difference where one missed, a summary. */
 
+import { redactSecrets } from '../../protocol/secret-text.js';
 import { escapeHidden, write } from '../grammar/write.js';
 import { renderText } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';
@@ -44,7 +45,7 @@ export function stepText(ended: Ended, batch: Batch, style: Style): string {
   const told = outcome === 'held' ? answer(reply) : '';
   const mark = style.glyphs ? glyph : word;
   const room = Math.max(20, style.columns - mark.length - TIME_WIDTH - 3 - who.length - times.length);
-  const whole = told === '' || isRepeated ? what : `${what}  → ${told}`;
+  const whole = redactSecrets(told === '' || isRepeated ? what : `${what}  → ${told}`);
   const line = takenOut(reply) === null ? cut(whole, room) : whole;
   const first = `${paint(mark, tone, style)} ${paint(seconds(ms).padStart(TIME_WIDTH), 'dim', style)}  ${who}${line}${times}`;
   return outcome === 'missed' ? [first, ...missText(ended, batch, style)].join('\n') : first;
@@ -55,7 +56,7 @@ const TIME_WIDTH = 8;
 /** The notes on the reply to a step, each with the place of the step in the file. */
 export function notesOn({ reply, step }: Ended, { file }: Batch): string[] {
   const { line, column } = step.place;
-  return (reply.notes ?? []).map((note) => `${file}:${line}:${column}: ${escapeHidden(note)}`);
+  return (reply.notes ?? []).map((note) => `${file}:${line}:${column}: ${escapeHidden(redactSecrets(note))}`);
 }
 
 /** The last lines. */
@@ -84,7 +85,9 @@ export function endText(batch: Batch, totals: Totals, style: Style): string {
 
 /** The mistakes of a file, one a line, as compilers tell them. */
 export function mistakesText(file: string, mistakes: readonly Mistake[], count: number): string {
-  const lines = mistakes.map(({ line, column, message }) => `${file}:${line}:${column}: ${escapeHidden(message)}`);
+  const lines = mistakes.map(
+    ({ line, column, message }) => `${file}:${line}:${column}: ${escapeHidden(redactSecrets(message))}`,
+  );
   const more = count - mistakes.length;
   return [...lines, ...(more > 0 ? [`and ${more} more`] : []), `${counted(count, 'mistake')}; nothing was run`].join(
     '\n',
@@ -114,7 +117,7 @@ function missText(ended: Ended, { file, clients }: Batch, style: Style): string[
       lines.push(mark === ' ' ? shown : paint(shown, mark === '-' ? 'bad' : 'good', style));
     }
   }
-  return lines.map((text) => `    ${text}`);
+  return lines.map((text) => `    ${redactSecrets(text)}`);
 }
 
 /** What a command took out of a queue; null for every other reply. Such a text is never cut: the queue no longer has the value. */

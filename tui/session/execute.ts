@@ -1,5 +1,6 @@
 /** Runs a line of the terminal and answers with a reply, whatever happens. Screen, line mode and batches run their commands here. */
 import { ConcordError, type ErrorDetails } from '../../protocol/errors.js';
+import { redactSecrets, redactSecretsIn } from '../../protocol/secret-text.js';
 import { needsYes } from '../grammar/confirm.js';
 import { help, usage } from '../grammar/help.js';
 import { lex } from '../grammar/lex.js';
@@ -61,10 +62,10 @@ export function failed(line: string, error: unknown, ms: number | null): Reply {
   const { code, message, definite, details } = failure;
   const hint = code === 'NOT_ALLOWED' ? READONLY_HINT : code === 'USAGE' ? usageHint(line) : cliHint(failure);
   return {
-    command: line,
+    command: redactSecrets(line),
     ok: false,
     result: null,
-    error: { code, message, definite, hint, details },
+    error: { code, message: redactSecrets(message), definite, hint, details: redactSecretsIn(details) },
     node: textOrNull(details, 'node'),
     group: textOrNull(details, 'group'),
     term: numberOrNull(details, 'term'),

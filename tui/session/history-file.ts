@@ -1,6 +1,7 @@
-/** The lines typed in earlier sessions, in a file that only its owner can read. */
-import { appendFile, mkdir, readFile, rename, writeFile } from 'node:fs/promises';
+/** The lines typed in earlier sessions, in a file that only its owner can read. Lines with a secret are not stored. */
+import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { redactSecrets } from '../../protocol/secret-text.js';
 import type { HistoryFile } from './context.js';
 
 /** Lines that are kept. The file is cut back to so many when it holds twice as many. */
@@ -16,8 +17,10 @@ export function openHistory(file: string | null): HistoryFile {
   const load = async (): Promise<readonly string[]> => {
     try {
       const lines = (await readFile(file, 'utf8')).split('\n').filter((line) => line !== '');
-      count = lines.length;
-      return lines.slice(-HISTORY_LINES_MAX);
+      const kept = lines.filter((line) => !hasSecret(line));
+      // Earlier releases stored secrets: the next line that is added rewrites the file without them.
+      count = kept.length < lines.length ? 2 * HISTORY_LINES_MAX : lines.length;
+      return kept.slice(-HISTORY_LINES_MAX);
     } catch {
       return [];
     }
@@ -26,11 +29,12 @@ export function openHistory(file: string | null): HistoryFile {
   const append = async (line: string): Promise<void> => {
     try {
       await mkdir(dirname(file), { recursive: true, mode: 0o700 });
-      await appendFile(file, `${line}\n`, { mode: 0o600 });
+      await appendPrivate(file, `${line}\n`);
       if (++count < 2 * HISTORY_LINES_MAX) return;
       // Another terminal may have added lines meanwhile: what is kept is what the file holds now.
       const kept = await load();
-      await writeFile(`${file}.draft`, `${kept.join('\n')}\n`, { mode: 0o600 });
+      await rm(`${file}.draft`, { force: true });
+      await writeFile(`${file}.draft`, `${kept.join('\n')}\n`, { mode: 0o600, flag: 'wx' });
       await rename(`${file}.draft`, file);
       count = kept.length;
     } catch {
@@ -41,9 +45,25 @@ export function openHistory(file: string | null): HistoryFile {
   return {
     load,
     add(line) {
-      if (line === '' || line.includes('\n') || line.length > LINE_LENGTH_MAX) return;
+      if (line === '' || line.includes('\n') || line.length > LINE_LENGTH_MAX || hasSecret(line)) return;
       // One after another, so that the file has them in the order they were typed.
       last = last.then(() => append(line));
     },
   };
+}
+
+function hasSecret(line: string): boolean {
+  return redactSecrets(line) !== line;
+}
+
+async function appendPrivate(file: string, text: string): Promise<void> {
+  const handle = await open(file, 'a', 0o600);
+  try {
+    const stats = await handle.stat();
+    // The history can be a link to /dev/null, whose mode must stay. Some file systems have no modes.
+    if (stats.isFile() && (stats.mode & 0o077) !== 0) await handle.chmod(0o600).catch(() => {});
+    await handle.appendFile(text);
+  } finally {
+    await handle.close();
+  }
 }

@@ -3,6 +3,7 @@
  * screen knew, so that the oldest can go, and a moment is found without telling everything again.
  */
 import { gunzipSync, gzip } from 'node:zlib';
+import { redactSecretsInJson } from '../../protocol/secret-text.js';
 import { isTold, reduceScreen, type ScreenAction, type Told } from './reducer.js';
 import { emptyScreen, type OutputEntry, type ScreenState, toldOf } from './state.js';
 import type { Stamp } from './store.js';
@@ -192,9 +193,9 @@ function linesOf({ lines, packed }: Chapter): readonly string[] {
   );
 }
 
-/** The text of lines as a file has it. */
+/** The text of lines as a file has it. Everything that is written passes through here, and loses its secrets. */
 export function textOf(lines: readonly string[]): string {
-  return lines.map((line) => `${line}\n`).join('');
+  return lines.map((line) => `${redactSecretsInJson(line)}\n`).join('');
 }
 
 /** Packs a chapter that is over, beside all that goes on. */

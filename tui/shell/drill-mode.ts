@@ -1,7 +1,9 @@
 /** `concord drill` from the shell: the files, their clusters one after the other, and the verdicts. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { ConcordError } from '../../protocol/errors.js';
+import { redactSecrets } from '../../protocol/secret-text.js';
 import { systemMessage } from '../../protocol/system-message.js';
 import type { Batch } from '../batch/batch.js';
 import { readBatch } from '../batch/read.js';
@@ -26,6 +28,8 @@ import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { failed } from '../session/execute.js';
 import type { Recording } from '../session/recording.js';
 import { fileOf } from '../session/recording-file.js';
+import { destinationOf } from '../words/local-file.js';
+import { RECORDING_FILE, savePrivate } from '../words/private-file.js';
 import { clock, errorText, interruptions, opened, sessionsOf, styleOf } from './batch-mode.js';
 
 /** The name under which the cluster knows who makes the recording. */
@@ -65,10 +69,12 @@ export async function runDrills(files: readonly string[], options: ShellOptions 
       if (played === null) break;
       const { result, recording } = played;
       results.push(result);
-      const file = kept(recording, join(options.recordings, `${fileNameOf(batch.name)}.recording`));
+      const file = await kept(recording, join(options.recordings, `${fileNameOf(batch.name)}.recording`));
       if (file instanceof Error) await notes.line(`the drill was not recorded: ${file.message}`);
       await out.line(
-        options.json ? verdictJson(result) : `${verdictText(result, file instanceof Error ? '' : file)}\n`,
+        redactSecrets(
+          options.json ? verdictJson(result) : `${verdictText(result, file instanceof Error ? '' : file)}\n`,
+        ),
       );
       if (!hasPassed(result)) code = Math.max(code, EXIT.failed);
     } catch (error) {
@@ -126,12 +132,13 @@ async function play(
 }
 
 /** The file that a recording was written to, or why it was not: a verdict is one without it, too. */
-function kept(recording: Recording, file: string): string | Error {
+async function kept(recording: Recording, file: string): Promise<string | Error> {
   try {
-    writeFileSync(file, fileOf(recording));
+    const options = { kind: RECORDING_FILE, force: false, advice: 'remove it, or choose a folder with --recordings' };
+    await savePrivate(() => Readable.from([fileOf(recording)]), await destinationOf(file, file), options);
     return file;
   } catch (error) {
-    return new Error(`${file} cannot be written: ${systemMessage(error)}`);
+    return error as Error;
   }
 }
 
@@ -145,7 +152,7 @@ async function written(
   tell: (error: unknown, file: string) => Promise<number>,
 ): Promise<number> {
   try {
-    writeFileSync(file, text);
+    writeFileSync(file, redactSecrets(text));
     return EXIT.ok;
   } catch (error) {
     return tell(new ConcordError('USAGE', `${file} cannot be written: ${systemMessage(error)}`), file);

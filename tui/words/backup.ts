@@ -11,8 +11,9 @@ import { FILES, HASH_BYTES } from '../../protocol/services/files.js';
 import { listOf } from '../names.js';
 import type { Call } from '../session/call.js';
 import { size } from '../spelling.js';
-import { destinationOf, save } from './local-file.js';
+import { destinationOf } from './local-file.js';
 import { Meter } from './meter.js';
+import { BACKUP_FILE, savePrivate } from './private-file.js';
 import { row } from './row.js';
 
 /** Bytes a second: commands come first. */
@@ -36,24 +37,24 @@ export const BACKUP_WORDS = {
   backup: row({
     section: 'cluster',
     arguments: [{ name: 'file', kind: 'path', help: 'a new file of this machine, or a folder' }],
-    flags: [],
+    flags: [{ name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a backup' }],
     effect: 'changes',
     returns: '{file, bytes, groups, chunks, missing}',
     help: 'write everything that the cluster holds into a file',
-    text: 'The cluster works on meanwhile. `concord-node setup --from file` begins a new cluster with it. The key of the cluster is not in it. missing: chunks of files that no node could supply.',
+    text: 'The cluster works on meanwhile. `concord-node setup --from file` begins a new cluster with it. The key of the cluster is not in it. Only its owner can read the file (mode 0600). missing: chunks of files that no node could supply.',
     examples: ['backup monday.backup'],
     shown: 'record',
-    async run({ arguments: { file } }, call) {
+    async run({ arguments: { file }, flags }, call) {
       const cluster = await call.cluster();
       const away = await flushed(cluster, call);
       const backup = new Backup(cluster, call);
       const destination = await destinationOf('concord.backup', file);
       try {
-        await save(
-          () => Readable.from(backup.pieces(), { objectMode: false }),
-          destination,
-          call.asking(undefined).signal,
-        );
+        await savePrivate(() => Readable.from(backup.pieces(), { objectMode: false }), destination, {
+          kind: BACKUP_FILE,
+          force: flags.force === true,
+          signal: call.asking(undefined).signal,
+        });
       } finally {
         call.meter('');
       }

@@ -66,6 +66,13 @@ async function behindLinks(file: string): Promise<string> {
   return behindLinks(isAbsolute(target) ? target : `${await realpath(dirname(file))}/${target}`);
 }
 
+interface SaveOptions {
+  /** Default: the mode of the file that is replaced, or else the mode that the umask gives. */
+  readonly mode?: number;
+  /** Runs when the data is complete. If it rejects, the destination is not replaced. */
+  beforeRename?(): Promise<void>;
+}
+
 /**
  * Writes the stream that `read` opens, and returns it. A file is written under another name in the same folder, and renamed when all is on the disk.
  * @throws ConcordError LOCAL_FILE, CANCELLED, or what the stream fails with
@@ -74,6 +81,7 @@ export async function save<S extends Readable>(
   read: () => S,
   destination: Destination,
   signal: AbortSignal | undefined,
+  { mode, beforeRename }: SaveOptions = {},
 ): Promise<S> {
   const { file, there, isOpen } = destination;
   if (isOpen) {
@@ -86,9 +94,10 @@ export async function save<S extends Readable>(
   }
   const part = join(dirname(file), `.concord-${randomBytes(6).toString('hex')}.part`);
   try {
-    const handle = await created(part, there);
+    const handle = await created(part, there, mode);
     const stream = read();
     await pipeline(stream, handle.createWriteStream({ flush: true }));
+    await beforeRename?.();
     await rename(part, file);
     return stream;
   } catch (error) {
@@ -98,12 +107,12 @@ export async function save<S extends Readable>(
 }
 
 /** A new file with the rights of the one that it will replace: nobody else reads in it meanwhile. */
-async function created(part: string, there: Stats | undefined): Promise<FileHandle> {
-  if (there === undefined) return open(part, 'wx');
+async function created(part: string, there: Stats | undefined, mode: number | undefined): Promise<FileHandle> {
+  if (there === undefined) return open(part, 'wx', mode);
   const handle = await open(part, 'wx', 0o600);
   // Only root may give a file away; anybody else owns it from now on.
   await handle.chown(there.uid, there.gid).catch(() => {});
-  await handle.chmod(there.mode & 0o7777);
+  if (mode === undefined) await handle.chmod(there.mode & 0o7777);
   return handle;
 }
 

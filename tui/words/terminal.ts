@@ -4,7 +4,8 @@ import { requireNode } from '../session/call.js';
 import { groupNamed, groupShown } from '../session/focus.js';
 import { AUTO } from '../session/view.js';
 import { size } from '../spelling.js';
-import { destinationOf, save } from './local-file.js';
+import { destinationOf } from './local-file.js';
+import { RECORDING_FILE, savePrivate } from './private-file.js';
 import { row } from './row.js';
 
 export const TERMINAL_WORDS = {
@@ -45,17 +46,18 @@ export const TERMINAL_WORDS = {
     section: 'terminal',
     otherNames: ['record'],
     arguments: [{ name: 'file', kind: 'path', help: 'a new file of this machine, or a folder' }],
-    flags: [],
+    flags: [{ name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a recording' }],
     effect: 'none',
     returns: '{file, bytes}',
     help: 'write the last ten minutes of this screen into a file',
-    text: 'Nodes, panels, events and answers are in it, also values that you have read. `concord replay file` shows it anywhere, at the moment where time stands still (F9), or else at its end.',
+    text: 'Nodes, panels, events and answers are in it, also values that you have read, but no secret of a user. Only its owner can read the file (mode 0600). `concord replay file` shows it anywhere, at the moment where time stands still (F9), or else at its end.',
     examples: ['save outage.recording'],
     shown: 'record',
-    async run({ arguments: { file } }, call) {
+    async run({ arguments: { file }, flags }, call) {
       const bytes = call.recorded();
       const destination = await destinationOf('concord.recording', file);
-      await save(() => Readable.from([bytes]), destination, call.asking(undefined).signal);
+      const options = { kind: RECORDING_FILE, force: flags.force === true, signal: call.asking(undefined).signal };
+      await savePrivate(() => Readable.from([bytes]), destination, options);
       return { result: { file: destination.file, bytes: bytes.length } };
     },
     said: ({ file, bytes }) => `the last minutes are in ${file}, ${size(bytes)}: \`concord replay ${file}\``,

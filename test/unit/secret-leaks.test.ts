@@ -1,0 +1,126 @@
+/** Secrets stay out of recordings, history files and errors. Backups and recordings are private and replace no unrelated file. */
+import {
+  chmodSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { inspect } from 'node:util';
+import { gunzipSync } from 'node:zlib';
+import { expect } from 'chai';
+import { BackupWriter } from '../../protocol/backup.js';
+import { connect } from '../../protocol/client/index.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { redactSecrets } from '../../protocol/secret-text.js';
+import { failed, succeeded } from '../../tui/session/execute.js';
+import { openHistory } from '../../tui/session/history-file.js';
+import { recordingOf } from '../../tui/session/recording.js';
+import { fileOf, recordingIn } from '../../tui/session/recording-file.js';
+import type { Told } from '../../tui/session/reducer.js';
+import { destinationOf } from '../../tui/words/local-file.js';
+import { BACKUP_FILE, RECORDING_FILE, savePrivate } from '../../tui/words/private-file.js';
+import { until } from '../integration/until.js';
+
+const KEY = 'q3Vx-9LkTz_0bWn7HcYe2AuJr5MdPo8sGi1fKv4XyB6';
+const SECRET = `ann@concord/${KEY}`;
+const LEAK = KEY.slice(0, 12);
+
+/** The file of a recording with one command and its result. */
+function recorded(line: string, result: unknown): Buffer {
+  const told: Told[] = [
+    { kind: 'output', change: { do: 'queued', id: 1, line } },
+    { kind: 'output', change: { do: 'replied', id: 1, reply: succeeded(line, { result }, 1) } },
+    { kind: 'tick' },
+  ];
+  return fileOf(
+    recordingOf(
+      'test',
+      told.map((one, i) => ({ told: one, at: i * 4000, wall: i * 4000 })),
+    ),
+  );
+}
+
+describe('secrets and local files', () => {
+  let folder = '';
+  const path = (name: string) => join(folder, name);
+  const modeOf = (name: string) => statSync(path(name)).mode & 0o777;
+
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'concord-private-'));
+  });
+  afterEach(() => rmSync(folder, { recursive: true }));
+
+  it('redacts secrets, invitations and truncated secrets, but not ordinary paths', () => {
+    expect(redactSecrets(`a ${SECRET}, h:1/${SECRET} ${SECRET.slice(0, 30)}…`)).to.equal(
+      'a ann@concord/REDACTED, h:1/ann@concord/REDACTED ann@concord/REDACTED…',
+    );
+    expect(redactSecrets('deploy@host/release-notes-2026')).to.equal('deploy@host/release-notes-2026');
+  });
+
+  it('keeps secrets in typed lines, results and bytes out of a recording', () => {
+    const file = recorded(`write k ${SECRET}`, { secret: SECRET, value: Buffer.from(`\0${SECRET}`) });
+    expect(gunzipSync(file).toString()).to.not.contain(LEAK);
+    const replay = recordingIn(file, 'file');
+    expect(replay.stateAt(replay.to).output[0]).to.have.deep.nested.property('reply.result', {
+      secret: 'ann@concord/REDACTED',
+      value: Buffer.from('\0ann@concord/REDACTED'),
+    });
+  });
+
+  it('keeps secrets out of errors', async () => {
+    const error = new ConcordError('USAGE', `what is ${SECRET}`, { details: { names: [SECRET] } });
+    expect(JSON.stringify(failed(SECRET, error, null))).to.not.contain(LEAK);
+    expect(inspect(await connect({ nodes: [SECRET] }).catch((thrown) => thrown))).to.not.contain(LEAK);
+  });
+
+  it('keeps secrets out of the history, removes stored ones, and narrows its mode', async () => {
+    writeFileSync(path('history'), `size\n${SECRET}\n`, { mode: 0o644 });
+    const history = openHistory(path('history'));
+    expect(await history.load()).to.deep.equal(['size']);
+    history.add(`write k ${SECRET}`);
+    history.add('nodes');
+    await until('the history is rewritten', () => readFileSync(path('history'), 'utf8') === 'size\nnodes\n');
+    expect(modeOf('history')).to.equal(0o600);
+  });
+
+  for (const kind of [BACKUP_FILE, RECORDING_FILE])
+    describe(`a ${kind.name}`, () => {
+      const bytes = () => (kind === BACKUP_FILE ? new BackupWriter().begin('concord', 1) : recorded('size', 0));
+      const write = async (name: string, force = false, read = () => Readable.from([bytes()])) =>
+        savePrivate(read, await destinationOf(name, path(name)), { kind, force }).catch(
+          (error: Error) => error.message,
+        );
+
+      it('has mode 0600, also if it replaces an older one with a wider mode', async () => {
+        await write('file');
+        expect(modeOf('file')).to.equal(0o600);
+        chmodSync(path('file'), 0o664);
+        expect([await write('file'), modeOf('file')]).to.deep.equal([undefined, 0o600]);
+      });
+
+      it('replaces an unrelated file, directly or through a symlink, only with --force', async () => {
+        writeFileSync(path('notes'), 'text');
+        symlinkSync('notes', path('link'));
+        for (const name of ['notes', 'link']) expect(await write(name)).to.contain(`is not a ${kind.name}`);
+        expect(readFileSync(path('notes'), 'utf8')).to.equal('text');
+        expect([await write('link', true), modeOf('notes')]).to.deep.equal([undefined, 0o600]);
+      });
+
+      it('does not replace a file that appears while it is written', async () => {
+        const read = () => {
+          expect(readdirSync(folder).map(modeOf)).to.deep.equal([0o600]);
+          writeFileSync(path('file'), 'text');
+          return Readable.from([bytes()]);
+        };
+        expect(await write('file', false, read)).to.contain(`is not a ${kind.name}`);
+        expect(readdirSync(folder)).to.deep.equal(['file']);
+      });
+    });
+});
