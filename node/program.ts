@@ -13,6 +13,7 @@ import { openNodeLog } from './observe/log.js';
 import { optimizeAfterStart } from './optimizing.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { CertificateKeeper, readCertificates } from './startup/certificate-files.js';
+import { describeLockout } from './startup/lockout.js';
 import { Restarts, type RestartsHandlers } from './startup/restarts.js';
 import { realWorld } from './world-real.js';
 
@@ -27,12 +28,12 @@ const { version } = JSON.parse(readFileSync(new URL('../../package.json', import
   version: string;
 };
 
-function main(words: readonly string[]): void {
+async function main(words: readonly string[]): Promise<void> {
   let told: Told;
   let credentials: Credentials | null;
   try {
     told = readTold(words, version, surroundings());
-    credentials = readCertificates(told.config);
+    credentials = await readCertificates(told.config);
   } catch (error) {
     process.stderr.write(`concord-node: ${(error as Error).message}\n`);
     process.exitCode = 2;
@@ -102,7 +103,11 @@ function main(words: readonly string[]): void {
   const certifiedOf = async (credentials: Credentials) => {
     const network = new (await import('../protocol/tls/network.js')).TlsNetwork(credentials);
     const certificate = new CertificateKeeper(config, network, {
-      changed: (newer) => log.event('certificate renewed', { name: newer.name, ends: dayOf(newer) }),
+      changed(newer, previous) {
+        log.event('certificate renewed', { name: newer.name, ends: dayOf(newer) });
+        const lockout = describeLockout(newer, previous, node?.node?.groups.users.all() ?? []);
+        if (lockout !== null) log.event('certificate locks users out', lockout);
+      },
       unfit: (error) => log.event('certificate not taken', { error: error.message }),
     });
     // Lets a person who has renewed the certificates have them used at once.
@@ -231,4 +236,4 @@ if (word === 'setup')
       process.stderr.write(`concord-node setup: ${error.message}\n`);
       process.exit(1);
     });
-else main(process.argv.slice(2));
+else void main(process.argv.slice(2));

@@ -119,9 +119,9 @@ export class Connection {
         handlers.ready(connection, answer);
       }
     };
-    const opened = () => {
+    const opened = (secret?: Buffer) => {
       connection.#state = 'greeting';
-      connection.#queue(hello);
+      connection.#queue(secret === undefined ? hello : { ...hello, auth: secret });
     };
     connection.#socket = env.network.connect(address, connection.#socketHandlers(opened));
     return connection;
@@ -277,7 +277,7 @@ export class Connection {
     this.#socket?.destroy();
   }
 
-  #socketHandlers(open: () => void): SocketHandlers {
+  #socketHandlers(open: SocketHandlers['open']): SocketHandlers {
     return {
       open,
       data: (chunk) => (this.#successor === null ? this.#receive(chunk) : this.#successor.data(chunk)),

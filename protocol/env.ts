@@ -26,8 +26,8 @@ export interface Scheduler {
 
 /** What a socket tells its owner. `close` comes exactly once, last, also for a connect that failed. */
 export interface SocketHandlers {
-  /** An outgoing connection is up. Never called for an accepted one: that is up already. */
-  open(): void;
+  /** An outgoing connection is up. Never called for an accepted one: that is up already. `secret`: the secret for this node, if the network chose one. */
+  open(secret?: Buffer): void;
   /** Bytes that arrived. The chunk is written over after the call: what is kept has to be copied. */
   data(chunk: Buffer): void;
   /** What was buffered after a `write` that returned false has left. */
@@ -72,8 +72,12 @@ export interface Listener {
 export interface Trust {
   /** For which their certificates have to be. */
   readonly name: string;
-  /** Authorities that may vouch for them, PEM. */
+  /** The trusted authorities, PEM. If '', the authorities of `secrets` are trusted. */
   readonly ca: string;
+  /** If true, `ca` has an intermediate without its root. */
+  readonly allowPartialTrustChain?: boolean;
+  /** The client's secrets, each with the ID of its authority in hexadecimal. */
+  readonly secrets?: readonly { readonly authority: string; readonly text: string }[];
 }
 
 /** How a program shows who it is. */
@@ -88,7 +92,7 @@ export interface Identity {
     /** Why the secret is unavailable at the moment, or undefined if it is available. */
     readonly problem: string | undefined;
   };
-  /** null before the first node was met. */
+  /** How to verify nodes, as of the last successful `refresh`; null without TLS. */
   readonly trust: Trust | null;
 }
 

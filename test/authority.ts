@@ -1,80 +1,105 @@
-/** Authorities as companies have them, made by `openssl` in a folder of their own. */
-import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+/** Certificate authorities as companies have them, including faulty ones. Needs no `openssl`. */
+import { createHash, generateKeyPairSync, type KeyPairKeyObjectResult, randomBytes, sign } from 'node:crypto';
 import type { PemFiles } from '../protocol/tls/credentials.js';
+import { der, objectId, pem, text } from '../protocol/tls/self-signed.js';
 
-/** Whether there is an `openssl` to make them with. */
-export const HAS_OPENSSL = spawnSync('openssl', ['version']).status === 0;
+const DAY_MS = 86_400_000;
+const SEQUENCE = 0x30;
+const TRUE = Buffer.from('0101ff', 'hex');
+const PURPOSES = { serverAuth: '2b06010505070301', clientAuth: '2b06010505070302' } as const;
+/** The content of the key usage's bit string. */
+const USAGES = { digitalSignature: '0780', keyEncipherment: '0520', keyCertSign: '0204' } as const;
+const SIGNATURES = { sha256: '2a8648ce3d040302', sha1: '2a8648ce3d0401' } as const;
+
+export interface CertificateOptions {
+  /** The start and the end of the validity, in days from now. */
+  readonly from?: number;
+  readonly days?: number;
+  /** Separated by commas. */
+  readonly purposes?: string;
+  readonly usage?: keyof typeof USAGES;
+  /** A name constraint: the only permitted DNS domain. */
+  readonly permitted?: string;
+  readonly digest?: keyof typeof SIGNATURES;
+  readonly keys?: KeyPairKeyObjectResult;
+}
+
+export function newKeys(): KeyPairKeyObjectResult {
+  return generateKeyPairSync('ec', { namedCurve: 'P-256' });
+}
 
 export class Authority {
-  readonly #folder = mkdtempSync(join(tmpdir(), 'concord-authority-'));
-  #made = 0;
+  readonly name: string;
+  readonly keys: KeyPairKeyObjectResult;
+  /** Its own certificate, PEM. */
+  readonly ca: string;
 
-  constructor(name = 'Example Root') {
-    const extensions = ['basicConstraints=critical,CA:TRUE', 'keyUsage=critical,keyCertSign'];
-    this.#run(
-      'req',
-      '-x509',
-      ...this.#newKey('ca'),
-      ...this.#subject(name),
-      '-days',
-      '30',
-      '-out',
-      this.#at('ca.pem'),
-      ...added(extensions),
+  /** A root, or an intermediate if it has an `issuer`. */
+  constructor(name = 'Example Root', options: CertificateOptions & { readonly issuer?: Authority } = {}) {
+    this.name = name;
+    this.keys = options.keys ?? newKeys();
+    this.ca = (options.issuer ?? this).#issue(name, this.keys, true, { usage: 'keyCertSign', ...options });
+  }
+
+  /** Another certificate with the same name and key: a renewal, or with an `issuer` a cross-signed copy. */
+  copy(options: CertificateOptions & { readonly issuer?: Authority } = {}): string {
+    return new Authority(this.name, { ...options, keys: this.keys }).ca;
+  }
+
+  /** The files of a node. `between`: issued by a new intermediate, which follows it in `cert`. */
+  certify(name: string, options: CertificateOptions & { readonly between?: boolean } = {}): PemFiles {
+    const { keys = newKeys(), between = false } = options;
+    const issuer = between ? new Authority('Example Issuing', { issuer: this }) : this;
+    const cert = issuer.#issue(name, keys, false, { purposes: 'serverAuth,clientAuth', ...options });
+    const key = keys.privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
+    return { cert: between ? cert + issuer.ca : cert, key, ca: this.ca };
+  }
+
+  #issue(name: string, keys: KeyPairKeyObjectResult, isCa: boolean, options: CertificateOptions): string {
+    const { from = -1, days = 30, purposes, usage = 'digitalSignature', permitted, digest = 'sha256' } = options;
+    const algorithm = der(SEQUENCE, objectId(SIGNATURES[digest]));
+    const ids = purposes?.split(',').map((purpose) => objectId(PURPOSES[purpose as keyof typeof PURPOSES]));
+    const extensions = [
+      extension('551d13', der(SEQUENCE, ...(isCa ? [TRUE] : []))),
+      extension('551d0f', der(0x03, Buffer.from(USAGES[usage], 'hex'))),
+      extension('551d0e', der(0x04, keyIdOf(keys))),
+      extension('551d23', der(SEQUENCE, der(0x80, keyIdOf(this.keys)))),
+      ...(ids === undefined ? [] : [extension('551d25', der(SEQUENCE, ...ids))]),
+      ...(isCa ? [] : [extension('551d11', der(SEQUENCE, text(0x82, name)))]),
+      ...(permitted === undefined
+        ? []
+        : [extension('551d1e', der(SEQUENCE, der(0xa0, der(SEQUENCE, text(0x82, permitted)))))]),
+    ];
+    const content = der(
+      SEQUENCE,
+      der(0xa0, der(0x02, Buffer.from([2]))),
+      der(0x02, Buffer.from([0x40]), randomBytes(8)),
+      algorithm,
+      distinguishedName(this.name),
+      der(SEQUENCE, timeIn(from), timeIn(days)),
+      distinguishedName(name),
+      keys.publicKey.export({ type: 'spki', format: 'der' }),
+      der(0xa3, der(SEQUENCE, ...extensions)),
     );
-  }
-
-  get ca(): string {
-    return readFileSync(this.#at('ca.pem'), 'utf8');
-  }
-
-  /** A certificate of this authority, with more extensions. */
-  certify(name: string, { days = 30, purposes = 'serverAuth,clientAuth', between = false } = {}): PemFiles {
-    const own = `${++this.#made}`;
-    const by = between ? this.#between() : 'ca';
-    this.#sign(own, name, by, days, [`subjectAltName=DNS:${name}`, `extendedKeyUsage=${purposes}`]);
-    const read = (file: string) => readFileSync(this.#at(file), 'utf8');
-    return { cert: read(`${own}.pem`) + (between ? read(`${by}.pem`) : ''), key: read(`${own}.key`), ca: this.ca };
-  }
-
-  remove(): void {
-    rmSync(this.#folder, { recursive: true });
-  }
-
-  #between(): string {
-    const own = `${++this.#made}`;
-    this.#sign(own, 'Example Issuing', 'ca', 30, ['basicConstraints=critical,CA:TRUE', 'keyUsage=keyCertSign']);
-    return own;
-  }
-
-  #sign(own: string, name: string, by: string, days: number, extensions: readonly string[]): void {
-    this.#run('req', '-new', ...this.#newKey(own), ...this.#subject(name), '-out', this.#at(`${own}.csr`));
-    writeFileSync(this.#at(`${own}.ext`), extensions.join('\n'));
-    const files = ['-in', `${own}.csr`, '-CA', `${by}.pem`, '-CAkey', `${by}.key`, '-extfile', `${own}.ext`];
-    const paths = files.map((word) => (word.startsWith('-') ? word : this.#at(word)));
-    this.#run('x509', '-req', ...paths, '-CAcreateserial', '-days', `${days}`, '-out', this.#at(`${own}.pem`));
-  }
-
-  #newKey(file: string): string[] {
-    return ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', this.#at(`${file}.key`)];
-  }
-
-  #subject(name: string): string[] {
-    return ['-subj', `/CN=${name}`];
-  }
-
-  #at(file: string): string {
-    return join(this.#folder, file);
-  }
-
-  #run(...words: string[]): void {
-    execFileSync('openssl', words, { stdio: ['ignore', 'ignore', 'pipe'] });
+    const signature = der(0x03, Buffer.from([0]), sign(digest, content, this.keys.privateKey));
+    return pem(der(SEQUENCE, content, algorithm, signature));
   }
 }
 
-function added(extensions: readonly string[]): string[] {
-  return extensions.flatMap((extension) => ['-addext', extension]);
+function extension(id: string, value: Buffer): Buffer {
+  return der(SEQUENCE, objectId(id), der(0x04, value));
+}
+
+function keyIdOf({ publicKey }: KeyPairKeyObjectResult): Buffer {
+  return createHash('sha1')
+    .update(publicKey.export({ type: 'spki', format: 'der' }))
+    .digest();
+}
+
+function distinguishedName(name: string): Buffer {
+  return der(SEQUENCE, der(0x31, der(SEQUENCE, objectId('550403'), text(0x0c, name))));
+}
+
+function timeIn(days: number): Buffer {
+  return text(0x18, new Date(Date.now() + days * DAY_MS).toISOString().replace(/[-:T]|\.\d+/g, ''));
 }

@@ -7,7 +7,10 @@ import type { OwnCertificate } from '../world/world.js';
 const FILE_LENGTH_MAX = 200_000;
 const file = text(FILE_LENGTH_MAX);
 
-/** `{}` asks for the files, `{cert, key, ca}` replaces them. @throws FieldError, ConcordError */
+/**
+ * `{}` returns the files, and `{cert, key, ca}` replaces them. `{status: true}` returns the node's authorities, and why
+ * it has refused its files. @throws FieldError, ConcordError
+ */
 export function certificateWord(
   certificate: OwnCertificate | undefined,
   argument: Readonly<Record<string, unknown>>,
@@ -16,6 +19,10 @@ export function certificateWord(
   if (certificate === undefined) throw new ConcordError('INVALID', 'this node has no certificate');
   if (Object.keys(argument).length === 0) {
     done(null, certificate.files);
+    return;
+  }
+  if (argument['status'] === true) {
+    done(null, { ...certificate.authorities, refusal: certificate.refusal });
     return;
   }
   const { cert, key, ca } = argument;

@@ -4,7 +4,8 @@ import { chownSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'n
 import { join } from 'node:path';
 import { parseDocument } from 'yaml';
 import type { Cluster } from '../../protocol/client/index.js';
-import { drawSecret, hashOf, type Secret } from '../../protocol/secret.js';
+import { addSecret } from '../../protocol/client/user-secrets.js';
+import { drawSecret, type Secret } from '../../protocol/secret.js';
 
 /** A user of this machine. */
 export interface SystemUser {
@@ -35,7 +36,8 @@ export async function introduce(
 ): Promise<string> {
   // Each machine has a secret of its own, so that a lost machine can be locked out alone.
   const secret = drawSecret(`${who.name.replace(/[^A-Za-z0-9_.-]|^[^A-Za-z]/g, 'x')}-${node.id}`, common);
-  await cluster.command('user.set', [secret.user, [['operate', '', '']], 0, hashOf(secret.text), 0]);
+  await cluster.command('user.set', [secret.user, [['operate', '', '']], 0, null, 0]);
+  await addSecret(cluster, secret);
   const folder = join(who.home, '.config', 'concord');
   for (const path of [join(who.home, '.config'), folder])
     if (!existsSync(path)) {

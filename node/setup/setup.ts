@@ -14,6 +14,7 @@ import { invitationAdvice, invitationText, invite, readInvitation } from '../../
 import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
+import { decodeText } from '../../protocol/secret-text.js';
 import { NODE_FILE } from '../../protocol/settings.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { type Credentials, credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
@@ -111,12 +112,12 @@ function optionsOf(words: readonly string[]): Options {
 /** The first line of standard input; '' when that is a terminal or empty. */
 async function invitationIn(input: NodeJS.ReadStream): Promise<string> {
   if (input.isTTY) return '';
-  let text = '';
+  let bytes = Buffer.alloc(0);
   for await (const chunk of input) {
-    text += chunk;
-    if (text.includes('\n')) break;
+    bytes = Buffer.concat([bytes, chunk]);
+    if (bytes.includes('\n')) break;
   }
-  return text.trim().split('\n')[0] ?? '';
+  return decodeText(bytes).trim().split(/\r?\n/)[0] ?? '';
 }
 
 /** Prepares the first node of a new cluster. */
@@ -191,7 +192,7 @@ function listening(network: TlsNetwork, address: string): Promise<() => void> {
 
 /** Waits until the node is a member. Returns what to do next, as text for the person. */
 async function introduced(config: NodeConfig, isFirst: boolean): Promise<string> {
-  const credentials = readCertificates(config);
+  const credentials = await readCertificates(config);
   if (credentials === null) throw new ConcordError('START_FAILED', 'the node has no certificate');
   const { id, advertise: address, cluster: name } = config;
   await using cluster = await connected(credentials, address);

@@ -7,31 +7,48 @@ import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/pro
 import { dirname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { systemMessage } from '../../protocol/system-message.js';
+import { authoritiesOf, type NodeAuthorities } from '../../protocol/tls/authorities.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
-import { type Credentials, credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { beginOf, endOf } from '../../protocol/tls/chain.js';
+import { type Credentials, certificatesIn, credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
 import type { TlsNetwork } from '../../protocol/tls/network.js';
+import { decodePem } from '../../protocol/tls/pem.js';
 import type { OwnCertificate } from '../world/world.js';
 
 const LOOK_MS = 60_000;
+const CLOCK_MARGIN_MS = 100;
 /** An answer has gone out by then. */
 const ANSWERED_MS = 1000;
 /** In this order each file can be replaced alone: at every moment the three fit together. */
 const NAMES = ['ca', 'cert', 'key'] as const;
 
 export interface CertificateHandlers {
-  changed(credentials: Credentials): void;
-  /** The files do not fit together. Called again only after they have changed. */
+  changed(credentials: Credentials, previous: Credentials): void;
+  /** The files are unusable, and the previous certificate stays in use. Called once for each cause. */
   unfit(error: Error): void;
 }
 
-/** Reads the files; null when the node has none, and its paths are ''. @throws ConcordError BAD_CONFIG */
-export function readCertificates(paths: CertificatePaths): Credentials | null {
+/** Reads and validates the files; null if the node has none, and its paths are ''. @throws ConcordError BAD_CONFIG */
+export async function readCertificates(paths: CertificatePaths): Promise<Credentials | null> {
   if (paths.cert === '') return null;
   try {
-    return readCredentials(paths);
+    return await validated(readCredentials(paths));
   } catch (error) {
     throw new ConcordError('BAD_CONFIG', `certificates: ${(error as Error).message}`);
   }
+}
+
+/** Imports TLS only here, so that a node without a certificate starts without it. */
+async function validated(credentials: Credentials): Promise<Credentials> {
+  const { checkCredentials } = await import('../../protocol/tls/self-check.js');
+  await checkCredentials(credentials);
+  return credentials;
+}
+
+/** The next time after `now` at which a certificate in the files becomes valid or expires, ms since 1970. */
+function nextChange({ cert, ca }: PemFiles, now: number): number {
+  const times = certificatesIn(cert + ca).flatMap((one) => [beginOf(one), endOf(one)]);
+  return Math.min(...times.filter((time) => time > now));
 }
 
 /** The certificate of a running node: what its network shows, and the files that say so. */
@@ -39,15 +56,21 @@ export class CertificateKeeper implements OwnCertificate {
   readonly #paths: CertificatePaths;
   readonly #network: TlsNetwork;
   readonly #handlers: CertificateHandlers;
-  #seen: PemFiles;
+  #refusal: string | null = null;
+  /** When the files in use must be evaluated again although they have not changed, ms since 1970. */
+  #stale_at: number;
+  readonly #formerRoots = new Set<string>();
+  #timer: NodeJS.Timeout | undefined;
+  /** Checks and replacements run one at a time, so that an older result never overwrites a newer one. */
+  #queue: Promise<unknown> = Promise.resolve();
 
   /** Checks the files regularly, as long as the process lives. */
   constructor(paths: CertificatePaths, network: TlsNetwork, handlers: CertificateHandlers) {
     this.#paths = paths;
     this.#network = network;
     this.#handlers = handlers;
-    this.#seen = network.files;
-    setInterval(() => void this.look(), LOOK_MS).unref();
+    this.#stale_at = nextChange(network.files, Date.now());
+    this.#schedule(this.#stale_at);
   }
 
   get name(): string {
@@ -62,32 +85,72 @@ export class CertificateKeeper implements OwnCertificate {
     return this.#network.files;
   }
 
-  /** Checks the files now. */
-  async look(): Promise<void> {
-    const [cert = '', key = '', ca = ''] = await Promise.all(
-      [this.#paths.cert, this.#paths.key, this.#paths.ca].map((path) =>
-        readFile(path, 'utf8').catch((error: Error) => error.message),
-      ),
-    );
-    const found = { cert, key, ca };
-    if (NAMES.every((name) => found[name] === this.#seen[name])) return;
-    this.#seen = found;
+  get authorities(): NodeAuthorities {
+    return authoritiesOf(this.#network.credentials, Date.now(), [...this.#formerRoots]);
+  }
+
+  get refusal(): string | null {
+    return this.#refusal;
+  }
+
+  /** Checks the files now. Never rejects. */
+  look(): Promise<void> {
+    return this.#inTurn(() => this.#look());
+  }
+
+  #inTurn(task: () => Promise<void>): Promise<void> {
+    const result = this.#queue.then(task);
+    this.#queue = result.catch(() => {});
+    return result;
+  }
+
+  async #look(): Promise<void> {
+    const now = Date.now();
+    let next_at = this.#stale_at;
     try {
-      const credentials = credentialsOf(found, this.#paths.tls_name);
-      this.#network.use(credentials);
-      this.#handlers.changed(credentials);
+      const found = await this.#read();
+      const previous = this.#network.credentials;
+      const isChanged = NAMES.some((name) => found[name] !== previous[name]);
+      if (isChanged || now >= this.#stale_at) {
+        const credentials = credentialsOf(found, this.#paths.tls_name, now);
+        next_at = nextChange(found, now);
+        this.#network.use(await validated(credentials));
+        this.#stale_at = next_at;
+        if (!credentials.root.equals(previous.root)) this.#formerRoots.add(previous.root.toString('hex'));
+        if (isChanged || credentials.chain !== previous.chain) this.#handlers.changed(credentials, previous);
+        // The delay lets a response go out first: its operator may have connected with the removed certificate.
+        if (found.ca !== previous.ca) setTimeout(() => this.#network.leaveStrangers(), ANSWERED_MS).unref();
+      }
+      this.#refusal = null;
     } catch (error) {
-      this.#handlers.unfit(error as Error);
+      const { message } = error as Error;
+      if (message !== this.#refusal) this.#handlers.unfit(error as Error);
+      this.#refusal = message;
     }
+    this.#schedule(next_at > now ? next_at : Number.POSITIVE_INFINITY);
+  }
+
+  /** Checks again in a minute, or at `time` if that is sooner. */
+  #schedule(time: number): void {
+    clearTimeout(this.#timer);
+    // OpenSSL's clock has whole seconds, and can lag behind `Date.now`.
+    const delay_ms = Math.min(LOOK_MS, Math.max(0, time - Date.now()) + CLOCK_MARGIN_MS);
+    this.#timer = setTimeout(() => void this.look(), delay_ms).unref();
+  }
+
+  async #read(): Promise<PemFiles> {
+    const read = async (name: (typeof NAMES)[number]) => {
+      const bytes = await readFile(this.#paths[name]).catch((error: unknown) => {
+        throw new Error(`${name} cannot be read: ${this.#paths[name]}: ${systemMessage(error)}`);
+      });
+      return decodePem(name, bytes);
+    };
+    return { cert: await read('cert'), key: await read('key'), ca: await read('ca') };
   }
 
   replace(files: PemFiles, done: (error: ConcordError | null) => void): void {
-    this.#replace(files).then(
-      () => {
-        done(null);
-        // The answer goes out first: whoever has asked may have shown the certificate that is forgotten by now.
-        setTimeout(() => this.#network.leaveStrangers(), ANSWERED_MS).unref();
-      },
+    this.#inTurn(() => this.#replace(files)).then(
+      () => done(null),
       (error: unknown) => done(error instanceof ConcordError ? error : this.#unwritable(error)),
     );
   }
@@ -95,20 +158,19 @@ export class CertificateKeeper implements OwnCertificate {
   async #replace(files: PemFiles): Promise<void> {
     // Before anything is replaced: of three files that cannot be, none shall be.
     await Promise.all(NAMES.map((name) => access(dirname(this.#paths[name]), constants.W_OK)));
-    await this.look();
     try {
-      credentialsOf(files, this.name);
+      await validated(credentialsOf(files, this.name));
     } catch (error) {
       throw new ConcordError('INVALID', `these files do not fit together: ${(error as Error).message}`);
     }
     const folders = new Set<string>();
     for (const name of NAMES) {
-      if (files[name] === this.#seen[name]) continue;
+      if (files[name] === (await readFile(this.#paths[name], 'utf8'))) continue;
       await replaceFile(this.#paths[name], files[name]);
       folders.add(dirname(this.#paths[name]));
     }
     for (const folder of folders) await syncFolder(folder);
-    await this.look();
+    await this.#look();
   }
 
   #unwritable(error: unknown): ConcordError {

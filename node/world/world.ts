@@ -4,6 +4,7 @@
  */
 import type { Env } from '../../protocol/env.js';
 import type { ConcordError } from '../../protocol/errors.js';
+import type { NodeAuthorities } from '../../protocol/tls/authorities.js';
 import type { PemFiles } from '../../protocol/tls/credentials.js';
 import type { Done } from './done.js';
 import type { ProcessProbe } from './process.js';
@@ -61,6 +62,9 @@ export interface OwnCertificate {
   readonly ends_at: number;
   /** The files that another node needs to join the cluster. */
   readonly files: PemFiles;
+  readonly authorities: NodeAuthorities;
+  /** Why the files on disk are not in use, or null if they are. */
+  readonly refusal: string | null;
   /** Writes other files in their place, and uses them from then on. Files that are the same only show whether they could be replaced. */
   replace(files: PemFiles, done: (error: ConcordError | null) => void): void;
 }

@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Credentials, credentialsOf, type PemFiles } from './credentials.js';
+import { decodePem, type PemName } from './pem.js';
 
 /** The paths of the three files. */
 type PemPaths = PemFiles;
@@ -12,9 +13,9 @@ export interface CertificatePaths extends PemPaths {
 }
 
 /** @throws Error when a file cannot be read, or when they do not fit together */
-export function readCredentials({ cert, key, ca, tls_name }: CertificatePaths): Credentials {
-  const read = (path: string) => readFileSync(path, 'utf8');
-  return credentialsOf({ cert: read(cert), key: read(key), ca: read(ca) }, tls_name);
+export function readCredentials(paths: CertificatePaths): Credentials {
+  const read = (name: PemName) => decodePem(name, readFileSync(paths[name]));
+  return credentialsOf({ cert: read('cert'), key: read('key'), ca: read('ca') }, paths.tls_name);
 }
 
 /** Where the files are in a folder. */

@@ -1,5 +1,9 @@
 /** Checks that a certificate, its key and its authorities fit together. Works on texts and reads no files. */
-import { createHash, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:crypto';
+import { buildChain, rootOf } from './chain.js';
+import { certificatesIn, hasEncryptedKey, parseCertificates } from './pem.js';
+
+export { certificatesIn, rootOf };
 
 /** The contents of the three files, in PEM. */
 export interface PemFiles {
@@ -20,25 +24,16 @@ export interface Credentials extends PemFiles {
   readonly own_key: string;
   /** Identifies the root: the first 16 bytes of the SHA-256 of its public key. */
   readonly root: Buffer;
+  /** The IDs of all keys in `chain`, in its order. A secret for any of them works. */
+  readonly authorities: readonly Buffer[];
   /** When the first certificate of the chain expires, ms since 1970. */
   readonly ends_at: number;
 }
 
-/** Length of `root`. */
-const ROOT_BYTES = 16;
-
-const PEM = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const KEY_PEM = /-----BEGIN ([A-Z ]*PRIVATE KEY)-----[^-]+-----END \1-----/g;
 /** Object identifiers of the purposes serverAuth and clientAuth. */
 const FOR_SERVERS = '1.3.6.1.5.5.7.3.1';
 const FOR_CLIENTS = '1.3.6.1.5.5.7.3.2';
-/** Longest chain. A longer one is a mistake. */
-const CHAIN_MAX = 10;
-
-/** All certificates in a PEM text. @throws Error when one is invalid */
-export function certificatesIn(pem: string): X509Certificate[] {
-  return (pem.match(PEM) ?? []).map((one) => new X509Certificate(one));
-}
 
 /** The private key of a certificate among those in a PEM text; undefined when it is not there. @throws Error when one is invalid */
 export function keyOf(certificate: X509Certificate, pem: string): string | undefined {
@@ -51,20 +46,14 @@ export function isFor(certificate: X509Certificate, name: string): boolean {
   return certificate.checkHost(name, { wildcards: false, subject: 'never' }) !== undefined;
 }
 
-/** The bytes with which secrets identify a root. */
-export function rootOf({ publicKey }: X509Certificate): Buffer {
-  const key = publicKey.export({ type: 'spki', format: 'der' });
-  return createHash('sha256').update(key).digest().subarray(0, ROOT_BYTES);
-}
-
-/** Checks the files. For `name` '' the certificate's first DNS name is used. @throws Error that says what does not fit together */
-export function credentialsOf(files: PemFiles, name = ''): Credentials {
-  const [own, ...between] = parsed('cert', () => certificatesIn(files.cert));
-  const authorities = parsed('ca', () => certificatesIn(files.ca));
-  if (own === undefined) throw new Error('cert has no certificate');
-  if (authorities.length === 0) throw new Error('ca has no certificate');
-  const own_key = parsed('key', () => keyOf(own, files.key));
-  if (own_key === undefined) throw new Error('key is not that of cert');
+/**
+ * Checks that the files fit together; `checkCredentials` checks that they work. For `name` '' the certificate's first
+ * DNS name is used. `now` decides between copies of an authority. @throws Error that names the cause and the next step
+ */
+export function credentialsOf(files: PemFiles, name = '', now = Date.now()): Credentials {
+  const [own, ...between] = parseCertificates('cert', files.cert);
+  const authorities = parseCertificates('ca', files.ca);
+  const own_key = findKey(own, between, files.key);
   const wanted = name || firstName(own);
   if (wanted === '') throw new Error('cert is for no DNS name: have one made for the name of the cluster');
   if (!isFor(own, wanted)) throw new Error(`cert is not for ${wanted}, but for ${own.subjectAltName ?? 'no name'}`);
@@ -76,24 +65,34 @@ export function credentialsOf(files: PemFiles, name = ''): Credentials {
   ] as const)
     if (purposes !== undefined && !purposes.includes(purpose))
       throw new Error(`cert is not good for ${whom}: have it made for servers and clients (serverAuth, clientAuth)`);
-  const chain = chainOf(own, between, authorities);
-  const root = chain.at(-1) ?? own;
+  const { sent, anchor, ends_at } = buildChain(own, between, authorities, now);
   return {
     ...files,
     name: wanted,
-    chain: chain.map(String).join(''),
+    chain: sent.map(String).join(''),
     own_key,
-    root: rootOf(root),
-    ends_at: Math.min(...chain.map(({ validTo }) => Date.parse(validTo))),
+    root: rootOf(anchor),
+    authorities: sent.map(rootOf),
+    ends_at,
   };
 }
 
-function parsed<T>(file: string, read: () => T): T {
+function findKey(own: X509Certificate, others: readonly X509Certificate[], pem: string): string {
+  let key: string | undefined;
   try {
-    return read();
+    key = keyOf(own, pem);
   } catch (error) {
-    throw new Error(`${file} cannot be read: ${(error as Error).message}`);
+    if (hasEncryptedKey(pem))
+      throw new Error('key is encrypted: remove its passphrase with `openssl pkey -in FILE -out key.pem`');
+    const cause = pem.includes('PRIVATE KEY-----')
+      ? `it is corrupt or truncated (${(error as Error).message}); copy it again`
+      : 'it has no PEM block with a private key; check its path';
+    throw new Error(`key cannot be read: ${cause}`);
   }
+  if (key !== undefined) return key;
+  if (others.some((one) => keyOf(one, pem) !== undefined))
+    throw new Error("cert has its chain in the wrong order: put the node's certificate first, then its issuers");
+  throw new Error('key is not that of cert: install the key with which this certificate was requested');
 }
 
 function belongs(certificate: X509Certificate, key: KeyObject): boolean {
@@ -107,29 +106,4 @@ function belongs(certificate: X509Certificate, key: KeyObject): boolean {
 
 function firstName({ subjectAltName }: X509Certificate): string {
   return /(?:^|, )DNS:([^",*]+)(?:,|$)/.exec(subjectAltName ?? '')?.[1] ?? '';
-}
-
-/** The chain from the certificate to a root in `ca`, including both. @throws Error when there is none */
-function chainOf(
-  own: X509Certificate,
-  between: readonly X509Certificate[],
-  authorities: readonly X509Certificate[],
-): X509Certificate[] {
-  const chain = [own];
-  for (let last = own; chain.length <= CHAIN_MAX; chain.push(last)) {
-    const isKnown = authorities.some(({ fingerprint256 }) => fingerprint256 === last.fingerprint256);
-    if (issued(last, last)) {
-      if (isKnown) return chain;
-      break;
-    }
-    const issuer = [...authorities, ...between].find((one) => issued(last, one));
-    if (issuer === undefined) break;
-    last = issuer;
-  }
-  throw new Error('ca does not vouch for cert: it has no root that leads there');
-}
-
-// `checkIssued` of Node refuses some self-signed certificates that TLS accepts, so this compares names and checks the signature.
-function issued(certificate: X509Certificate, issuer: X509Certificate): boolean {
-  return certificate.issuer === issuer.subject && certificate.verify(issuer.publicKey);
 }

@@ -14,6 +14,7 @@ import { LIMITS } from '../limits.js';
 import { listenAt, realNetwork, tell, wrap } from '../tcp.js';
 import { addMessage } from '../wire.js';
 import { Accepted } from './accepted.js';
+import { rootOf, trustOptions } from './chain.js';
 import { type Credentials, certificatesIn, isFor, type PemFiles } from './credentials.js';
 import { FirstCome } from './first-come.js';
 import { sentBy } from './sent-chain.js';
@@ -29,13 +30,17 @@ export class TlsNetwork implements Network {
   #shown: tls.SecureContext;
   #unseen: tls.SecureContext;
   readonly #servers = new Set<tls.Server>();
-  /** Connections of those who are taken for nodes, and the fingerprints of the certificates that they have sent. */
+  /** Connections of those who are taken for nodes, and the IDs of the keys in their chains. */
   readonly #nodes = new Map<tls.TLSSocket, readonly string[]>();
 
   constructor(credentials: Credentials) {
     this.#credentials = credentials;
     this.#shown = contextOf(credentials);
     this.#unseen = contextOf({ ca: credentials.ca });
+  }
+
+  get credentials(): Credentials {
+    return this.#credentials;
   }
 
   /** The name in the certificate. */
@@ -56,15 +61,15 @@ export class TlsNetwork implements Network {
 
   /** Uses another certificate and other authorities from now on. */
   use(credentials: Credentials): void {
-    this.#credentials = credentials;
     this.#shown = contextOf(credentials);
     this.#unseen = contextOf({ ca: credentials.ca });
+    this.#credentials = credentials;
     for (const server of this.#servers) server.setSecureContext(optionsOf(credentials));
   }
 
   /** Closes connections of nodes for which no authority vouches any more. A node of this cluster comes back with a certificate that is trusted. */
   leaveStrangers(): void {
-    const trusted = new Set(certificatesIn(this.#credentials.ca).map((one) => one.fingerprint256));
+    const trusted = new Set(certificatesIn(this.#credentials.ca).map(idOf));
     for (const [socket, sent] of this.#nodes) if (!sent.some((one) => trusted.has(one))) socket.destroy();
   }
 
@@ -76,20 +81,13 @@ export class TlsNetwork implements Network {
   listen(...[address, accept, done, isFirst = () => false]: Parameters<Network['listen']>): void {
     const waiting = new Map<string, Accepted>();
     const queue = new FirstCome();
-    const server = tls.createServer({
-      ...optionsOf(this.#credentials),
-      requestCert: true,
-      // Clients have no certificate. They log in with a secret.
-      rejectUnauthorized: false,
-      handshakeTimeout: LIMITS.hello_ms_max,
-    });
+    const server = tls.createServer(serverOptions(this.#credentials));
     server.on('secureConnection', (socket) => {
       const remote = formatAddress(socket.remoteAddress ?? '', socket.remotePort ?? 0);
-      const certificate = socket.getPeerX509Certificate();
-      const isNode = socket.authorized && certificate !== undefined && isFor(certificate, this.#credentials.name);
+      const sent = socket.authorized ? sentBy(socket) : [];
+      const isNode = sent[0] !== undefined && isFor(sent[0], this.#credentials.name);
       if (isNode) {
-        const sent = sentBy(socket).map((one) => one.fingerprint256);
-        this.#nodes.set(socket, sent);
+        this.#nodes.set(socket, sent.map(idOf));
         socket.once('close', () => this.#nodes.delete(socket));
       }
       const accepted = waiting.get(remote);
@@ -144,12 +142,39 @@ export function networkKnowing({ name, ca }: Trust): Network {
   };
 }
 
-function contextOf({ chain, own_key: key, ca }: Partial<Credentials>): tls.SecureContext {
-  return tls.createSecureContext({ ...VERSION, ca, ...(chain !== undefined && { cert: chain, key }) });
+function idOf(certificate: X509Certificate): string {
+  return rootOf(certificate).toString('hex');
 }
 
-function optionsOf({ chain, own_key: key, ca }: Credentials): tls.SecureContextOptions {
-  return { ...VERSION, cert: chain, key, ca };
+type Shown = Pick<Credentials, 'ca'> & Partial<Credentials>;
+
+export function contextOf(credentials: Shown): tls.SecureContext {
+  return tls.createSecureContext(optionsOf(credentials));
+}
+
+function optionsOf({ chain, own_key: key, ca }: Shown): tls.SecureContextOptions {
+  return { ...VERSION, ...trustOptions(ca), ...(chain !== undefined && { cert: chain, key }) };
+}
+
+export function serverOptions(credentials: Credentials): tls.TlsOptions {
+  return {
+    ...optionsOf(credentials),
+    requestCert: true,
+    // Clients have no certificate. They log in with a secret.
+    rejectUnauthorized: false,
+    handshakeTimeout: LIMITS.hello_ms_max,
+  };
+}
+
+export function clientOptions(name: string, secureContext: tls.SecureContext): tls.ConnectionOptions {
+  return {
+    servername: name,
+    secureContext,
+    // Overrides NODE_TLS_REJECT_UNAUTHORIZED=0.
+    rejectUnauthorized: true,
+    checkServerIdentity: (_, { raw }) =>
+      isFor(new X509Certificate(raw), name) ? undefined : new Error(`it is not a node of ${name}`),
+  };
 }
 
 function connectTo(address: string, name: string, secureContext: tls.SecureContext, handlers: SocketHandlers): Socket {
@@ -160,13 +185,7 @@ function connectTo(address: string, name: string, secureContext: tls.SecureConte
     // The plain network reports an invalid address through the handlers.
     return realNetwork().connect(address, handlers);
   }
-  const socket = tls.connect({
-    ...place,
-    servername: name,
-    secureContext,
-    checkServerIdentity: (_, { raw }) =>
-      isFor(new X509Certificate(raw), name) ? undefined : new Error(`it is not a node of ${name}`),
-  });
+  const socket = tls.connect({ ...place, ...clientOptions(name, secureContext) });
   socket.once('secureConnect', () => handlers.open());
   socket.on('data', (chunk) => handlers.data(chunk));
   tell(socket, { ...handlers, drain: () => handlers.drain(), close: (error) => handlers.close(readable(error)) });

@@ -67,22 +67,22 @@ export function selfSigned(name: string): PemFiles {
 }
 
 /** Encodes an ASN.1 value: tag, length, content. */
-function der(tag: number, ...parts: Buffer[]): Buffer {
+export function der(tag: number, ...parts: Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;
   const size = length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
   return Buffer.concat([Buffer.from([tag, ...size]), content]);
 }
 
-function text(tag: number, content: string): Buffer {
+export function text(tag: number, content: string): Buffer {
   return der(tag, Buffer.from(content));
 }
 
-function objectId(hex: string): Buffer {
+export function objectId(hex: string): Buffer {
   return der(OBJECT_ID, Buffer.from(hex, 'hex'));
 }
 
-function pem(certificate: Buffer): string {
+export function pem(certificate: Buffer): string {
   const lines = certificate.toString('base64').match(/.{1,64}/g) ?? [];
   return `-----BEGIN CERTIFICATE-----\n${lines.join('\n')}\n-----END CERTIFICATE-----\n`;
 }

@@ -6,14 +6,12 @@ import { expect } from 'chai';
 import { realEnv } from '../../protocol/tcp.js';
 import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { Authority, HAS_OPENSSL } from '../authority.js';
+import { Authority } from '../authority.js';
 import { TestCluster } from './cluster.js';
 import { refusal } from './local-cluster.js';
 import { until } from './until.js';
 
-const described = HAS_OPENSSL ? describe : () => {};
-
-described('nodes with certificates', () => {
+describe('nodes with certificates', () => {
   // The first handshakes of a busy machine take their time.
 
   let authority: Authority;
@@ -38,7 +36,6 @@ described('nodes with certificates', () => {
   after(async () => {
     await cluster[Symbol.asyncDispose]();
     rmSync(folder, { recursive: true });
-    authority.remove();
   });
 
   it('make a cluster, and serve whoever shows theirs', async () => {
@@ -86,7 +83,6 @@ described('nodes with certificates', () => {
       expect(await later.queue('load').size()).to.equal(await loaded);
     } finally {
       isOver = true;
-      successor.remove();
     }
   });
 });

@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
+import { addSecret } from '../../protocol/client/user-secrets.js';
 import { readRights } from '../../protocol/rights.js';
-import { drawSecret, hashOf } from '../../protocol/secret.js';
+import { drawSecret } from '../../protocol/secret.js';
 import { packRights } from '../../protocol/services/users.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
@@ -35,9 +36,10 @@ describe('concord certs renew', () => {
   const giveSecret = async (user: string, may: string) => {
     const rights = readRights(may.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
-    const { text } = drawSecret(user, { tls_name: NAME, root: (await rootsOf(root)).next });
-    await root.command('user.set', [user, packRights(rights), 1, hashOf(text), 0]);
-    writeFileSync(join(folder, user), `${text}\n`, { flag: 'a' });
+    const secret = drawSecret(user, { tls_name: NAME, root: (await rootsOf(root)).next });
+    await root.command('user.set', [user, packRights(rights), 1, null, 0]);
+    await addSecret(root, secret);
+    writeFileSync(join(folder, user), `${secret.text}\n`, { flag: 'a' });
   };
   const client = (user: string) => cluster.client({ secret: () => readFileSync(join(folder, user), 'utf8') });
 
@@ -76,6 +78,8 @@ describe('concord certs renew', () => {
     // Once all trust the new certificate, programs get secrets for it.
     const trusted = () => keepSecret(operator, join(folder, 'ann'));
     expect(await renew(operator, NAME, false, trusted)).to.deep.equal({ members: ['n1', 'n2'], step: 'trust' });
+    expect((await refusal(renew(operator, NAME, true, trusted), 'INVALID')).message).to.contain('secret: worker.');
+    expect((await filesOf(operator, 'n1')).cert).to.equal(old.cert);
     await giveSecret('worker', 'write queue=jobs');
 
     // One node shows it, then somebody pulls the plug of the terminal.
@@ -88,8 +92,8 @@ describe('concord certs renew', () => {
     await later.queue('jobs').produce('with either secret');
 
     expect(await renew(operator, NAME, true, trusted)).to.have.property('step', 'forget');
-    // Said once more, it changes nothing.
-    expect(await renew(operator, NAME, true, trusted)).to.have.property('step', 'forget');
+    // Said once more, it changes nothing, and does not report a renewal.
+    expect((await refusal(renew(operator, NAME, true, trusted), 'INVALID')).message).to.contain('key was not changed');
     for (const node of ['n1', 'n2']) expect(await filesOf(operator, node)).to.deep.equal({ ...next, ca: next.cert });
     isOver = true;
     const jobs = (await load) + 1;
@@ -98,6 +102,13 @@ describe('concord certs renew', () => {
     // Whoever has the old key is out, also if he was in.
     await until('he has lost his connections', () => root.members.every(({ connected }) => !connected));
     await refusal(cluster.client({ env: certified(old), timeout_ms: 500 }), 'UNREACHABLE');
+  });
+
+  it('finishes although a user has no second secret if it is forced @long', async () => {
+    const operator = await client('ann');
+    const trusted = () => keepSecret(operator, join(folder, 'ann'));
+    await renew(operator, NAME, false, trusted);
+    expect(await renew(operator, NAME, true, trusted, true)).to.have.property('step', 'forget');
   });
 
   it('changes nothing where a node may not write its files', async () => {

@@ -2,17 +2,13 @@
 import { expect } from 'chai';
 import { credentialsOf } from '../../protocol/tls/credentials.js';
 import { selfSigned } from '../../protocol/tls/self-signed.js';
-import { Authority, HAS_OPENSSL } from '../authority.js';
+import { Authority } from '../authority.js';
 
-// Without it there are no such tests: what they are about is the same everywhere.
-const described = HAS_OPENSSL ? describe : () => {};
-
-described('the three files of a node', () => {
+describe('the three files of a node', () => {
   let authority: Authority;
   before(() => {
     authority = new Authority();
   });
-  after(() => authority.remove());
 
   it('may be one that vouches for itself, for ever', () => {
     const files = selfSigned('concord');

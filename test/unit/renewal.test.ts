@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { certificatesIn, credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
 import { hasTaken, newestOf, STEPS, take } from '../../protocol/tls/renewal.js';
 import { selfSigned } from '../../protocol/tls/self-signed.js';
-import { Authority, HAS_OPENSSL } from '../authority.js';
+import { Authority } from '../authority.js';
 
 const old = selfSigned('concord');
 const next = selfSigned('concord');
@@ -46,10 +46,8 @@ describe('the renewal of a certificate', () => {
     for (const step of STEPS) expect(hasTaken(step, done, next)).to.equal(true);
   });
 
-  if (HAS_OPENSSL)
     it('is left to whoever has made the certificate', () => {
       const authority = new Authority();
       expect(newestOf([authority.certify('concord')])).to.equal(null);
-      authority.remove();
     });
 });

@@ -6,7 +6,7 @@ import { realEnv } from '../../protocol/tcp.js';
 import { credentialsOf } from '../../protocol/tls/credentials.js';
 import { networkKnowing, TlsNetwork } from '../../protocol/tls/network.js';
 import { selfSigned } from '../../protocol/tls/self-signed.js';
-import { Authority, HAS_OPENSSL } from '../authority.js';
+import { Authority } from '../authority.js';
 import { envCompliance } from './env-compliance.js';
 
 const own = credentialsOf(selfSigned('concord'));
@@ -51,9 +51,7 @@ function told(network: Network, address: string, asNobody = false): Promise<stri
   });
 }
 
-const described = HAS_OPENSSL ? describe : () => {};
-
-described('a port with certificates', () => {
+describe('a port with certificates', () => {
   let authority: Authority;
   const listeners: Listener[] = [];
   const open = async (network: Network) => {
@@ -65,7 +63,6 @@ described('a port with certificates', () => {
     authority = new Authority();
   });
   after(() => {
-    authority.remove();
     for (const listener of listeners) listener.close(() => {});
   });
 

@@ -163,6 +163,6 @@ export function error(what: string, mend: string): Finding {
   return { severity: 'error', what, mend };
 }
 
-function warning(what: string, mend: string): Finding {
+export function warning(what: string, mend: string): Finding {
   return { severity: 'warning', what, mend };
 }

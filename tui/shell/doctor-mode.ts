@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import { NODE_FILE } from '../../protocol/settings.js';
 import { findKeeper } from '../cluster/attach.js';
+import { type AuthorityReport, authorityReport } from '../doctor/authorities.js';
 import { clusterFindings, error, type Finding, type MachineFacts, machineFindings } from '../doctor/findings.js';
 import { localMachine, ownMachine, ownSettings, type Running } from '../doctor/machine.js';
 import { escapeHidden } from '../grammar/write.js';
@@ -13,6 +14,7 @@ import { terminalOf } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { Call } from '../session/call.js';
 import { cliHint } from '../session/hints.js';
+import { surveyAuthorities } from '../session/roots.js';
 import { type Survey, survey } from '../session/survey.js';
 import { metricsOf } from '../words/metrics.js';
 import { answered } from './answered.js';
@@ -25,6 +27,8 @@ interface Diagnosis {
   readonly healthy: boolean;
   readonly looked_at: readonly ('cluster' | 'machine')[];
   readonly findings: readonly Finding[];
+  /** Facts that are no problem, such as the next step of a change of CA. */
+  readonly notes: readonly string[];
 }
 
 /** Says what is wrong and how to mend it. Resolves with 0 when all is well, 1 when something should be looked at, 3 when something does not work. */
@@ -68,6 +72,7 @@ async function diagnose(options: ShellOptions): Promise<Diagnosis> {
 /** What a cluster has answered. */
 interface Asked {
   readonly findings: readonly Finding[];
+  readonly notes?: readonly string[];
   readonly running: Running;
 }
 
@@ -82,13 +87,29 @@ async function askCluster(options: ShellOptions, start?: string): Promise<Asked>
       () => ({}),
     );
     const found = await survey(call);
-    return { findings: clusterFindings(found, await syncsOf(call)), running: runningIn(found) };
+    const { findings, notes } = await checkAuthorities(call);
+    return {
+      findings: [...clusterFindings(found, await syncsOf(call)), ...findings],
+      notes,
+      running: runningIn(found),
+    };
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
     const mend = (thrown.code === 'UNREACHABLE' ? start : undefined) ?? cliHint(thrown);
     return { findings: [error(thrown.message, mend)], running: new Map() };
   } finally {
     await terminal.leave();
+  }
+}
+
+async function checkAuthorities(call: Call): Promise<AuthorityReport> {
+  if (call.common === null) return { findings: [], notes: [] };
+  try {
+    return authorityReport(await surveyAuthorities(await call.cluster()));
+  } catch (thrown) {
+    if (!(thrown instanceof ConcordError)) throw thrown;
+    // The user is no operator, or the cluster has no majority, which is a finding already.
+    return { findings: [], notes: [`certificates and secrets were not checked: ${thrown.message}`] };
   }
 }
 
@@ -117,16 +138,17 @@ function diagnosis(cluster: Asked | null, machine: MachineFacts | null): Diagnos
     ...(cluster === null ? [] : ['cluster' as const]),
     ...(machine === null ? [] : ['machine' as const]),
   ];
-  return { healthy: findings.length === 0, looked_at, findings };
+  return { healthy: findings.length === 0, looked_at, findings, notes: cluster?.notes ?? [] };
 }
 
-function textOf({ looked_at, findings }: Diagnosis): string {
+function textOf({ looked_at, findings, notes }: Diagnosis): string {
   const places = { cluster: 'the cluster', machine: 'this machine' };
   const where = looked_at.map((place) => places[place]).join(' and ');
   const idle = looked_at.includes('cluster') ? '' : '; the local cluster does not run: `concord up` starts it';
-  if (findings.length === 0) return `nothing is wrong with ${where}${idle}`;
+  const noted = notes.map((note) => `note: ${escapeHidden(note)}`);
+  if (findings.length === 0) return [...noted, `nothing is wrong with ${where}${idle}`].join('\n');
   const lines = findings.map(
     ({ severity, what, mend }) => `${severity}: ${escapeHidden(what)}\n  ${escapeHidden(mend)}`,
   );
-  return [...lines, `looked at ${where}${idle}`].join('\n');
+  return [...lines, ...noted, `looked at ${where}${idle}`].join('\n');
 }

@@ -2,19 +2,23 @@
  * `concord certs renew`: all members get a new certificate, so that whoever has the old key is no node any more. Programs know the nodes by their certificate too.
  * So the first run ends once all members trust the new one, and the next goes on when all programs have a secret for it.
  */
-import { accessSync, constants, readFileSync, writeFileSync } from 'node:fs';
+import { X509Certificate } from 'node:crypto';
+import { accessSync, constants, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
+import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { drawSecret, hashOf, readSecrets } from '../../protocol/secret.js';
-import type { PemFiles } from '../../protocol/tls/credentials.js';
+import { drawSecret } from '../../protocol/secret.js';
+import { parseSecrets } from '../../protocol/secret-text.js';
+import { joinNames } from '../../protocol/tls/authorities.js';
+import { type PemFiles, rootOf } from '../../protocol/tls/credentials.js';
 import { hasTaken, newestOf, type Pair, type Step, take } from '../../protocol/tls/renewal.js';
 import { selfSigned } from '../../protocol/tls/self-signed.js';
 import { inOrder, listOf } from '../names.js';
 import type { ShellOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
-import { rootsOf } from '../session/roots.js';
+import { rootsOf, unreadyUsers } from '../session/roots.js';
 import { answered } from './answered.js';
 
 /** Only one renewal at a time: two would make the nodes trust neither certificate in the end. */
@@ -31,16 +35,19 @@ export interface Renewed {
   readonly step: 'trust' | 'forget';
 }
 
-export async function runRenew(options: ShellOptions & { readonly yes: boolean }): Promise<number> {
+export async function runRenew(
+  options: ShellOptions & { readonly yes: boolean; readonly force?: boolean },
+): Promise<number> {
   const terminal = terminalOf(options);
   const { login } = options;
   const run = async () => {
     const { common } = terminal.context;
     if (common == null) throw new ConcordError('INVALID', 'nodes without a certificate have none to renew');
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'certs renew changes something; --readonly only reads');
+    if (options.force && !options.yes) throw new ConcordError('USAGE', '--force applies only to `certs renew --yes`');
     const cluster = await terminal.context.cluster();
     const trusted = () => (login.by === 'secret' ? keepSecret(cluster, login.file) : Promise.resolve());
-    return renew(cluster, common.tls_name, options.yes, trusted);
+    return renew(cluster, common.tls_name, options.yes, trusted, options.force);
   };
   try {
     return await answered('certs renew', options, standardOutput(), run, textOf);
@@ -51,13 +58,15 @@ export async function runRenew(options: ShellOptions & { readonly yes: boolean }
 
 /**
  * Takes the members through the steps, from wherever an earlier run has left them. `isReady`: all programs have secrets for the certificate that is trusted already.
- * `trusted` is called once all members trust it, and before any shows it. @throws ConcordError
+ * `trusted` is called once all members trust it, and before any shows it. `isForced`: finish even if users would be locked out.
+ * @throws ConcordError
  */
 export async function renew(
   cluster: Cluster,
   name: string,
   isReady: boolean,
   trusted: () => Promise<void>,
+  isForced = false,
 ): Promise<Renewed> {
   return cluster.withLock(
     LOCK,
@@ -72,18 +81,33 @@ export async function renew(
         );
       const isUnderWay = [...found.values()].some((files) => !hasTaken('forget', files, newest));
       // Whoever repeats the last line to be sure must not begin anew: no program has a secret for yet another certificate.
-      if (!isUnderWay && isReady) return { members: members.ids, step: 'forget' };
+      if (!isUnderWay && isReady)
+        throw new ConcordError(
+          'INVALID',
+          'no renewal is in progress, so the key was not changed: start one with `concord certs renew`, without --yes',
+        );
       // Who cannot replace the files says so now, while nothing has changed yet.
       if (!isUnderWay) for (const [id, files] of found) await members.replace(id, files);
       const next = isUnderWay ? newest : selfSigned(name);
       await members.take('trust', next);
       await trusted();
       if (!isReady) return { members: members.ids, step: 'trust' };
+      if (!isForced) await requireSecrets(cluster, next);
       await members.take('show', next);
       await members.take('forget', next);
       return { members: members.ids, step: 'forget' };
     },
     { wait_ms: 0 },
+  );
+}
+
+/** @throws ConcordError INVALID if a user has no secret for the new certificate */
+async function requireSecrets(cluster: Cluster, { cert }: Pair): Promise<void> {
+  const users = unreadyUsers(rootOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
+  if (users.length === 0) return;
+  throw new ConcordError(
+    'INVALID',
+    `the renewal was not finished, because it would lock out users who have no second secret: ${joinNames(users)}. Run \`concord user NAME secret\` for each, or add --force`,
   );
 }
 
@@ -147,14 +171,16 @@ class Members {
 
 /** The terminal itself needs a secret for the new certificate, as programs do. It writes it below the one that is in the file. */
 export async function keepSecret(cluster: Cluster, file: string): Promise<void> {
-  const secrets = readSecrets(readFileSync(file, 'utf8')) ?? [];
+  // A pipe was consumed at the login, and cannot store anything. Its user is then listed like any other.
+  if (!statSync(file).isFile()) return;
+  const secrets = parseSecrets(readFileSync(file), `the secret file ${file}`);
   const { shown, next } = await rootsOf(cluster);
   const [first] = secrets;
-  if (first === undefined || secrets.some(({ root }) => root.equals(next))) return;
+  if (secrets.some(({ root }) => root.equals(next))) return;
   // A secret that is drawn and cannot be written down would push out the one that is in use.
   accessSync(file, constants.W_OK);
   const newer = drawSecret(first.user, { tls_name: first.tls_name, root: next });
-  await cluster.command('user.set', [first.user, null, 1, hashOf(newer.text), 0]);
+  await addSecret(cluster, newer, true);
   const kept = secrets.filter(({ root }) => root.equals(shown));
   writeFileSync(file, [...kept, newer].map(({ text }) => `${text}\n`).join(''));
 }

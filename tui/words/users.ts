@@ -1,12 +1,21 @@
 /** The words about users: programs and people that come from other machines, and what each of them may do. */
+
+import type { Receipt } from '../../protocol/client/index.js';
 import { listUsers } from '../../protocol/client/listings.js';
+import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { type Right, readRights, rightsText } from '../../protocol/rights.js';
-import { drawSecret, hashOf } from '../../protocol/secret.js';
+import { drawSecret } from '../../protocol/secret.js';
 import { packRights, USERS, unpackRights } from '../../protocol/services/users.js';
 import { type Answer, answerOf, type Call } from '../session/call.js';
-import { rootsOf } from '../session/roots.js';
+import {
+  type AuthoritySurvey,
+  describeAuthority,
+  findAuthority,
+  shortId,
+  surveyAuthorities,
+} from '../session/roots.js';
 import { row } from './row.js';
 
 /** Both secrets stay. */
@@ -18,13 +27,15 @@ export const USER_WORDS = {
     arguments: [],
     flags: [],
     effect: 'reads',
-    returns: '[{user, may, secrets, left}]',
+    returns: '[{user, may, secrets, left, authorities}]',
     help: 'who may come in from other machines, and what each may do',
-    text: 'left: milliseconds until an invitation is over, else null. Where nodes have no certificate everybody may do everything, and there are no users.',
+    text: 'left: milliseconds until an invitation is over, else null. authorities: the certificate authority of each secret, the newest first; ? if unknown. Where nodes have no certificate everybody may do everything, and there are no users.',
     examples: ['users'],
     shown: 'rows',
     async run(_, call) {
-      const { rows, receipt } = await listUsers(await call.cluster(), '', call.asking(call.node));
+      const cluster = await call.cluster();
+      const { rows, receipt } = await listUsers(cluster, '', call.asking(call.node));
+      const authorities = new Map((await listSecrets(cluster, call.asking(call.node))).users);
       return answerOf<UserRow[]>(
         receipt,
         rows.map(([user, may, secrets, left]) => ({
@@ -32,6 +43,7 @@ export const USER_WORDS = {
           may: mayText(unpackRights(may)),
           secrets,
           left: left || null,
+          authorities: (authorities.get(user) ?? []).map((id) => (id === null ? '?' : shortId(id))).join(' '),
         })),
       );
     },
@@ -55,9 +67,15 @@ export const USER_WORDS = {
       },
       { name: 'what', kind: 'texts', help: 'names, with * for any text', optional: true, shown: 'what...' },
     ],
-    flags: [],
+    flags: [
+      {
+        name: 'authority',
+        kind: 'text',
+        help: 'issue the secret for this CA: its ID, or a part of its subject (default: the new CA during a change)',
+      },
+    ],
     effect: 'reads',
-    returns: '{user, may, secrets, secret}',
+    returns: '{user, may, secrets, secret, authority}',
     help: 'let a program or a person in, and say what it may do',
     text: 'What is not named is refused. A new user gets a secret, shown once: nobody can look it up. Said again, it may do what is said then. A program shows its secret as CONCORD_SECRET, or from a file.',
     examples: ['user resizer write queue=jobs* key=img:* read key=conf:*', 'user ann operate', 'user resizer secret'],
@@ -67,7 +85,8 @@ export const USER_WORDS = {
     },
     // A line of its own, so that it is not cut.
     screen: (answer: UserAnswer) => ({ text: userText(answer, '\n') }),
-    run: ({ arguments: { name, action, what = [] } }, call) => changeUser(name, action, what, call),
+    run: ({ arguments: { name, action, what = [] }, flags: { authority } }, call) =>
+      changeUser(name, action, what, authority, call),
   }),
 } as const;
 
@@ -76,6 +95,7 @@ interface UserRow {
   readonly may: string;
   readonly secrets: number;
   readonly left: number | null;
+  readonly authorities: string;
 }
 
 interface UserAnswer {
@@ -83,14 +103,17 @@ interface UserAnswer {
   readonly may: string;
   /** How many there are now. */
   readonly secrets: number;
-  /** The one that was just drawn. */
+  /** The secret that was just drawn. A user who is created during a change of CA gets two, on separate lines. */
   readonly secret: string | null;
+  /** The authority of the new secret if it is not the only one that the nodes trust, else null. */
+  readonly authority: string | null;
 }
 
 async function changeUser(
   name: string,
   action: string,
   what: readonly string[],
+  authority: string | undefined,
   call: Call,
 ): Promise<Answer<UserAnswer>> {
   const { common } = call;
@@ -102,35 +125,65 @@ async function changeUser(
     );
   if (what.length > 0 && action !== 'read' && action !== 'write' && action !== 'operate')
     throw new ConcordError('USAGE', `user ${name} ${action} takes nothing more`);
+  if (authority !== undefined && action !== 'secret')
+    throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
   const cluster = await call.cluster();
-  const set = async (rights: readonly Right[] | null, stay: number, hash: Buffer | null) => {
-    const receipt = await cluster.command('user.set', [name, rights && packRights(rights), stay, hash, 0], asking);
+  const rowOf = (receipt: Receipt): UserAnswer => {
     const [may, secrets] = receipt.value as ResultOf<'user.set'>;
-    return { receipt, row: { user: name, may: mayText(unpackRights(may)), secrets, secret: null as string | null } };
+    return { user: name, may: mayText(unpackRights(may)), secrets, secret: null, authority: null };
   };
-  const renewed = async () => {
-    // For the certificate that nodes show once a renewal is complete: until then the secret before this one does.
-    const { next: root } = await rootsOf(cluster);
-    const { text } = drawSecret(name, { tls_name: common.tls_name, root });
-    const { receipt, row } = await set(null, BOTH - 1, hashOf(text));
-    return answerOf(receipt, { ...row, secret: text });
+  const issue = async (isFirst: boolean) => {
+    const survey = await surveyAuthorities(cluster, asking);
+    const { current, next, nodes } = survey;
+    const wanted = authority === undefined ? (next ?? current) : findAuthority(survey, authority);
+    const draw = (id: string) => drawSecret(name, { tls_name: common.tls_name, root: Buffer.from(id, 'hex') });
+    // A new user must be able to connect both before and after the change.
+    const before = isFirst && wanted !== current ? [draw(current)] : [];
+    for (const one of before) await addSecret(cluster, one, false, asking);
+    const secret = draw(wanted);
+    const receipt = await addSecret(cluster, secret, wanted !== current || next !== null, asking);
+    return answerOf(receipt, {
+      ...rowOf(receipt),
+      secret: [...before, secret].map(({ text }) => text).join('\n'),
+      authority: nodes.some(({ trusted }) => trusted.length > 1) ? describeAuthority(survey, wanted) : null,
+    });
   };
   if (action === 'remove') {
     const receipt = await cluster.command('user.remove', [name], asking);
     if (receipt.value === null) throw new ConcordError('NO_SUCH_USER', `there is no user ${name}`);
-    return answerOf(receipt, { user: name, may: mayText([]), secrets: 0, secret: null });
+    return answerOf(receipt, { user: name, may: mayText([]), secrets: 0, secret: null, authority: null });
   }
-  if (action === 'secret') return renewed();
+  if (action === 'secret') return issue(false);
+  if (action === 'forget') refuseLockout(name, await surveyAuthorities(cluster, asking));
   const rights = action === 'forget' ? null : readRights([action, ...what]);
   if (typeof rights === 'string') throw new ConcordError('USAGE', rights);
-  const { receipt, row } = await set(rights, action === 'forget' ? BOTH - 1 : BOTH, null);
-  return row.secrets === 0 && action !== 'forget' ? renewed() : answerOf(receipt, row);
+  const stay = action === 'forget' ? BOTH - 1 : BOTH;
+  const receipt = await cluster.command('user.set', [name, rights && packRights(rights), stay, null, 0], asking);
+  const row = rowOf(receipt);
+  return row.secrets === 0 && action !== 'forget' ? issue(true) : answerOf(receipt, row);
+}
+
+/** @throws ConcordError INVALID if a node accepts only the secret that `forget` would end */
+function refuseLockout(name: string, { users, nodes }: AuthoritySurvey): void {
+  const [newer, older] = users.find(([user]) => user === name)?.[1] ?? [];
+  if (newer == null || older === undefined) return;
+  const node = nodes.find(({ served }) => !served.includes(newer) && (older === null || served.includes(older)));
+  if (node === undefined) return;
+  throw new ConcordError(
+    'INVALID',
+    `${name} still needs the older secret, because ${node.id} has no certificate of the newer secret's authority: finish the change of CA first, or replace the older secret with \`user ${name} secret --authority ${shortId(node.root)}\``,
+  );
 }
 
 function mayText(rights: readonly Right[]): string {
   return rightsText(rights) || 'nothing';
 }
 
-function userText({ user, may, secret }: UserAnswer, gap = ' '): string {
-  return [`${user} may ${may}`, ...(secret === null ? [] : [`its secret, shown once:${gap}${secret}`])].join('\n');
+function userText({ user, may, secret, authority }: UserAnswer, gap = ' '): string {
+  const label = secret?.includes('\n') ? 'its two secrets, shown once:\n' : `its secret, shown once:${gap}`;
+  return [
+    `${user} may ${may}`,
+    ...(authority === null ? [] : [`the new secret is for the authority ${authority}`]),
+    ...(secret === null ? [] : [label + secret]),
+  ].join('\n');
 }

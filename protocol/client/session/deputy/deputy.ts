@@ -81,8 +81,15 @@ export function deputy({ scheduler, network }: DeputyWorld): Order {
     let sent_ms = 0;
     let bytes = Buffer.alloc(0);
     const handlers: SocketHandlers = {
-      open() {
-        socket.write(Buffer.from(way.hello));
+      open(secret) {
+        const hello = Buffer.from(way.hello);
+        // The hello has the first secret. All secrets of a user have the same length, so the frame stays valid.
+        const offset = hello.lastIndexOf(trust?.secrets?.[0]?.text ?? '');
+        if (secret !== undefined && offset < 0) socket.destroy();
+        else {
+          secret?.copy(hello, offset);
+          socket.write(hello);
+        }
       },
       data(chunk) {
         bytes = Buffer.concat([bytes, chunk]);

@@ -1,4 +1,5 @@
 /** What the event loop tells the deputy about its session, and what it learns from it. */
+import type { Timer } from '../../../env.js';
 import { FrameWriter } from '../../../frame.js';
 import { COORDINATION } from '../../../groups.js';
 import type { Message } from '../../../messages.js';
@@ -10,6 +11,8 @@ import type { Deputy, Kept, Way } from './deputy.js';
 const STEP_MS = 10;
 /** Correlation id of the deputy: each of its connections carries a single question. */
 const CORRELATION = 1;
+/** Minimum interval between two reads of the secret for the deputy, ms. */
+const SECRET_REFRESH_MS = 10_000;
 
 export class KeptSession {
   readonly #deputy: Deputy | undefined;
@@ -21,6 +24,8 @@ export class KeptSession {
   #renewed: Kept['renewed'] | undefined;
   /** How far the clock of the deputy is ahead of that of the loop, ms. */
   #ahead_ms = 0;
+  #refreshed_ms = 0;
+  #refresh: Timer | undefined;
 
   /** Without a `deputy` only the loop renews the session. */
   constructor(deputy: Deputy | undefined, questions: Questions, ttl_ms: number) {
@@ -41,6 +46,7 @@ export class KeptSession {
     if (this.#isNeeded || this.#deputy === undefined) return;
     this.#isNeeded = true;
     this.#tell();
+    this.#refreshSecret(this.#questions.alarms.now());
   }
 
   /** A session was opened. `sent_ms`: when that was asked for. */
@@ -49,6 +55,7 @@ export class KeptSession {
     this.#session = session;
     this.#renewed = new BigInt64Array(new SharedArrayBuffer(2 * BigInt64Array.BYTES_PER_ELEMENT));
     this.#ahead_ms = this.#deputy.now() - this.#questions.alarms.now();
+    this.#refreshed_ms = sent_ms;
     this.renewed(sent_ms);
     this.#tell();
   }
@@ -57,6 +64,15 @@ export class KeptSession {
   renewed(sent_ms: number): void {
     if (this.#renewed !== undefined)
       Atomics.store(this.#renewed, 0, BigInt(Math.floor((sent_ms + this.#ahead_ms) * 1000)));
+    this.#refreshSecret(sent_ms);
+  }
+
+  /** The loop's connections outlive a change of CA, but the deputy connects anew each time and needs the new secret. */
+  #refreshSecret(now_ms: number): void {
+    if (!this.#isNeeded || this.#renewed === undefined || now_ms - this.#refreshed_ms < SECRET_REFRESH_MS) return;
+    this.#refreshed_ms = now_ms;
+    this.#refresh?.cancel();
+    this.#refresh = this.#questions.links.identity?.source?.refresh(() => this.#tell());
   }
 
   linksChanged(): void {
@@ -71,6 +87,7 @@ export class KeptSession {
   end(): void {
     if (this.#renewed === undefined) return;
     this.#renewed = undefined;
+    this.#refresh?.cancel();
     if (this.#isNeeded) this.#deputy?.keep(null);
   }
 

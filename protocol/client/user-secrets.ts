@@ -1,0 +1,50 @@
+/** Adds secrets to users, and lists the certificate authority of each. Falls back on what release 0.2.0 supports. */
+import { isUnknownCommand } from '../errors.js';
+import type { ResultOf } from '../operations.js';
+import { hashOf, type Secret } from '../secret.js';
+import { USERS } from '../services/users.js';
+import type { UserSecrets } from '../tls/authorities.js';
+import { listUsers } from './listings.js';
+import type { CallOptions, Cluster, Receipt } from './types.js';
+
+/** `replaces`: drop an earlier secret for the same authority, rather than the secret for another authority. */
+export async function addSecret(
+  cluster: Cluster,
+  { user, text, root }: Secret,
+  replaces = false,
+  options?: CallOptions,
+): Promise<Receipt> {
+  try {
+    return await cluster.command('user.secret', [user, hashOf(text), root, replaces], options);
+  } catch (error) {
+    if (!isUnknownCommand(error)) throw error;
+    return await cluster.command('user.set', [user, null, 1, hashOf(text), 0], options);
+  }
+}
+
+export interface SecretListing {
+  readonly users: readonly UserSecrets[];
+  /** False if the cluster is too old to record authorities. */
+  readonly isRecorded: boolean;
+}
+
+/** The list of an invitation is empty. */
+export async function listSecrets(cluster: Cluster, options?: CallOptions): Promise<SecretListing> {
+  const users: UserSecrets[] = [];
+  try {
+    for (;;) {
+      const after = users.at(-1)?.[0] ?? '';
+      const { value } = await cluster.read('user.authorities', [after, USERS.limits.user_rows_max.value], options);
+      const [rows, hasMore] = value as ResultOf<'user.authorities'>;
+      for (const [user, ids] of rows) users.push([user, ids.map((id) => id && Buffer.from(id).toString('hex'))]);
+      if (!hasMore) return { users, isRecorded: true };
+    }
+  } catch (error) {
+    if (!isUnknownCommand(error)) throw error;
+    const { rows } = await listUsers(cluster, '', options);
+    return {
+      users: rows.map(([user, , secrets, left_ms]) => [user, new Array(left_ms > 0 ? 0 : secrets).fill(null)]),
+      isRecorded: false,
+    };
+  }
+}

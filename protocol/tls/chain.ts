@@ -1,0 +1,150 @@
+/**
+ * Builds certificate chains and the set of trusted authorities, independent of the order of certificates in the files.
+ *
+ * A trust anchor is a certificate in `ca` that is self-signed, or a CA certificate whose issuer is not in `ca`. So an
+ * intermediate alone is trusted, without its root and the root's other intermediates. Next to its root, it is trusted
+ * only while the root is valid.
+ */
+import { createHash, type X509Certificate } from 'node:crypto';
+import { anchorPem } from './dialer.js';
+import { certificatesIn } from './pem.js';
+
+const ID_BYTES = 16;
+/** Maximum number of certificates in a chain. */
+export const CHAIN_MAX = 10;
+/** Limits the search, which is exponential in the number of cross-signed copies. */
+const PATHS_MAX = 500;
+
+/** The ID by which secrets name an authority: the first 16 bytes of the SHA-256 of its public key. */
+export function rootOf({ publicKey }: X509Certificate): Buffer {
+  const key = publicKey.export({ type: 'spki', format: 'der' });
+  return createHash('sha256').update(key).digest().subarray(0, ID_BYTES);
+}
+
+export const beginOf = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
+export const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
+
+export function isValidAt(certificate: X509Certificate, now: number): boolean {
+  return beginOf(certificate) <= now && now < endOf(certificate);
+}
+
+/** The subject on one line. cert-manager leaves it empty by default. */
+export function subjectOf({ subject, subjectAltName }: X509Certificate): string {
+  return oneLine(subject || subjectAltName);
+}
+
+export function issuerOf({ issuer }: X509Certificate): string {
+  return oneLine(issuer);
+}
+
+function oneLine(name: string | undefined): string {
+  return name?.replaceAll('\n', ', ') || 'no name';
+}
+
+/** Node's `checkIssued` rejects some self-signed certificates that TLS accepts, so this checks name and signature. */
+export function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
+  return certificate.issuer === issuer.subject && certificate.verify(issuer.publicKey);
+}
+
+export function isSelfSigned(certificate: X509Certificate): boolean {
+  return isIssuedBy(certificate, certificate);
+}
+
+export function anchorsOf(ca: readonly X509Certificate[]): X509Certificate[] {
+  return ca.filter((one) => isSelfSigned(one) || (one.ca && !ca.some((issuer) => isIssuedBy(one, issuer))));
+}
+
+/** Every path from `leaf` upwards through `pool`, of every length. */
+function pathsFrom(leaf: X509Certificate, pool: readonly X509Certificate[]): X509Certificate[][] {
+  const paths = [[leaf]];
+  for (const path of paths) {
+    const last = path.at(-1) ?? leaf;
+    if (paths.length >= PATHS_MAX || path.length >= CHAIN_MAX || isSelfSigned(last)) continue;
+    for (const issuer of pool)
+      if (isIssuedBy(last, issuer) && !path.some((one) => isSameAuthority(one, issuer))) paths.push([...path, issuer]);
+  }
+  return paths;
+}
+
+function isSameAuthority(one: X509Certificate, other: X509Certificate): boolean {
+  return one.subject === other.subject && one.publicKey.equals(other.publicKey);
+}
+
+export interface Chain {
+  /** The certificates to send, the leaf first. Includes the root, for clients that know only its key. */
+  readonly sent: readonly X509Certificate[];
+  /** The trust anchor that new secrets name. */
+  readonly anchor: X509Certificate;
+  /** When the last path to a trust anchor expires, ms since 1970. */
+  readonly ends_at: number;
+}
+
+/** Prefers certificates that are valid at `now`, but does not require them. @throws Error if there is no chain */
+export function buildChain(
+  leaf: X509Certificate,
+  intermediates: readonly X509Certificate[],
+  ca: readonly X509Certificate[],
+  now: number,
+): Chain {
+  const anchors = new Set(anchorsOf(ca).map(({ fingerprint256 }) => fingerprint256));
+  const isAnchor = (one: X509Certificate | undefined) => anchors.has(one?.fingerprint256 ?? '');
+  const paths = pathsFrom(leaf, sorted([...ca, ...intermediates]));
+  const trusted = paths.filter((path) => isAnchor(path.at(-1)));
+  const isValid = (path: readonly X509Certificate[]) => path.slice(1).every((one) => isValidAt(one, now));
+  const usable = trusted.some(isValid) ? trusted.filter(isValid) : trusted;
+  const end = (path: readonly X509Certificate[]) => Math.min(...path.map(endOf));
+  const isRooted = (path: readonly X509Certificate[]) => Number(isSelfSigned(path.at(-1) ?? leaf));
+  // Of a cross-signed pair, the nearer root is the one that stays.
+  const [best] = [...usable].sort((a, b) => isRooted(b) - isRooted(a) || a.length - b.length || end(b) - end(a));
+  if (best === undefined) throw new Error(describeGap(paths));
+  // The longest chain has the most keys, and so serves the secrets of the most authorities.
+  const [longest = best] = paths
+    .filter((path) => isValid(path) && path.some(isAnchor))
+    .sort((a, b) => b.length - a.length || isRooted(b) - isRooted(a) || lastEnd(b) - lastEnd(a) || end(b) - end(a));
+  const anchor = best.at(-1) ?? leaf;
+  const sent = longest.some((one) => isSameAuthority(one, anchor)) ? longest : best;
+  return { sent, anchor, ends_at: Math.max(...usable.map(end)) };
+}
+
+/** Breaks the tie between copies of an authority that all outlast the leaf. */
+function lastEnd(path: readonly X509Certificate[]): number {
+  return path.reduce((sum, one) => sum + endOf(one), 0);
+}
+
+/** Without duplicates, the longest-lived first. */
+function sorted(certificates: readonly X509Certificate[]): X509Certificate[] {
+  const unique = new Map(certificates.map((one) => [one.fingerprint256, one]));
+  return [...unique.values()].sort((a, b) => endOf(b) - endOf(a) || a.raw.compare(b.raw));
+}
+
+function describeGap(paths: readonly (readonly X509Certificate[])[]): string {
+  const top = paths.at(-1)?.at(-1);
+  if (top === undefined || isSelfSigned(top))
+    return `ca does not vouch for cert: its root${top ? ` "${subjectOf(top)}"` : ''} is not in ca; add that root to ca`;
+  return `ca does not vouch for cert: the issuer "${issuerOf(top)}" is in neither file, or has another key there; append a missing intermediate to cert, or add its root to ca`;
+}
+
+/** What TLS needs in order to trust exactly what a `ca` file says. */
+export interface TrustOptions {
+  readonly ca: string;
+  readonly allowPartialTrustChain: boolean;
+}
+
+/** Leaves out what has expired at `now`: OpenSSL follows the first issuer that it finds, and does not try another. */
+export function trustOptions(pem: string, now = Date.now()): TrustOptions {
+  const all = sorted(certificatesIn(pem));
+  const anchors = anchorsOf(all);
+  const current = all.filter((one) => now < endOf(one));
+  const kept = current.filter(
+    (one) =>
+      anchors.includes(one) ||
+      (one.ca && pathsFrom(one, current).some((path) => path.some((issuer) => anchors.includes(issuer)))),
+  );
+  // With an empty `ca`, Node would trust its built-in roots. The original text yields the right error instead.
+  if (kept.length === 0) return { ca: pem, allowPartialTrustChain: false };
+  const partial = kept.filter((one) => anchors.includes(one) && !isSelfSigned(one));
+  return {
+    ca: kept.map((one) => (partial.includes(one) ? anchorPem(one) : one.toString())).join(''),
+    allowPartialTrustChain: partial.length > 0,
+  };
+}

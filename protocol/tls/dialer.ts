@@ -1,0 +1,173 @@
+/**
+ * Opens the TLS connections of a client that has secrets, and chooses the secret for each connection.
+ *
+ * A secret names the key of an authority. The client reads a node's certificates over a connection that sends nothing,
+ * finds the certificate with that key, and connects again with that certificate as its only trust anchor. While the
+ * cluster changes its CA, nodes show different certificates. Each secret is sent only to a node that its own authority
+ * has certified, so a thief of the old key never receives the new secret.
+ *
+ * The deputy thread receives these functions as text, so they use nothing but their arguments.
+ */
+import type { X509Certificate as Certificate, createHash as createHashFunction } from 'node:crypto';
+import type tlsModule from 'node:tls';
+import type { Trust } from '../env.js';
+
+/**
+ * Encodes an intermediate as a trust anchor. `allowPartialTrustChain` exists only from Node.js 20.18 and 22.9, but
+ * every version reads OpenSSL's format, in which the trusted purposes follow the certificate. The option is still set,
+ * because only then does OpenSSL check the dates of such an anchor.
+ */
+export function anchorPem({ raw, keyUsage }: Certificate): string {
+  // Explicit trust overrides the certificate's extended key usage, so it must not list more purposes.
+  const purposes = [1, 2].filter((purpose) => keyUsage?.includes(`1.3.6.1.5.5.7.3.${purpose}`) ?? true);
+  const ids = purposes.flatMap((purpose) => [6, 8, 0x2b, 6, 1, 5, 5, 7, 3, purpose]);
+  const der = Buffer.concat([raw, Buffer.from([0x30, ids.length + 2, 0x30, ids.length, ...ids])]);
+  const lines = der.toString('base64').replace(/.{1,64}/g, '$&\n');
+  return `-----BEGIN TRUSTED CERTIFICATE-----\n${lines}-----END TRUSTED CERTIFICATE-----\n`;
+}
+
+export interface DialerModules {
+  readonly tls: typeof tlsModule;
+  readonly X509Certificate: typeof Certificate;
+  readonly createHash: typeof createHashFunction;
+  readonly anchorPem: typeof anchorPem;
+}
+
+export interface DialHandlers {
+  /** The node is verified, and `secret` can be sent to it. */
+  open(socket: tlsModule.TLSSocket, secret: string | undefined): void;
+  failed(error: Error | null): void;
+}
+
+/** Calls exactly one of the handlers, later. Returns a function that cancels the attempt. */
+export type Dial = (place: { host: string; port: number }, trust: Trust, handlers: DialHandlers) => () => void;
+
+export function createDialer({ tls, X509Certificate, createHash, anchorPem }: DialerModules): Dial {
+  const CHAIN_MAX = 10;
+  const CACHE_MAX = 256;
+  const minVersion = 'TLSv1.3';
+  /** Trust anchors by the ID of their key, and the ID that each address had last. */
+  const anchors = new Map<string, tlsModule.SecureContext>();
+  const lastIds = new Map<string, string>();
+  const givenContexts = new Map<string, tlsModule.SecureContext>();
+
+  function remember<V>(cache: Map<string, V>, key: string, value: V): V {
+    if (cache.size >= CACHE_MAX) cache.clear();
+    cache.set(key, value);
+    return value;
+  }
+
+  /** As `rootOf` in chain.ts, in hexadecimal. */
+  function idOf({ publicKey }: Certificate): string {
+    const key = publicKey.export({ type: 'spki', format: 'der' });
+    return createHash('sha256').update(key).digest('hex').slice(0, 32);
+  }
+
+  /** As `sentBy` in sent-chain.ts. */
+  function chainOf(socket: tlsModule.TLSSocket): Certificate[] {
+    const chain: Certificate[] = [];
+    for (let one = socket.getPeerCertificate(true); one?.raw !== undefined; one = one.issuerCertificate) {
+      const certificate = new X509Certificate(one.raw);
+      if (chain.at(-1)?.verify(certificate.publicKey) === false) break;
+      chain.push(certificate);
+      if (one.issuerCertificate === one || chain.length === CHAIN_MAX) break;
+    }
+    return chain;
+  }
+
+  return (place, { name, ca, allowPartialTrustChain = false, secrets = [] }, handlers) => {
+    const address = `${place.host} ${place.port}`;
+    const secretFor = (id: string | undefined) => secrets.find(({ authority }) => authority === id)?.text;
+    let current: tlsModule.TLSSocket;
+    let isCancelled = false;
+
+    /** `onOpen` returns false to close the connection instead of keeping it. */
+    function connect(
+      options: tlsModule.ConnectionOptions,
+      onOpen: (socket: tlsModule.TLSSocket) => boolean,
+      onClose: (error: Error | null) => void,
+    ): void {
+      const socket = tls.connect({ ...place, ...options, servername: name, minVersion });
+      current = socket;
+      let failure: Error | null = null;
+      let isKept = false;
+      socket.on('error', (error) => {
+        failure = error;
+      });
+      socket.once('close', () => {
+        if (!isKept) (isCancelled ? handlers.failed : onClose)(failure);
+      });
+      socket.once('secureConnect', () => {
+        isKept = onOpen(socket);
+        if (!isKept) socket.destroySoon();
+      });
+    }
+
+    function verify(
+      secureContext: tlsModule.SecureContext,
+      choose: (socket: tlsModule.TLSSocket) => string | undefined,
+      onClose: (error: Error | null) => void,
+    ): void {
+      // As `isFor` in credentials.ts.
+      const checkServerIdentity = (_: string, { raw }: tlsModule.PeerCertificate) =>
+        new X509Certificate(raw).checkHost(name, { wildcards: false, subject: 'never' }) === undefined
+          ? new Error(`it is not a node of ${name}`)
+          : undefined;
+      const onOpen = (socket: tlsModule.TLSSocket) => {
+        handlers.open(socket, choose(socket));
+        return true;
+      };
+      connect({ secureContext, checkServerIdentity, rejectUnauthorized: true }, onOpen, onClose);
+    }
+
+    function discover(): void {
+      let found: Certificate | undefined;
+      let issuer: string | undefined;
+      const onOpen = (socket: tlsModule.TLSSocket) => {
+        const chain = chainOf(socket);
+        found = chain.find((one) => secretFor(idOf(one)) !== undefined);
+        issuer = chain.at(-1)?.subject?.replaceAll('\n', ', ') ?? 'no name';
+        return false;
+      };
+      connect({ rejectUnauthorized: false }, onOpen, (error) => {
+        if (found === undefined) {
+          const cause = `its authority is "${issuer}"; if the cluster's CA has changed, ask an operator for a new secret`;
+          const stranger = new Error(`it is not a node of the cluster of this secret, ${name}: ${cause}`);
+          handlers.failed(issuer === undefined ? error : stranger);
+          return;
+        }
+        const id = idOf(found);
+        const isPartial = found.issuer !== found.subject || !found.verify(found.publicKey);
+        const pem = isPartial ? anchorPem(found) : found.toString();
+        const context = tls.createSecureContext({ minVersion, ca: pem, allowPartialTrustChain: isPartial });
+        remember(anchors, id, context);
+        remember(lastIds, address, id);
+        verify(context, () => secretFor(id), handlers.failed);
+      });
+    }
+
+    if (ca !== '' || secrets.length === 0) {
+      const context =
+        givenContexts.get(ca) ??
+        remember(givenContexts, ca, tls.createSecureContext({ minVersion, ca, allowPartialTrustChain }));
+      const choose = (socket: tlsModule.TLSSocket) =>
+        secretFor(chainOf(socket).map(idOf).find(secretFor)) ?? secrets[0]?.text;
+      verify(context, choose, handlers.failed);
+    } else {
+      const candidates = [lastIds.get(address), ...secrets.map(({ authority }) => authority)];
+      const id = candidates.find((one) => anchors.has(one ?? '') && secretFor(one) !== undefined);
+      const context = anchors.get(id ?? '');
+      // An error of the operating system has an errno. Any other error can mean that the node has a new certificate.
+      const retry = (error: NodeJS.ErrnoException | null) =>
+        error === null || error.errno !== undefined || error.code === 'ECONNRESET'
+          ? handlers.failed(error)
+          : discover();
+      if (context === undefined) discover();
+      else verify(context, () => secretFor(id), retry);
+    }
+    return () => {
+      isCancelled = true;
+      current.destroy();
+    };
+  };
+}

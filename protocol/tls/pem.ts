@@ -1,0 +1,73 @@
+/** Reads the text of certificate and key files, and names the common mistakes in their format. */
+import { X509Certificate } from 'node:crypto';
+import { decodeText } from '../secret-text.js';
+
+/** The setting that names a file. */
+export type PemName = 'cert' | 'key' | 'ca';
+
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+const DER_SEQUENCE = 0x30;
+/** A PKCS#12 file is a sequence that begins with the version number 3. */
+const PKCS12 = /^30(?:80|81..|82....|83......)020103/;
+
+/** Decodes UTF-8 or UTF-16, with any line ends. @throws Error if the file is in a binary format */
+export function decodePem(name: PemName, bytes: Buffer): string {
+  const text = decodeText(bytes)
+    .replace(/\uFEFF/g, '')
+    .replace(/\r\n?/g, '\n');
+  if (bytes[0] !== DER_SEQUENCE || text.includes('-----BEGIN ')) return text;
+  if (PKCS12.test(bytes.toString('hex', 0, 8))) {
+    const part = { cert: '-nokeys', key: '-nocerts -nodes', ca: '-nokeys -cacerts' }[name];
+    throw new Error(
+      `${name} is a PKCS#12 file, not PEM: convert it with \`openssl pkcs12 -in FILE ${part} -out ${name}.pem\``,
+    );
+  }
+  const tool = name === 'key' ? 'pkey' : 'x509';
+  throw new Error(
+    `${name} is in DER format, not PEM: convert it with \`openssl ${tool} -inform DER -in FILE -out ${name}.pem\``,
+  );
+}
+
+/** All certificates in a PEM text. @throws Error if one is invalid */
+export function certificatesIn(pem: string): X509Certificate[] {
+  // The blocks are wrapped anew, because templates indent them, or replace their line ends by spaces.
+  return (pem.match(CERTIFICATE) ?? []).map(
+    (block) => new X509Certificate(Buffer.from(block.replace(/-----[A-Z ]+-----/g, ''), 'base64')),
+  );
+}
+
+/** The certificates of a node's file, at least one. @throws Error that names the cause and the next step */
+export function parseCertificates(name: PemName, pem: string): [X509Certificate, ...X509Certificate[]] {
+  let certificates: X509Certificate[];
+  try {
+    certificates = certificatesIn(pem);
+  } catch (error) {
+    throw new Error(
+      `${name} cannot be read: a certificate in it is corrupt (${(error as Error).message}); copy it again`,
+    );
+  }
+  // A half-written `ca` would otherwise drop an authority without notice.
+  if (name === 'ca' && pem.split('-----BEGIN CERTIFICATE-----').length - 1 > certificates.length)
+    throw new Error('ca is truncated: a certificate in it has no END line; copy it again');
+  // OpenSSL stops reading at such a line, so the file would also fail in other tools and in older clients.
+  if (name === 'ca' && pem.includes('----------BEGIN '))
+    throw new Error('ca has PEM blocks that are joined without a newline: put each BEGIN line on a line of its own');
+  const [first, ...others] = certificates;
+  if (first === undefined) throw new Error(`${name} has no certificate: ${describeContent(pem)}`);
+  return [first, ...others];
+}
+
+function describeContent(pem: string): string {
+  const label = /-----BEGIN ([A-Z\d ]+)-----/.exec(pem)?.[1];
+  if (pem.trim() === '') return 'the file is empty';
+  if (label === undefined) return 'expected PEM text with the line -----BEGIN CERTIFICATE-----';
+  if (label === 'CERTIFICATE') return 'it is truncated before the END line; copy it again';
+  if (label === 'PKCS7') return 'it is a PKCS#7 bundle; convert it with `openssl pkcs7 -print_certs -in FILE`';
+  if (label.endsWith('PRIVATE KEY')) return 'it holds a private key; check that the paths are not swapped';
+  if (label.endsWith('REQUEST')) return 'it holds a signing request; have your CA sign it';
+  return `it holds a ${label} block, expected CERTIFICATE`;
+}
+
+export function hasEncryptedKey(pem: string): boolean {
+  return /-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: *4, *ENCRYPTED/.test(pem);
+}

@@ -1,0 +1,116 @@
+/** Validates credentials by a mutual TLS handshake in memory, with the options that nodes and clients really use. */
+import type { X509Certificate } from 'node:crypto';
+import { Duplex } from 'node:stream';
+import tls from 'node:tls';
+import { beginOf, endOf, subjectOf } from './chain.js';
+import type { Credentials } from './credentials.js';
+import { anchorPem } from './dialer.js';
+import { clientOptions, contextOf, serverOptions } from './network.js';
+import { certificatesIn } from './pem.js';
+
+/** Only a bug can stall a handshake in memory. */
+const HANDSHAKE_MS_MAX = 10_000;
+
+/** The DER encoding of the key usage extension, up to its first byte of bits. The first bit is digitalSignature. */
+const KEY_USAGE = /0603551d0f(?:0101..)?04..03..0.(..)/;
+const DIGITAL_SIGNATURE = 0x80;
+
+const REMEDIES: readonly (readonly [RegExp, string])[] = [
+  [/key too (small|weak)/i, 'a key in the chain is too weak; use ECDSA P-256, or RSA with at least 2048 bits'],
+  [/md too weak|digest.*weak/i, 'a certificate is signed with a weak digest; have it signed with SHA-256'],
+  [
+    /subtree|name constraint/i,
+    "the name constraints of an issuer do not permit the certificate's names; choose a name that they permit",
+  ],
+  [/path.length/i, "the chain is longer than an issuer's path length allows; have it issued closer to the root"],
+  [
+    /signature algorithm|sigalg|unknown certificate type|no suitable|no shared/i,
+    'TLS 1.3 cannot sign with this type of key; use ECDSA P-256 or RSA',
+  ],
+];
+
+/** @throws Error that names the cause and the next step, if nodes or clients could not connect */
+export async function checkCredentials(credentials: Credentials): Promise<void> {
+  const chain = certificatesIn(credentials.chain);
+  checkDates(chain, Date.now());
+  try {
+    await handshake(credentials, contextOf(credentials), true);
+    // A client with a secret trusts only the certificate of the chain that has the secret's key.
+    const anchor = chain[credentials.authorities.findIndex((id) => id.equals(credentials.root))];
+    const ca = anchor === undefined ? credentials.ca : anchorPem(anchor);
+    await handshake(credentials, tls.createSecureContext({ ca, allowPartialTrustChain: true }), false);
+  } catch (error) {
+    const { message, reason = message } = error as Error & { reason?: string };
+    const remedy = REMEDIES.find(([pattern]) => pattern.test(reason))?.[1] ?? describeUsage(chain);
+    throw new Error(`a TLS handshake with cert fails (${reason.trim()}): ${remedy}`);
+  }
+}
+
+function checkDates(chain: readonly X509Certificate[], now: number): void {
+  for (const [index, certificate] of chain.entries()) {
+    const kind = certificate.subject === certificate.issuer ? 'root' : 'intermediate';
+    const which = index === 0 ? 'cert' : `the ${kind} certificate "${subjectOf(certificate)}"`;
+    const time = (ms: number) => new Date(ms).toISOString().replace('.000', '');
+    if (now >= endOf(certificate))
+      throw new Error(`${which} expired at ${time(endOf(certificate))}: renew it, or correct this machine's clock`);
+    if (now < beginOf(certificate))
+      throw new Error(
+        `${which} is not yet valid: wait until ${time(beginOf(certificate))}, or correct this machine's clock`,
+      );
+  }
+}
+
+/** OpenSSL reports all of these as an unsupported purpose or an invalid CA, without naming the certificate. */
+function describeUsage([leaf, ...issuers]: readonly X509Certificate[]): string {
+  const bits = KEY_USAGE.exec(leaf?.raw.toString('hex') ?? '')?.[1];
+  if (bits !== undefined && (Number.parseInt(bits, 16) & DIGITAL_SIGNATURE) === 0)
+    return 'its key usage does not allow signing; have it issued with digitalSignature';
+  for (const issuer of issuers) {
+    const name = `the issuer "${subjectOf(issuer)}"`;
+    if (!issuer.ca) return `${name} may not sign certificates; it needs CA:TRUE and the key usage keyCertSign`;
+    if ([1, 2].some((purpose) => issuer.keyUsage?.includes(`1.3.6.1.5.5.7.3.${purpose}`) === false))
+      return `the extended key usage of ${name} is too narrow; use an issuer that allows serverAuth and clientAuth`;
+  }
+  return 'have the certificate issued again; `openssl verify -CAfile CA -untrusted CERT CERT` shows the details';
+}
+
+async function handshake(credentials: Credentials, context: tls.SecureContext, isPeer: boolean): Promise<void> {
+  const server = tls.createServer(serverOptions(credentials));
+  const [near, far] = streamPair();
+  let timer: NodeJS.Timeout | undefined;
+  try {
+    await new Promise<void>((resolve, reject) => {
+      timer = setTimeout(() => reject(new Error('timeout')), HANDSHAKE_MS_MAX);
+      server.on('tlsClientError', reject);
+      const accepted = new Promise<tls.TLSSocket>((done) => server.on('secureConnection', done));
+      server.emit('connection', far);
+      const client = tls.connect({ socket: near, ...clientOptions(credentials.name, context) });
+      client.on('error', reject);
+      client.once('secureConnect', async () => {
+        const socket = await accepted;
+        socket.on('error', reject);
+        if (socket.authorized || !isPeer) resolve();
+        else reject(new Error(`as a client certificate: ${socket.authorizationError}`));
+      });
+    });
+  } finally {
+    clearTimeout(timer);
+    near.destroy();
+    far.destroy();
+  }
+}
+
+function streamPair(): [Duplex, Duplex] {
+  const end = (other: () => Duplex) =>
+    new Duplex({
+      read() {},
+      write(chunk, _, done) {
+        // OpenSSL must not be entered again from within its own write.
+        process.nextTick(() => other().push(chunk));
+        done();
+      },
+    });
+  const near: Duplex = end(() => far);
+  const far: Duplex = end(() => near);
+  return [near, far];
+}

@@ -1,0 +1,70 @@
+/** Which authority new secrets are for, and what `doctor` reports during a change of CA. */
+import { expect } from 'chai';
+import { nextAuthority, type UserSecrets } from '../../protocol/tls/authorities.js';
+import { authorityReport } from '../../tui/doctor/authorities.js';
+import type { NodeCertificate } from '../../tui/session/roots.js';
+
+/** Each authority is a letter, and a later letter was created later. */
+function node(id: string, trusted: string, served: string, more: Partial<NodeCertificate> = {}): NodeCertificate {
+  return {
+    id,
+    trusted: [...trusted].map((id) => ({ id, subject: `CN=${id}`, begins_at: id.charCodeAt(0) })),
+    root: served.slice(-1),
+    served: [...served],
+    former: [],
+    renewal: null,
+    refusal: null,
+    ...more,
+  };
+}
+
+function usersOf(secrets: Record<string, string>): UserSecrets[] {
+  return Object.entries(secrets).map(([user, ids]) => [user, [...ids].map((id) => (id === '?' ? null : id))]);
+}
+
+describe('the next authority', () => {
+  const cases: readonly (readonly [string, NodeCertificate, string, string | null])[] = [
+    ['a newer second authority', node('n1', 'ab', 'a'), '?', 'b'],
+    ['a newer second authority that comes first in ca', node('n1', 'ba', 'a'), 'a', 'b'],
+    ['none after the change', node('n1', 'ab', 'b'), 'b?', null],
+    ['none in a bundle of several authorities', node('n1', 'abc', 'a'), 'a', null],
+    ['the authority of a bundle for which a secret was issued', node('n1', 'abc', 'c'), 'ac', 'a'],
+    ['none after a change to an older authority', node('n1', 'ab', 'a'), 'ab', null],
+    ['never an authority that the node has left', node('n1', 'ab', 'a', { former: ['b'] }), 'a?', null],
+  ];
+  for (const [title, one, secrets, expected] of cases)
+    it(`is ${title}`, () => {
+      expect(nextAuthority(one, usersOf({ ann: secrets }))).to.equal(expected);
+    });
+});
+
+describe("doctor's report on authorities", () => {
+  const report = (nodes: NodeCertificate[], secrets: Record<string, string>, current: string, next: string | null) => {
+    const { findings, notes } = authorityReport({ nodes, users: usersOf(secrets), isRecorded: true, current, next });
+    return [...findings.map(({ what }) => what), ...notes.map((note) => `note: ${note}`)];
+  };
+
+  it('lists the nodes and users that are not ready for a new authority, without invitations', () => {
+    const nodes = [node('n1', 'ab', 'a'), node('n2', 'a', 'a')];
+    expect(report(nodes, { ann: 'ba', bob: 'a', eve: '??', 'join-1': '' }, 'a', 'b')).to.deep.equal([
+      'the new authority b (CN=b) is not trusted by n2',
+      'users without a secret for the new authority b (CN=b): bob, eve',
+    ]);
+  });
+
+  it('names the next step once all users are ready', () => {
+    expect(report([node('n1', 'ab', 'a')], { ann: 'b?' }, 'a', 'b').join()).to.match(/^note: .*certificate on n1$/);
+  });
+
+  it('lists users who are locked out, and users whose secret depends on an intermediate', () => {
+    const [lockedOut, indirect] = report([node('n1', 'b', 'ib')], { ann: 'a', bob: 'i', eve: '?' }, 'b', null);
+    expect(lockedOut).to.match(/cannot connect to n1.*: ann$/);
+    expect(indirect).to.match(/depend on another certificate.*: bob$/);
+  });
+
+  it('shows why a node has refused its files', () => {
+    expect(report([node('n1', 'a', 'a', { refusal: 'cert expired' })], {}, 'a', null)).to.deep.equal([
+      'n1 keeps its previous certificate: cert expired',
+    ]);
+  });
+});

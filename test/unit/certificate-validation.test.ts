@@ -1,0 +1,154 @@
+/** A node refuses certificate files with which a handshake would fail, names the cause, and keeps what works. */
+import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { CertificateKeeper, readCertificates } from '../../node/startup/certificate-files.js';
+import { describeLockout } from '../../node/startup/lockout.js';
+import { pemPaths } from '../../protocol/tls/certificate-files.js';
+import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { TlsNetwork } from '../../protocol/tls/network.js';
+import { Authority, type CertificateOptions, newKeys } from '../authority.js';
+import { until } from '../integration/until.js';
+
+type Files = Record<keyof PemFiles, string | Buffer>;
+
+const NAME = 'concord';
+const EXPIRED = { from: -9, days: -1 };
+const FUTURE = { from: 1 };
+const DAY_MS = 86_400_000;
+
+describe('the validation of certificate files', () => {
+  const root = new Authority('Root');
+  const good = root.certify(NAME);
+  let folder: string;
+  before(() => {
+    folder = mkdtempSync(join(tmpdir(), 'concord-validation-'));
+  });
+  after(() => rmSync(folder, { recursive: true }));
+
+  const write = (files: Files) => {
+    const paths = pemPaths(folder);
+    for (const name of ['cert', 'key', 'ca'] as const) writeFileSync(paths[name], files[name]);
+    return { ...paths, tls_name: '' };
+  };
+  const verdict = (files: Files) =>
+    readCertificates(write(files)).then(
+      () => 'accepted',
+      (error: Error) => error.message,
+    );
+  const below = (options: CertificateOptions): PemFiles => {
+    const issuer = new Authority('Issuing', { ...options, issuer: root });
+    const files = issuer.certify(NAME);
+    return { ...files, cert: files.cert + issuer.ca, ca: root.ca };
+  };
+  const issuing = new Authority('Issuing', { issuer: root });
+  const issued = issuing.certify(NAME);
+  const encrypted = (type: 'pkcs8' | 'sec1') =>
+    newKeys().privateKey.export({ type, format: 'pem', cipher: 'aes-128-cbc', passphrase: 'secret' });
+
+  const refused: Record<string, readonly [() => Files, RegExp]> = {
+    'an expired certificate': [() => root.certify(NAME, EXPIRED), /cert expired at/],
+    'a certificate that is not yet valid': [() => root.certify(NAME, FUTURE), /cert is not yet valid/],
+    'an expired intermediate': [() => below(EXPIRED), /intermediate certificate "CN=Issuing" expired/],
+    'an intermediate that is not yet valid': [() => below(FUTURE), /"CN=Issuing" is not yet valid/],
+    'an expired root': [() => ({ ...good, ca: root.copy(EXPIRED) }), /root certificate "CN=Root" expired/],
+    'an expired root next to its intermediate': [
+      () => ({ ...issued, ca: issuing.ca + root.copy(EXPIRED) }),
+      /"CN=Root" expired/,
+    ],
+    'an issuer for servers only': [() => below({ purposes: 'serverAuth' }), /extended key usage of the issuer/],
+    'an issuer for servers only that is alone in ca': [
+      () => ({ ...issued, ca: issuing.copy({ issuer: root, purposes: 'serverAuth' }) }),
+      /extended key usage of the issuer/,
+    ],
+    'an issuer that may not sign certificates': [() => below({ usage: 'digitalSignature' }), /keyCertSign/],
+    'a name that the issuer may not certify': [() => below({ permitted: 'corp.example' }), /name constraints/],
+    'a key that may not sign': [() => root.certify(NAME, { usage: 'keyEncipherment' }), /digitalSignature/],
+    'a weak key': [
+      () => root.certify(NAME, { keys: generateKeyPairSync('rsa', { modulusLength: 512 }) }),
+      /key in the chain is too weak/,
+    ],
+    'a weak digest': [() => root.certify(NAME, { digest: 'sha1' }), /weak digest/],
+    'a curve that TLS 1.3 lacks': [
+      () => root.certify(NAME, { keys: generateKeyPairSync('ec', { namedCurve: 'secp256k1' }) }),
+      /this type of key/,
+    ],
+    'an encrypted PKCS#8 key': [() => ({ ...good, key: encrypted('pkcs8') }), /key is encrypted/],
+    'an encrypted SEC1 key': [() => ({ ...good, key: encrypted('sec1') }), /key is encrypted/],
+    'a chain in the wrong order': [() => ({ ...issued, cert: issuing.ca + issued.cert }), /wrong order/],
+    'a missing intermediate': [() => ({ ...issued, ca: root.ca }), /"CN=Issuing".*missing intermediate/],
+    'joined blocks in ca': [() => ({ ...good, ca: issuing.ca.trim() + root.ca }), /without a newline/],
+    'a truncated ca': [() => ({ ...good, ca: root.ca + issuing.ca.slice(0, 200) }), /ca is truncated/],
+    'a DER file': [() => ({ ...good, cert: new X509Certificate(good.cert).raw }), /cert is in DER format/],
+    'a PKCS#12 file': [() => ({ ...good, key: Buffer.from('308204000201033082', 'hex') }), /key is a PKCS#12 file/],
+    'swapped files': [() => ({ ...good, cert: good.key }), /paths are not swapped/],
+  };
+  for (const [what, [files, cause]] of Object.entries(refused))
+    it(`refuses ${what}, and names the cause`, async () => {
+      expect(await verdict(files())).to.match(cause);
+    });
+
+  it('accepts files with a byte order mark, CRLF or UTF-16, and joined blocks in cert', async () => {
+    const windows = (text: string) => `\uFEFF${text.replaceAll('\n', '\r\n')}`;
+    const cert = windows(issued.cert.trim() + issuing.ca);
+    const key = Buffer.from(windows(issued.key), 'utf16le');
+    expect(await verdict({ cert, key, ca: Buffer.from(windows(root.ca), 'utf16le').swap16() })).to.equal('accepted');
+  });
+
+  it('ignores expired and short-lived copies of an authority in any order, also for the expiry date', async () => {
+    const copies = [EXPIRED, { days: 2 }, {}].flatMap((dates) => [
+      root.copy(dates),
+      issuing.copy({ ...dates, issuer: root }),
+    ]);
+    for (const ca of [copies.join(''), copies.reverse().join('')]) {
+      const credentials = await readCertificates(write({ ...issued, ca }));
+      expect(credentials?.ends_at).to.be.above(Date.now() + 29 * DAY_MS);
+    }
+  });
+
+  describe('at a reload', () => {
+    const start = () => {
+      const events: string[] = [];
+      const keeper = new CertificateKeeper(write(good), new TlsNetwork(credentialsOf(good)), {
+        changed: () => events.push('changed'),
+        unfit: ({ message }) => events.push(message),
+      });
+      return { keeper, events };
+    };
+
+    it('keeps the working certificate, and reports the cause once', async () => {
+      const { keeper, events } = start();
+      write(root.certify(NAME, EXPIRED));
+      await Promise.all([keeper.look(), keeper.look()]);
+      expect(keeper.files).to.deep.equal(good);
+      expect(events).to.deep.equal([keeper.refusal]);
+      write(good);
+      await keeper.look();
+      expect(keeper.refusal).to.equal(null);
+    });
+
+    it('loads a certificate by itself once it is valid @long', async () => {
+      const { keeper, events } = start();
+      const early = root.certify(NAME, { from: 3000 / DAY_MS });
+      write(early);
+      await keeper.look();
+      expect(events[0]).to.match(/not yet valid/);
+      await until('the certificate is in use', () => keeper.files.cert === early.cert);
+    });
+
+    it('names the users whom a certificate of another authority locks out', () => {
+      const [older, newer] = [credentialsOf(good), credentialsOf(new Authority('Other').certify(NAME))];
+      const user = (...authorities: (Buffer | null)[]) => ({
+        rights: [],
+        ends: 0,
+        authorities,
+        secrets: authorities.map(() => Buffer.alloc(32)),
+      });
+      const users = Object.entries({ old: user(older.root), ready: user(newer.root, null), unknown: user(null) });
+      expect(describeLockout(newer, older, users)).to.include({ count: 2, users: 'old, unknown' });
+      expect(describeLockout(credentialsOf(root.certify(NAME)), older, users)).to.equal(null);
+    });
+  });
+});

@@ -1,0 +1,152 @@
+/** Which nodes a peer, a client and the deputy thread trust, and which secret a client sends to each. */
+import tls from 'node:tls';
+import { Worker } from 'node:worker_threads';
+import { expect } from 'chai';
+import type { Kept } from '../../protocol/client/session/deputy/deputy.js';
+import { programOfThread } from '../../protocol/client/session/deputy/in-thread.js';
+import type { Listener, Network, SocketHandlers } from '../../protocol/env.js';
+import { drawSecret } from '../../protocol/secret.js';
+import { trustOptions } from '../../protocol/tls/chain.js';
+import { certificatesIn, credentialsOf, type PemFiles, rootOf } from '../../protocol/tls/credentials.js';
+import { TlsNetwork } from '../../protocol/tls/network.js';
+import { SecretNetwork } from '../../protocol/tls/secret-network.js';
+import { Authority } from '../authority.js';
+import { until } from '../integration/until.js';
+
+const NAME = 'concord';
+const EXPIRED = { from: -9, days: -1 };
+const SILENT: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
+
+function secretFor({ ca }: Authority): string {
+  const [root = Buffer.alloc(0)] = certificatesIn(ca).map(rootOf);
+  return drawSecret('ann', { tls_name: NAME, root }).text;
+}
+
+/** Resolves to "node" for a peer, to the secret that a client has sent, or to "refused". */
+function meet(network: Network, address: string): Promise<string> {
+  return new Promise((resolve) => {
+    const socket = network.connect(address, {
+      ...SILENT,
+      open: (secret) => void socket.write(secret ?? Buffer.from('no node')),
+      data(chunk) {
+        resolve(chunk.toString());
+        socket.destroy();
+      },
+      close: () => resolve('refused'),
+    });
+  });
+}
+
+describe('trust in certificate authorities', () => {
+  const [root, newRoot] = [new Authority('Root'), new Authority('New Root')];
+  const [issuing, sibling] = [new Authority('Issuing', { issuer: root }), new Authority('Sibling', { issuer: root })];
+  const listeners: Listener[] = [];
+  after(() => {
+    for (const listener of listeners) listener.close(() => {});
+  });
+
+  const peer = (files: PemFiles) => new TlsNetwork(credentialsOf(files));
+  const received: string[] = [];
+  const listen = (network: Network) =>
+    new Promise<string>((resolve, reject) =>
+      network.listen(
+        '127.0.0.1:0',
+        (socket) => ({
+          ...SILENT,
+          data(chunk) {
+            received.push(chunk.toString());
+            socket.write(socket.certified ? Buffer.from('node') : Buffer.from(chunk));
+          },
+        }),
+        (error, listener) => {
+          if (listener === null) return reject(error);
+          listeners.push(listener);
+          resolve(listener.address);
+        },
+      ),
+    );
+
+  it('accepts peers and clients if ca holds only the issuing intermediate', async () => {
+    const address = await listen(peer(issuing.certify(NAME)));
+    const secret = secretFor(issuing);
+    expect(await meet(peer(issuing.certify(NAME)), address)).to.equal('node');
+    expect(await meet(new SecretNetwork(secret), address)).to.equal(secret);
+    expect(await meet(new SecretNetwork(secret, issuing.ca), address)).to.equal(secret);
+  });
+
+  it('trusts an intermediate without allowPartialTrustChain, which Node.js 22.2 lacks', async () => {
+    const [host, port] = (await listen(peer(issuing.certify(NAME)))).split(':');
+    const socket = tls.connect({ host, port: Number(port), servername: NAME, ca: trustOptions(issuing.ca).ca });
+    await new Promise((resolve, reject) => socket.once('secureConnect', resolve).once('error', reject));
+    socket.destroy();
+  });
+
+  it('does not extend the trust in an intermediate to its root or its siblings', async () => {
+    const files = issuing.certify(NAME);
+    const node = peer({ ...files, cert: files.cert + root.ca });
+    const other = sibling.certify(NAME);
+    const stranger = peer({ ...other, cert: other.cert + sibling.ca, ca: root.ca });
+    expect(await meet(stranger, await listen(node))).to.equal('no node');
+    const address = await listen(stranger);
+    for (const network of [node, new SecretNetwork(secretFor(issuing)), new SecretNetwork(secretFor(root), issuing.ca)])
+      expect(await meet(network, address)).to.equal('refused');
+  });
+
+  it('serves the secrets of both roots of a cross-signed chain, in any order of ca', async () => {
+    const files = newRoot.certify(NAME);
+    const cert = files.cert + newRoot.copy({ issuer: root });
+    for (const ca of [root.ca + newRoot.ca, newRoot.ca + root.ca]) {
+      const address = await listen(peer({ ...files, cert, ca }));
+      expect(await meet(peer(root.certify(NAME)), address)).to.equal('node');
+      for (const secret of [root, newRoot].map(secretFor))
+        expect(await meet(new SecretNetwork(secret), address)).to.equal(secret);
+    }
+  });
+
+  it('ignores a cross-signed copy whose own root has expired', async () => {
+    const ca = newRoot.copy({ issuer: root, days: 90 }) + root.copy(EXPIRED) + newRoot.ca;
+    const node = peer({ ...newRoot.certify(NAME), ca });
+    expect(await meet(node, await listen(node))).to.equal('node');
+  });
+
+  it('sends each node the secret of its own authority at the first attempt, also after a reload', async () => {
+    const [older, newer] = [secretFor(root), secretFor(newRoot)];
+    const changing = peer(root.certify(NAME));
+    const [first, second] = [await listen(changing), await listen(peer(newRoot.certify(NAME)))];
+    const clients = [undefined, root.ca + newRoot.ca].map((ca) => new SecretNetwork(`${newer}\n${older}`, ca));
+    for (const client of clients)
+      expect(await Promise.all([meet(client, first), meet(client, second)])).to.deep.equal([older, newer]);
+    changing.use(credentialsOf(newRoot.certify(NAME)));
+    for (const client of clients) expect(await meet(client, first)).to.equal(newer);
+  });
+
+  it('stops trusting an authority when its secret is removed from the source', async () => {
+    const address = await listen(peer(root.certify(NAME)));
+    let secret = secretFor(root);
+    const client = new SecretNetwork(() => secret);
+    expect(await meet(client, address)).to.equal(secret);
+    secret = secretFor(newRoot);
+    client.identity.source?.refresh(() => {});
+    expect(await meet(client, address)).to.equal('refused');
+  });
+
+  it('lets the deputy thread find the authority and the secret by itself', async () => {
+    const address = await listen(peer(issuing.certify(NAME)));
+    const [older, newer] = [secretFor(newRoot), secretFor(issuing)];
+    const kept: Kept = {
+      ttl_ms: 10_000,
+      renewed: new BigInt64Array(new SharedArrayBuffer(16)),
+      ways: [{ address, hello: Uint8Array.from(Buffer.from(`hello ${older}.`)) }],
+      trust: new SecretNetwork(`${older} ${newer}`).identity.trust,
+      question: new Uint8Array(),
+      yes: new Uint8Array(),
+    };
+    const thread = new Worker(new URL(`data:text/javascript,${encodeURIComponent(programOfThread())}`));
+    try {
+      thread.postMessage([1, kept]);
+      await until('the deputy has sent its hello', () => received.includes(`hello ${newer}.`));
+    } finally {
+      await thread.terminate();
+    }
+  });
+});
