@@ -1,16 +1,44 @@
 # Three nodes on Kubernetes: kubectl apply -f configs/kubernetes.yaml
-# Needed before: the image of configs/Dockerfile where the cluster finds it, and cert-manager with an issuer (its name stands below).
+# Needed before: the image of configs/Dockerfile where the cluster finds it, and cert-manager.
+# If the cluster was created with the manifest of release 0.2.0, read "Kubernetes" in node/operating.md first.
 
-# One certificate for all nodes. It names the cluster, not the pods.
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata: { name: concord-bootstrap, labels: { concord: certificates } }
+spec:
+  selfSigned: {}
+---
+# The cluster's own CA. Users' secrets name its key, so back up the Secret concord-ca and never delete it.
 apiVersion: cert-manager.io/v1
 kind: Certificate
-metadata: { name: concord }
+metadata: { name: concord-ca, labels: { concord: certificates } }
 spec:
-  secretName: concord-certs
+  secretName: concord-ca
+  isCA: true
+  commonName: Concord CA
+  # Ten years. It is renewed a year early, so that every node certificate has the renewed copy in time.
+  duration: 87600h
+  renewBefore: 8760h
+  # Since cert-manager 1.18 the default is Always, which would invalidate every secret at the renewal.
+  privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Never }
+  issuerRef: { name: concord-bootstrap, kind: Issuer }
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata: { name: concord-ca, labels: { concord: certificates } }
+spec:
+  ca: { secretName: concord-ca }
+---
+# One certificate for all nodes. It names the cluster, not the pods. Its renewals do not affect secrets.
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: { name: concord-node, labels: { concord: certificates } }
+spec:
+  secretName: concord-node
   dnsNames: [concord]
   usages: [server auth, client auth, digital signature]
-  privateKey: { algorithm: ECDSA, size: 256 }
-  issuerRef: { name: concord-issuer, kind: Issuer }
+  privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
+  issuerRef: { name: concord-ca, kind: Issuer }
 ---
 apiVersion: v1
 kind: Service
@@ -99,7 +127,7 @@ spec:
           emptyDir: {}
         - name: certs
           secret:
-            secretName: concord-certs
+            secretName: concord-node
             defaultMode: 0440
             items:
               - { key: tls.crt, path: cert.pem }

@@ -118,8 +118,6 @@ export class CertificateKeeper implements OwnCertificate {
         this.#stale_at = next_at;
         if (!credentials.root.equals(previous.root)) this.#formerRoots.add(previous.root.toString('hex'));
         if (isChanged || credentials.chain !== previous.chain) this.#handlers.changed(credentials, previous);
-        // The delay lets a response go out first: its operator may have connected with the removed certificate.
-        if (found.ca !== previous.ca) setTimeout(() => this.#network.leaveStrangers(), ANSWERED_MS).unref();
       }
       this.#refusal = null;
     } catch (error) {
@@ -150,7 +148,11 @@ export class CertificateKeeper implements OwnCertificate {
 
   replace(files: PemFiles, done: (error: ConcordError | null) => void): void {
     this.#inTurn(() => this.#replace(files)).then(
-      () => done(null),
+      () => {
+        done(null);
+        // The answer goes out first: whoever has asked may have shown the certificate that is forgotten by now.
+        setTimeout(() => this.#network.leaveStrangers(), ANSWERED_MS).unref();
+      },
       (error: unknown) => done(error instanceof ConcordError ? error : this.#unwritable(error)),
     );
   }

@@ -1,0 +1,167 @@
+/** Follows "Renewing a certificate" and "Changing the CA" of node/operating.md under load, and counts failed requests. */
+import { execFile } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { type Cluster, connect } from '../../protocol/client/index.js';
+import { drawSecret, hashOf } from '../../protocol/secret.js';
+import { realEnv } from '../../protocol/tcp.js';
+import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
+import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { TlsNetwork } from '../../protocol/tls/network.js';
+import { Authority } from '../authority.js';
+import { TestCluster } from './cluster.js';
+import { until } from './until.js';
+
+const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const NAME = 'concord';
+const IDS = ['n1', 'n2', 'n3'];
+const TIMEOUT_MS = 30_000;
+
+/** Calls of every kind in parallel, on a lasting connection and on new ones. */
+class Load {
+  readonly succeeded: Record<string, number> = {};
+  readonly failures: string[] = [];
+  readonly #loops: Promise<void>[];
+  #isStopped = false;
+
+  constructor(client: Cluster, connectAgain: () => Promise<Cluster>) {
+    const calls: Record<string, (round: number) => Promise<unknown>> = {
+      queue: (round) => client.queue('jobs').enqueue(round).then(() => client.queue('jobs').dequeue()),
+      lock: () => client.withLock('lock', ({ signal }) => sleep(10, null, { signal })),
+      cache: (round) => client.cache().set('key', round).then(() => client.cache().get('key')),
+      file: (round) => client.files.put('file', Buffer.from(`${round}`)).then(() => buffer(client.files.get('file'))),
+      async connect() {
+        await using fresh = await connectAgain();
+        await fresh.queue('jobs').size();
+      },
+    };
+    this.#loops = Object.entries(calls).map(([kind, call]) => this.#repeat(kind, call));
+  }
+
+  /** Resolves when every kind of call has been made again from start to end. */
+  async advance(): Promise<void> {
+    const before = Object.entries(this.succeeded);
+    const hasAdvanced = () => before.every(([kind, count]) => (this.succeeded[kind] ?? 0) >= count + 2);
+    while (!hasAdvanced() && this.failures.length === 0) await sleep(50);
+    expect(this.failures).to.deep.equal([]);
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.all(this.#loops);
+  }
+
+  async #repeat(kind: string, call: (round: number) => Promise<unknown>): Promise<void> {
+    let count = 0;
+    this.succeeded[kind] = count;
+    while (!this.#isStopped) {
+      try {
+        await call(count);
+        this.succeeded[kind] = ++count;
+      } catch (error) {
+        this.failures.push(`${kind}: ${(error as Error).message}`);
+      }
+      await sleep(kind === 'connect' ? 200 : 20);
+    }
+  }
+}
+
+describe('certificates under load @long', () => {
+  it('fails no request during a renewal by cert-manager and a change of CA', async function () {
+    this.timeout(300_000);
+    const folder = mkdtempSync(join(tmpdir(), 'concord-authority-change-'));
+    const oldCa = new Authority('Old CA', { from: -2 });
+    const first = oldCa.certify(NAME);
+    const flagsOf = (id: string) => {
+      mkdirSync(join(folder, id));
+      const paths = pemPaths(join(folder, id));
+      writePemFiles(paths, first);
+      return Object.entries(paths).flatMap(([name, path]) => [`--${name}`, path]);
+    };
+    await using cluster = await TestCluster.make({ election_ms: null, flagsOf });
+    await cluster.start();
+
+    const fileOf = (user: string) => join(folder, `${user}.secret`);
+    const store = (user: string, secrets: string) => {
+      writeFileSync(`${fileOf(user)}.new`, secrets);
+      renameSync(`${fileOf(user)}.new`, fileOf(user));
+    };
+    const concord = (...words: string[]) =>
+      new Promise<string>((resolve) => {
+        const login = ['--connect', cluster.addresses.join(), '--secret-file', fileOf('ann')];
+        execFile(process.execPath, [TERMINAL, ...login, ...words], (_, out, error) => resolve(out + error));
+      });
+    const secretIn = (output: string) => /\S+@concord\/\S{43}/.exec(output)?.[0] ?? expect.fail(output);
+
+    // The operator's secret is as release 0.2.0 issued it, without a recorded authority.
+    const credentials = credentialsOf(first);
+    const root = await cluster.client({ env: { ...realEnv(), network: new TlsNetwork(credentials) } });
+    const { text } = drawSecret('ann', { tls_name: NAME, root: credentials.root });
+    await root.command('user.set', ['ann', [['operate', '', '']], 0, hashOf(text), 0]);
+    await root.close();
+    store('ann', text);
+    store('worker', secretIn(await concord('user', 'worker', 'write', 'all')));
+
+    const secret = () => readFileSync(fileOf('worker'));
+    const connectWorker = () => connect({ nodes: cluster.addresses, secret, timeout_ms: TIMEOUT_MS });
+    await using worker = await connectWorker();
+    const load = new Load(worker, connectWorker);
+    const install = async (files: PemFiles) => {
+      for (const id of IDS) {
+        const node = cluster.node(id);
+        const reloads = () => node.log().filter(({ msg }) => msg === 'certificate renewed').length;
+        const before = reloads();
+        writePemFiles(pemPaths(join(folder, id)), files);
+        process.kill(node.pid, 'SIGHUP');
+        await until(`${id} has reloaded its files`, () => reloads() > before);
+        await load.advance();
+      }
+    };
+    try {
+      // cert-manager renews the CA certificate with the same key, and the nodes' certificate with a new key.
+      const renewed = { ...oldCa.certify(NAME), ca: oldCa.copy({ from: -2, days: 3650 }) };
+      await install(renewed);
+
+      // Step 1.
+      const newCa = new Authority('New CA', { issuer: new Authority('Vault Root') });
+      const both = newCa.ca + renewed.ca;
+      await install({ ...renewed, ca: both });
+      expect(await concord('doctor')).to.match(/without a secret for the new authority .*New CA.*: ann, worker\n/);
+
+      // Step 2. A repeated command must not end the secret that is in use.
+      await concord('user', 'worker', 'secret');
+      const newer = new Map<string, string>();
+      for (const user of ['ann', 'worker']) {
+        newer.set(user, secretIn(await concord('user', user, 'secret')));
+        store(user, `${readFileSync(fileOf(user), 'utf8')}\n${newer.get(user)}\n`);
+      }
+      expect(await concord('user', 'worker', 'forget')).to.contain('still needs the older secret');
+      expect(await concord('doctor')).to.contain('all users have a secret for the new authority');
+
+      // Steps 3 and 4.
+      const last = newCa.certify(NAME);
+      await install({ ...last, ca: both });
+      expect(await concord('doctor')).to.match(/all nodes have a certificate of .*New CA/);
+      await install(last);
+
+      // Step 5.
+      for (const [user, text] of newer) {
+        expect(await concord('user', user, 'forget')).to.contain(`${user} may`);
+        await load.advance();
+        store(user, text);
+      }
+      await load.advance();
+    } finally {
+      await load.stop();
+      process.stdout.write(`succeeded: ${JSON.stringify(load.succeeded)}, failed: ${load.failures.length}\n`);
+      rmSync(folder, { recursive: true });
+    }
+    expect(load.failures).to.deep.equal([]);
+    for (const id of IDS) expect(cluster.node(id).log().map(({ msg }) => msg)).not.to.include('certificate locks users out');
+  });
+});
