@@ -9,6 +9,8 @@ import type { NodeState } from '../protocol/node-state.js';
 import { FILES } from '../protocol/services/files.js';
 import { isOfCaches } from './cache/keeping.js';
 import { NodeCache } from './cache/node-cache.js';
+import { RecallLimit } from './cache/recall-limit.js';
+import { RenewalGate } from './cache/renewal-gate.js';
 import { CACHE_SETTINGS } from './cache/settings.js';
 import { StateKeeper } from './checkpoints/state-keeper.js';
 import { NodeFiles } from './files/node-files.js';
@@ -99,6 +101,8 @@ export class Node {
   readonly #layout: Layout;
   readonly #status: StatusFeed;
   readonly cache: NodeCache;
+  readonly #recallLimit: RecallLimit;
+  readonly #renewals = new RenewalGate();
   readonly files: NodeFiles;
   readonly #serving: Serving;
   readonly #startedAt: number;
@@ -276,6 +280,15 @@ export class Node {
       },
       lacksSpace: () => lacksSpace() && this.#network.members.withRoom().length === 0,
     });
+    this.#recallLimit = new RecallLimit(this.groups, {
+      report: (sessions) => {
+        const { leader } = this.groups.coordination.raft;
+        if (leader === options.id) this.#renewals.report(leader, sessions, now());
+        else if (this.#network.members.understands(leader, RULES_V4))
+          this.#network.peers.send(leader, { kind: 'overdue', sessions });
+      },
+      reclaim: (group, session, asBackup, done) => this.cache.host.reclaim(group, session, asBackup, done),
+    });
     this.files = new NodeFiles(
       world,
       { folder: `${options.data}/files`, starts: options.identity.starts, ...files },
@@ -302,6 +315,7 @@ export class Node {
       addresses,
       status: this.#status,
       cache: this.cache,
+      renewals: this.#renewals,
       files: this.files,
     };
     this.#serving = { ...parts, failed, unfit: () => this.#unfit(), unfitForFiles: () => this.#unfitForFiles() };
@@ -472,6 +486,11 @@ export class Node {
       this.#turn.wake();
       return;
     }
+    if (message.kind === 'overdue') {
+      this.#renewals.report(peer, message.sessions, this.#world.scheduler.now());
+      this.#turn.wake();
+      return;
+    }
     if (message.kind === 'settled') {
       this.#layout.settled(message.shards);
       this.#turn.wake();
@@ -583,6 +602,7 @@ export class Node {
     const { clocks } = this.#network.members;
     clocks.turn(now);
     const othersCame = this.#layout.turn(now);
+    const ofRecalls = Math.min(this.#recallLimit.turn(now), this.#renewals.turn(now));
     this.groups.propose(now);
     const output = this.groups.take();
     const { messages, changes, moved } = output;
@@ -607,7 +627,7 @@ export class Node {
     if (changes.length > 0 || othersCame) this.#announce();
     if (moved) this.#status.touch();
     const wanted = Math.min(this.integrity.turn(now), this.#keeper.turn());
-    const ofRequests = Math.min(this.#commands.deadline(), this.#admin.deadline());
+    const ofRequests = Math.min(this.#commands.deadline(), this.#admin.deadline(), ofRecalls);
     return Math.min(wanted, ofRequests, this.groups.deadline(), this.#layout.deadline(), clocks.deadline());
   }
 

@@ -11,8 +11,9 @@ import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
 import { type Directory, LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
 import { readArgument } from '../services/values.js';
 import { whyBadCron } from './cron-check.js';
+import { canLetGo, isLettingGo } from './letting-go.js';
 import { withLeader } from './redirects.js';
-import { encodeVoidFor, reportingVoidAs } from './rejection.js';
+import { encodeUnfencedVoidFor, encodeVoidFor, reportingVoidAs } from './rejection.js';
 import { WorkBudget } from './work-budget.js';
 
 const OPEN = OPERATIONS['session.open'].number;
@@ -150,6 +151,29 @@ export class Commands {
         envelope.operation,
       );
     }
+  }
+
+  /**
+   * Handles a forbidden command that can end a hold: runs it if it only gives up what its session holds, and otherwise
+   * consumes its sequence number. Returns false for all other commands, which the caller must reject.
+   */
+  submitForbidden(client: Client, message: MessageOf<'command'>, error: ConcordError): boolean {
+    let envelope: Envelope;
+    try {
+      envelope = decodeEnvelope(message.envelope);
+    } catch {
+      return false;
+    }
+    const { group, session, operation, principal } = envelope;
+    const replica = this.#host.replica(group);
+    if (replica === undefined || session === 0 || principal !== client.user || !canLetGo(operation)) return false;
+    if (!replica.suspended && isLettingGo(replica.machine, envelope)) this.submit(client, message);
+    else {
+      const voided = encodeUnfencedVoidFor(envelope);
+      const reporting = reportingVoidAs(client, error);
+      this.#enter(reporting, message.correlation, decodeEnvelope(voided), voided, replica, operation);
+    }
+    return true;
   }
 
   /** Proposes, holds or parks a valid command. `replaces`: the operation that this `lane.void` stands for, or 0. */

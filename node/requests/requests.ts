@@ -5,6 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message } from '../../protocol/messages.js';
 import type { NodeCache } from '../cache/node-cache.js';
+import type { RenewalGate } from '../cache/renewal-gate.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Groups } from '../groups/groups.js';
 import { type Asked, fail, type Login } from '../network/client.js';
@@ -29,6 +30,7 @@ export interface Serving {
   /** Pushes the state of this node. */
   readonly status: { subscribe(connection: Connection, interval_ms: number): void };
   readonly cache: NodeCache;
+  readonly renewals: RenewalGate;
   readonly files: NodeFiles;
   /** Reports an exception, and returns the error for the request that caused it. */
   failed(what: string, error: unknown): ConcordError;
@@ -129,6 +131,8 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
       dispatch(serving, client, scoped);
       return;
     }
+    const isForbiddenCommand = refused.code === 'FORBIDDEN' && message.kind === 'command';
+    if (isForbiddenCommand && serving.unfit() === null && commands.submitForbidden(client, message, refused)) return;
     serving.audit.rejected(client, message, refused);
     fail(client, message.correlation, refused);
     if (refused.code === 'LOGIN_FAILED') client.connection.refuse(refused.code, refused.message);
@@ -170,7 +174,7 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
     }
     case 'keepalive':
       serving.addresses.record(message.session, client);
-      reads.keepalive(client, message);
+      serving.renewals.admit(message.session, () => reads.keepalive(client, message));
       break;
     case 'admin':
       admin.ask(serving.audit.watch(client, message), message);

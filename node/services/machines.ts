@@ -66,6 +66,7 @@ export function coordinationMachine(
   const clientOf = (session: number) => sessions.find(session)?.client ?? '';
   const locks = new Locks(tables, clientOf, limits.locks, counts.locks);
   const semaphores = new Semaphores(tables, clientOf, limits.semaphores);
+  semaphores.onForbidden = (session, owner, name, effects) => locks.reportForbidden(session, owner, name, effects);
   // The floor is asked for while an entry is applied, after `advance`: so holds that have ended by then are already gone.
   const fences = new Fences(tables, limits.fence_marks_max, (index) => locks.floor(index - 1));
   const cluster = new ClusterMap(tables, limits.members);

@@ -1,6 +1,6 @@
 /** How holds and requests end: released, revoked, timed out, or with their sessions. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { LOCK_NEWS } from '../../../protocol/services/locks.js';
+import { FORBIDDEN_NEWS, LOCK_NEWS } from '../../../protocol/services/locks.js';
 import { type Command, type Outcome, refusal, result } from '../machine.js';
 import type { LockCounts } from './counts.js';
 import type { Granting, Moment } from './granting.js';
@@ -61,7 +61,8 @@ export class Ending {
 
   /** Revokes a hold whose user has lost the permission. Its delay applies, because the holder may still be at work. */
   forbid(hold: Hold, now: Moment): void {
-    const { lock, delay_ms } = hold;
+    const { lock, owner, delay_ms } = hold;
+    this.news.add(owner, FORBIDDEN_NEWS, lock.name, lock.token, 0);
     this.take(hold, LOCK_NEWS.revoked, now);
     if (delay_ms > 0) this.state.delay(lock, Math.max(lock.delayUntil, now.at.time + delay_ms));
     this.granting.serve(now);
