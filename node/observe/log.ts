@@ -3,6 +3,7 @@ import { mkdirSync, openSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type Logger, pino } from 'pino';
 import { makeFolder } from '../../protocol/durable-folder.js';
+import { redactSecrets } from '../../protocol/secret-text.js';
 import { LogFile } from './log-file.js';
 
 /** A log that can be flushed before the process ends. */
@@ -21,7 +22,9 @@ export function openNodeLog(folder: string, node: string): NodeLog {
   // Its own name becomes durable with the identity in it.
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const file = new LogFile(openSync(`${folder}/node.log`, 'a', 0o600));
-  const logger: Logger = pino({ base: { node }, timestamp: pino.stdTimeFunctions.isoTime }, file);
+  // A secret can be pasted by mistake wherever a name belongs.
+  const redacting = { write: (line: string) => file.write(redactSecrets(line)) };
+  const logger: Logger = pino({ base: { node }, timestamp: pino.stdTimeFunctions.isoTime }, redacting);
   const count = () => (file.dropped === 0 ? {} : { dropped: file.dropped });
   return {
     event: (event, facts) => logger[FAULTS.has(event) ? 'error' : 'info']({ ...facts, ...count() }, event),

@@ -7,6 +7,7 @@ import { clip } from '../../protocol/fields.js';
 import type { Message } from '../../protocol/messages.js';
 import { REFUSAL } from '../../protocol/operations.js';
 import { readSecret } from '../../protocol/secret.js';
+import { redactSecrets } from '../../protocol/secret-text.js';
 import type { Client } from '../network/client.js';
 import { onAnswer } from '../network/on-answer.js';
 import { hostOf } from '../network/peers.js';
@@ -50,9 +51,6 @@ const TRANSIENT: ReadonlySet<string> = new Set([
   'LANE_GAP',
   'WINDOW_FULL',
 ]);
-
-/** The random part of a secret that was pasted where a name belongs. */
-const SECRET_PART = /(?<=@[\w.-]{1,253}\/)[\w-]{43}/g;
 
 const BLANK = { user: null, address: null, target: '', detail: '', request: '', suppressed: 0 } as const;
 
@@ -144,7 +142,7 @@ function outcomeOf(response: Message): string {
   return response.kind === 'reply' && !response.ok ? REFUSAL.check(decode(response.result))[0] : 'ok';
 }
 
-/** JSON escapes control characters, but not the Unicode line separators at which some tools split lines. */
+/** Redacts before it truncates. JSON escapes control characters, but not the Unicode line separators at which some tools split lines. */
 function cleaned(text: string): string {
-  return clip(text.replace(SECRET_PART, '[hidden]'), TEXT_LENGTH_MAX).replace(/[\u0085\u2028\u2029]/g, ' ');
+  return clip(redactSecrets(text), TEXT_LENGTH_MAX).replace(/[\u0085\u2028\u2029]/g, ' ');
 }

@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState, SlowState } from '../../protocol/node-state.js';
+import { redactSecrets } from '../../protocol/secret-text.js';
 import { listOf } from '../names.js';
 import { slowestOf, waitedFor } from '../session/slowest.js';
 import { askMembers } from '../session/survey.js';
@@ -95,7 +96,7 @@ async function opened(path: string): Promise<FileHandle> {
 /** Why the file does not take it, or ''. */
 async function written(file: FileHandle, document: object): Promise<string> {
   try {
-    await file.writeFile(`${JSON.stringify(document)}\n`);
+    await file.writeFile(`${redactSecrets(JSON.stringify(document))}\n`);
     return '';
   } catch (error) {
     return (error as Error).message;

@@ -1,0 +1,122 @@
+/** The CLI as a user with narrow permissions, and what real nodes write into their audit logs. */
+import { execFile } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { CertifiedCluster } from './certified-cluster.js';
+import { refusal } from './local-cluster.js';
+import { until } from './until.js';
+
+const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+
+describe('a cluster with restricted users @long', () => {
+  let certified: CertifiedCluster;
+  let team: string;
+  let admin: string;
+
+  /** Runs commands in one terminal, and returns its JSON output. */
+  function run(
+    secret: string,
+    ...lines: string[]
+  ): Promise<{ ok: boolean; result: never; error?: { code: string } }[]> {
+    const nodes = certified.cluster.addresses.join(',');
+    return new Promise((resolve) => {
+      const options = { env: { ...process.env, CONCORD_SECRET: secret } };
+      const child = execFile(process.execPath, [MAIN, '--connect', nodes], options, (_, output) =>
+        resolve(
+          output
+            .trim()
+            .split('\n')
+            .map((line) => JSON.parse(line)),
+        ),
+      );
+      child.stdin?.end(lines.map((line) => `${line} --json\n`).join(''));
+    });
+  }
+
+  const audited = () =>
+    [...certified.cluster.nodes.values()].flatMap((node) => node.log().filter(({ msg }) => msg === 'audit'));
+
+  before(async () => {
+    certified = await CertifiedCluster.make({ election_ms: null });
+    const { operator } = certified;
+    team = await certified.user('team', 'write key=own* queue=own* file=own* lock=own* sem=own* key=caf\u00e9');
+    admin = await certified.user('admin', 'operate');
+    await operator.cache().set('foreign', 1);
+    await operator.queue('foreign').enqueue(1);
+    await operator.files.put('foreign', Buffer.from('1'));
+    await operator.files.put('own', Buffer.from('1'));
+    await operator.lock('foreign').acquire();
+  });
+  after(() => certified[Symbol.asyncDispose]());
+
+  it('runs every command about permitted names, and shows no foreign name', async () => {
+    const listings = [
+      'keys',
+      'keys own',
+      'ls',
+      'ls own',
+      'queues',
+      'queues o*',
+      'locks',
+      'locks o*',
+      'holds',
+      'line own',
+    ];
+    const commands = [
+      ...['write own 1', 'cas own 1 2', 'read own --full', 'write caf\u00e9 1', 'produce own 1', 'acquire own'],
+      ...listings,
+      ...['waits', 'lock own', 'convert own s', 'release own', 'sem own set 1', 'sem own acquire', 'sem own'],
+      ...['size own', 'peek own', 'dead own', 'queue own', 'consume own', 'redrive own', 'schedules own'],
+      ...['stat own', 'cat own', 'versions own', 'mv own own2', 'trace read own', 'del own', 'queue own delete --yes'],
+    ];
+    const replies = await run(team, ...commands);
+    expect(
+      commands.filter((_, i) => replies[i]?.ok !== true),
+      JSON.stringify(replies.filter(({ ok }) => !ok)),
+    ).to.deep.equal([]);
+    for (const listing of listings)
+      expect(JSON.stringify(replies[commands.indexOf(listing)]?.result), listing).to.include('"own"');
+    expect(JSON.stringify(replies)).not.to.include('foreign');
+  });
+
+  it('reports status as forbidden instead of unreachable', async () => {
+    expect((await run(team, 'status'))[0]?.error?.code).to.equal('FORBIDDEN');
+  });
+
+  it('lists permitted keys through a near cache', async () => {
+    const near = (await certified.cluster.client({ secret: team })).nearCache();
+    await near.set('own-near', 1);
+    const keys: string[] = [];
+    for await (const key of near.keys()) keys.push(key);
+    expect(keys).to.include('own-near').and.not.include('foreign');
+  });
+
+  it('shows user and address of a session that has just been opened', async () => {
+    const [, sessions] = await run(admin, 'acquire k', 'sessions');
+    const rows: { user: string; address: string }[] = sessions?.result ?? [];
+    expect(rows.find(({ user }) => user === 'admin')?.address).to.match(/^127\.0\.0\.1:\d+$/);
+  });
+
+  it('logs operator actions, forbidden actions and failed logins once each', async () => {
+    await run(admin, 'revoke foreign --yes', 'user team remove --yes');
+    await run(await certified.user('guest', 'read all'), 'purge foreign --yes');
+    await refusal(certified.cluster.client({ secret: team }), 'LOGIN_FAILED');
+    const count = (...wanted: string[]) =>
+      audited().filter((line) => ['user', 'action', 'target', 'outcome'].every((field, i) => line[field] === wanted[i]))
+        .length;
+    await until(
+      'the lines of all nodes',
+      () => count('team', 'login', '', 'LOGIN_FAILED') > 0 && count('guest', 'queue.clear', 'foreign', 'FORBIDDEN') > 0,
+    );
+    expect(count('admin', 'lock.revoke', 'foreign', 'ok')).to.equal(1);
+    expect(count('admin', 'user.remove', 'team', 'ok')).to.equal(1);
+    expect(count('guest', 'queue.clear', 'foreign', 'FORBIDDEN')).to.equal(1);
+    for (const { address } of audited()) expect(address).to.match(/^127\.0\.0\.1:\d+$/);
+    if (process.env['SHOW'])
+      console.log(
+        audited()
+          .map((line) => JSON.stringify(line))
+          .join('\n'),
+      );
+  });
+});
