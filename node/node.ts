@@ -38,6 +38,7 @@ import { RunError } from './raft/run.js';
 import { ForgottenError, type PeerMessage } from './raft/types.js';
 import type { Replica } from './replicas/replica.js';
 import { stoppedError } from './replicas/stop.js';
+import { whyForbidden } from './requests/access.js';
 import { Admin } from './requests/admin.js';
 import { Audit } from './requests/audit.js';
 import { BackupWord } from './requests/backup.js';
@@ -45,6 +46,7 @@ import { certificateWord } from './requests/certificate.js';
 import { Commands } from './requests/commands.js';
 import { Invited } from './requests/invited.js';
 import { logIn } from './requests/login.js';
+import { askedOf } from './requests/needs.js';
 import { Reads } from './requests/reads.js';
 import { recheck } from './requests/recheck.js';
 import { Redirects } from './requests/redirects.js';
@@ -214,6 +216,8 @@ export class Node {
         notLeader,
         lacksSpace: ({ raft }) => this.#fullDisk.refuses(raft, now()),
         elsewhere: (command) => this.groups.elsewhere(command),
+        whyForbidden: (user, envelope) =>
+          whyForbidden(accessStateOf(this.groups), user, askedOf({ kind: 'command', correlation: 0, envelope })),
         verify: (command, done) => this.files.verify(command, done),
         watch: (client, command) =>
           audit.watchCommand(command.session === 0 ? addresses.watchOpen(client) : client, command),

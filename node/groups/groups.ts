@@ -549,7 +549,10 @@ export class Groups {
   /** Empties the state of a group that is about to get another one. Meanwhile its replica applies and answers nothing. */
   empty(replica: Replica): void {
     const { id } = replica.raft;
-    if (id === COORDINATION) this.#services = this.#coordinationMachine();
+    if (id === COORDINATION) {
+      this.#services = this.#coordinationMachine();
+      for (const revoker of this.#revokers) revoker.reset();
+    }
     replica.suspend(id === COORDINATION ? this.#services.machine : this.#shardMachine(id));
   }
 
@@ -558,7 +561,6 @@ export class Groups {
     this.#moved = true;
     this.#sessionsMoved([]);
     this.#sweep();
-    for (const revoker of this.#revokers) revoker.reset();
     this.#host.usersChanged?.(null);
   }
 
@@ -579,7 +581,7 @@ export class Groups {
       this.#limits,
       this.counts,
       (version) => this.#host.forgotten(version),
-      // `replaced` follows a replay, and covers its changes.
+      // After a replay, leaders and connections are checked against all users.
       (change) => this.#coordination.suspended || this.#userChanges.push(change),
     );
   }

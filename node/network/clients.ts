@@ -19,7 +19,7 @@ const RESULTS_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;
 /** Long answers that are made for one client at the same time. */
 const LONG_MAX = 8;
 
-/** A permitted request that waits at this node. */
+/** A request of a user that has no response yet. */
 export interface TrackedRequest {
   readonly kind: Message['kind'];
   readonly asked: Asked;
@@ -53,7 +53,7 @@ export class ClientConnection implements Client {
   readonly #waiting: ((over: () => void) => void)[] = [];
   /** By correlation. Absent where nobody has traced anything, as nearly everywhere. */
   #traced: Map<number, Traced> | undefined;
-  /** Undefined until a user sends a request that is not a command. */
+  /** Undefined where no login is needed. */
   #open: OpenRequests<TrackedRequest> | undefined;
 
   constructor(
@@ -179,7 +179,7 @@ export class ClientConnection implements Client {
   }
 
   /** Fails the tracked requests for which `whyNot` returns an error. They count towards limits until their work ends. */
-  cancel(whyNot: (request: TrackedRequest) => ConcordError | null): void {
+  cancel(whyNot: (request: TrackedRequest | null) => ConcordError | null): void {
     for (const [correlation, error] of this.#open?.cancel(whyNot) ?? [])
       this.#send({ kind: 'failure', correlation, ...failureOf(error) });
   }

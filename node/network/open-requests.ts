@@ -1,8 +1,8 @@
-/** The unanswered requests of one connection that wait at this node, so that a revoked permission can end them. */
+/** The unanswered requests of one connection, so that a revoked permission can end them. */
 
 interface Open<T> {
-  /** More than one only if the client reuses a correlation. */
-  readonly requests: T[];
+  /** Null if the client has reused the correlation, so that responses cannot be matched to requests. */
+  request: T | null;
   unanswered: number;
   isCancelled: boolean;
 }
@@ -12,15 +12,14 @@ export class OpenRequests<T> {
 
   add(correlation: number, request: T): void {
     const open = this.#byCorrelation.get(correlation);
-    if (open === undefined)
-      this.#byCorrelation.set(correlation, { requests: [request], unanswered: 1, isCancelled: false });
+    if (open === undefined) this.#byCorrelation.set(correlation, { request, unanswered: 1, isCancelled: false });
     else {
-      open.requests.push(request);
+      open.request = null;
       open.unanswered++;
     }
   }
 
-  /** A request has its answer. Returns false if the answer must be dropped, because the request was cancelled. */
+  /** A request has its response. Returns false if the response must be dropped, because the request was cancelled. */
   end(correlation: number): boolean {
     const open = this.#byCorrelation.get(correlation);
     if (open === undefined) return true;
@@ -29,11 +28,11 @@ export class OpenRequests<T> {
   }
 
   /** Cancels the requests for which `whyNot` returns an error, and returns these errors by correlation. */
-  cancel<E>(whyNot: (request: T) => E | null): Map<number, E> {
+  cancel<E>(whyNot: (request: T | null) => E | null): Map<number, E> {
     const errors = new Map<number, E>();
     for (const [correlation, open] of this.#byCorrelation) {
-      const error = open.isCancelled ? undefined : open.requests.map(whyNot).find((one) => one !== null);
-      if (error === undefined || error === null) continue;
+      const error = open.isCancelled ? null : whyNot(open.request);
+      if (error === null) continue;
       open.isCancelled = true;
       errors.set(correlation, error);
     }

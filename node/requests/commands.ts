@@ -49,6 +49,8 @@ export interface CommandHost {
   elsewhere(command: Envelope): ConcordError | undefined;
   /** Finds out whether there is what a command rests on, where no log can tell. False: nothing has to be found out, and `done` is not called. */
   verify(command: Envelope, done: (error: ConcordError | null) => void): boolean;
+  /** Why the user of a command that was delayed at this node may no longer send it; null if they may. */
+  whyForbidden?(user: string, envelope: Buffer): ConcordError | null;
   /** Returns the client through which the command must be answered, so that its outcome can be observed. */
   watch?(client: Client, command: Envelope): Client;
 }
@@ -236,11 +238,18 @@ export class Commands {
   #verify(client: Client, message: MessageOf<'command'>, command: Envelope): boolean {
     let kept = message;
     const isLater = this.#host.verify(command, (error) => {
-      if (error === null) this.submit(client, kept, true);
-      else fail(client, message.correlation, error);
+      const refused = error ?? this.#whyRevoked(client, kept.envelope);
+      if (refused === null) this.submit(client, kept, true);
+      else fail(client, message.correlation, refused);
     });
     if (isLater) kept = { ...message, envelope: Buffer.from(message.envelope) };
     return isLater;
+  }
+
+  /** A command that was delayed here would enter the log behind the revocation that should have ended it. */
+  #whyRevoked({ user }: Client, envelope: Buffer): ConcordError | null {
+    const error = user === undefined || this.#coordination.suspended ? null : this.#host.whyForbidden?.(user, envelope);
+    return error?.code === 'FORBIDDEN' ? error : null;
   }
 
   #hold(command: Command): void {
@@ -273,7 +282,8 @@ export class Commands {
     this.parkedBytes = 0;
     // In order of arrival: the lanes of a session must not overtake each other.
     for (const { command } of parked) {
-      const until = this.#admit(command);
+      const revoked = this.#whyRevoked(command.client, command.bytes);
+      const until = revoked === null ? this.#admit(command) : refuse(command, revoked);
       if (until > 0) this.#park(command, until);
     }
   }

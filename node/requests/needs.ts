@@ -75,6 +75,9 @@ function ofOperation(operation: number, body: Buffer, name: string, fence: strin
 }
 
 function ofWord({ word, argument }: MessageOf<'admin'>): readonly Need[] {
+  // With a key, the response is about that key only.
+  const key = word === 'lines' ? (argument as { key?: unknown } | null)?.key : undefined;
+  if (typeof key === 'string' && key !== '') return [reads('key', key)];
   if (word === INVITED) return [{ level: 'join' }];
   // The times of his own requests, and of entries, whose indexes tell nothing of what is in them.
   if (word === 'trace') return [];

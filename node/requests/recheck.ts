@@ -17,6 +17,7 @@ import { askedOf } from './needs.js';
  */
 const DRAIN_MS = 300;
 
+const AMBIGUOUS = 'the user was changed while several requests shared this correlation: give each request its own';
 const SUBSCRIPTION = askedOf({ kind: 'subscribe', correlation: 0, interval_ms: 1 });
 
 export interface RecheckHost {
@@ -45,7 +46,11 @@ function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnect
     return;
   }
   if (loggedOut !== null) host.scheduler.after(DRAIN_MS, () => connection.end());
-  client.cancel(({ asked, kind }) => {
+  client.cancel((request) => {
+    if (request === null) return new ConcordError('FORBIDDEN', AMBIGUOUS, { definite: false });
+    const { asked, kind } = request;
+    // The log decides the outcome of a command.
+    if (kind === 'command') return null;
     const error = whyForbidden(state, login.user, asked);
     if (error?.code !== 'FORBIDDEN') return null;
     return new ConcordError(error.code, error.message, { details: error.details, definite: !canTakeEffect(kind) });

@@ -56,20 +56,6 @@ export function accessStateOf({ coordination, users, sessions }: Groups): Access
   return { known: coordination.known, users, sessions };
 }
 
-/** Checks the permissions of a request. A request that can wait at this node is recorded for later checks. */
-function admit(
-  groups: Groups,
-  client: ClientConnection,
-  login: Login,
-  message: Message & { readonly correlation: number },
-): ConcordError | null {
-  const asked = askedOf(message);
-  const refused = refusalOf(groups, login, message, asked);
-  const { kind, correlation } = message;
-  if (refused === null && kind !== 'command' && kind !== 'keepalive') client.track(correlation, { kind, asked });
-  return refused;
-}
-
 /** Bytes that a large request holds on to until it is answered; 0 for a light one. */
 function weightOf(message: Message): number {
   const bytes = bytesOf(message);
@@ -123,14 +109,19 @@ function carryOut(serving: Serving, client: ClientConnection, message: Message):
 
 function dispatch(serving: Serving, client: ClientConnection, message: Message): void {
   const { groups, reads, commands, admin, status } = serving;
-  const refused = client.login && 'correlation' in message ? admit(groups, client, client.login, message) : null;
-  if (refused !== null && 'correlation' in message) {
+  let refused: ConcordError | null = null;
+  if (client.login !== null && 'correlation' in message) {
+    const asked = askedOf(message);
+    refused = refusalOf(groups, client.login, message, asked);
     const scoped =
-      refused.code === 'FORBIDDEN' && scopeListing(message, groups.users.find(client.user ?? '')?.rights ?? []);
+      refused?.code === 'FORBIDDEN' && scopeListing(message, groups.users.find(client.login.user)?.rights ?? []);
     if (scoped) {
       dispatch(serving, client, scoped);
       return;
     }
+    client.track(message.correlation, { kind: message.kind, asked });
+  }
+  if (refused !== null && 'correlation' in message) {
     const isForbiddenCommand = refused.code === 'FORBIDDEN' && message.kind === 'command';
     if (isForbiddenCommand && serving.unfit() === null && commands.submitForbidden(client, message, refused)) return;
     serving.audit.rejected(client, message, refused);

@@ -91,6 +91,10 @@ export class Workload {
       const request = { ...best, argument: adjust(attempt === 0 ? best.argument : variant()) };
       const before = this.#latest.get(declared);
       const outcome = this.clients.send(request, this.#dice.chance(0.7));
+      if (outcome?.form === 'pending' && !declared.operation.lasting?.includes('wait'))
+        throw new Error(
+          `${declared.name} waits, but does not declare \`lasting: ['wait']\`: revocation is not tested for it`,
+        );
       if (outcome?.form === 'pending' || (outcome?.form === 'result' && outcome.lent)) this.#contended.push(request);
       if (outcome?.form === 'pending' || this.#latest.get(declared) !== before) {
         if (related !== undefined) this.#predecessors.set(declared, related.declared);

@@ -1,6 +1,7 @@
 /** Who may do what: a table of rights, requests and names. Each cell is a test. */
 import { expect } from 'chai';
-import { whyNot } from '../../node/requests/access.js';
+import { whyForbidden, whyLoggedOut } from '../../node/requests/access.js';
+import { askedOf } from '../../node/requests/needs.js';
 import { commandEntry } from '../../node/services/entry.js';
 import { coordinationMachine } from '../../node/services/machines.js';
 import { encode } from '../../protocol/codec.js';
@@ -29,7 +30,8 @@ function answer(may: string, message: Message): string | undefined {
   run('session.open', ['own', 10_000], 'ann');
   run('session.open', ['of another', 10_000], 'ben');
   run('user.set', ['ann', packRights(rights), 0, SECRET, 0], '');
-  return whyNot({ known: index, users, sessions }, { user: 'ann', hash: SECRET }, message)?.code;
+  const state = { known: index, users, sessions };
+  return (whyLoggedOut(state, { user: 'ann', hash: SECRET }) ?? whyForbidden(state, 'ann', askedOf(message)))?.code;
 }
 
 function command<N extends OperationName>(

@@ -24,17 +24,25 @@ export interface Attempt {
   readonly connectedFrom: number;
   /** The commit index of `c` when the request ended. */
   readonly to: number;
+  /** True for a command that can wait. The removal of its user can end it with FORBIDDEN, before the connection closes. */
+  readonly canWait?: boolean;
+  /**
+   * For a wait that received a message: the same as `from`, but before the message was sent. Permissions that were
+   * revoked by then must not deliver it, even if the wait began earlier.
+   */
+  readonly sentFrom?: number;
 }
 
 /** `grants`: in log order. Returns true if the permissions left only one correct outcome. @throws BrokenPromise */
 export function checkAttempt(grants: readonly Grant[], attempt: Attempt): boolean {
   const { what, need, code, to } = attempt;
-  const from = code === 'LOGIN_FAILED' ? attempt.connectedFrom : attempt.from;
+  const from = code === 'LOGIN_FAILED' ? attempt.connectedFrom : Math.max(attempt.from, attempt.sentFrom ?? 0);
   const possible = [
     grants.findLast(({ index }) => index <= from)?.rights ?? null,
     ...grants.filter(({ index }) => index > from && index <= to).map(({ rights }) => rights),
   ];
   const verdicts = new Set(possible.map((rights) => verdictOn(need, rights)));
+  if (attempt.canWait && verdicts.has('LOGIN_FAILED')) verdicts.add('FORBIDDEN');
   if (!['ok', 'FORBIDDEN', 'LOGIN_FAILED'].includes(code)) return false;
   if (!verdicts.has(code))
     throw new BrokenPromise(

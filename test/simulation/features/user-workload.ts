@@ -20,6 +20,11 @@ const RESOURCES: readonly [Resource, ...Resource[]] = [
   { kind: 'queue', names: 'jobs' },
   { kind: 'key', names: 'conf' },
 ];
+/** Users wait at this queue. Only the operator sends to it, after each change, so that it is mostly empty. */
+const INBOX: Right = { level: 'write', kind: 'queue', names: 'inbox' };
+/** The probability that an action waits at INBOX. */
+const WAITS = 0.05;
+const WAIT_MS = 3000;
 /** The probability that an action is a change by the operator. */
 const CHANGES = 0.03;
 
@@ -38,6 +43,8 @@ export class UserWork implements Work {
   readonly #progress = new Map<string, number>();
   /** For each node, the simulated time at which it last ran. */
   readonly #ranAt = new Map<string, number>();
+  /** For each message in INBOX, the time and the progress of the nodes before it was sent. */
+  readonly #sent = new Map<unknown, readonly [began: number, progress: Progress]>();
   #operator: Cluster | undefined;
   #values = 0;
 
@@ -66,6 +73,7 @@ export class UserWork implements Work {
   act(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
     if (this.#operator !== undefined && dice.happens(CHANGES)) return this.#change(this.#operator);
+    if (dice.happens(WAITS)) return this.#attempt(client, INBOX);
     return this.#attempt(client, { ...dice.one(RESOURCES), level: dice.one(['read', 'write']) });
   }
 
@@ -78,7 +86,7 @@ export class UserWork implements Work {
   }
 
   async drain(client: Cluster): Promise<void> {
-    for (const { kind, names } of RESOURCES) if (kind === 'queue') await client.queue(names).purge();
+    for (const { kind, names } of [...RESOURCES, INBOX]) if (kind === 'queue') await client.queue(names).purge();
   }
 
   check(): void {
@@ -107,13 +115,17 @@ export class UserWork implements Work {
       await context.pause(context.dice.between(100, 2000));
     }
     await this.#grant(operator, user);
+    await context.pause(context.dice.between(0, 300));
+    const value = this.#values++;
+    this.#sent.set(value, [context.cluster.time.now(), new Map(this.#progress)]);
+    await context.call(operator, `send #${value}`, (options) => operator.queue(INBOX.names).enqueue(value, options));
   }
 
   async #grant(operator: Cluster, user: string, timeout_ms?: number): Promise<string> {
     const { dice } = this.#context;
     const draw = (resource: Resource): Right[] =>
       dice.happens(0.2) ? [] : [{ ...resource, level: dice.one(['read', 'write', 'write']) }];
-    const rights = packRights(RESOURCES.flatMap(draw));
+    const rights = packRights([...RESOURCES, INBOX].flatMap(draw));
     const { code } = await this.#context.call(
       operator,
       `permit ${user} ${rights.join(' ')}`,
@@ -133,18 +145,42 @@ export class UserWork implements Work {
     const what = `${user}: ${need.level} ${need.kind} ${need.names} #${value}`;
     const [began, progress] = [time.now(), new Map(this.#progress)];
     const terms = { timeout_ms, allowed: ['FORBIDDEN', 'LOGIN_FAILED'] };
+    const canWait = need === INBOX;
+    let received: unknown;
+    const wait = async ({ timeout_ms }: { readonly timeout_ms: number }) => {
+      const options = { timeout_ms: timeout_ms + WAIT_MS, queue: INBOX.names };
+      const message = (await client.command('queue.dequeue', [WAIT_MS], options)).value as [number, Buffer] | null;
+      if (message !== null) received = decode(message[1]);
+    };
     const { code, isRejected } = await context.call(
       client,
       what,
-      (options) => use(client, need, value, options),
+      (options) => (canWait ? wait(options) : use(client, need, value, options)),
       terms,
     );
     if (isRejected) this.#rejected.add(value);
-    const active = [...this.#ranAt].filter(([, at]) => at >= began).map(([id]) => id);
-    const from = Math.min(...active.map((id) => progress.get(id) ?? 0));
+    const from = this.#appliedEverywhere(began, progress);
+    const sent = this.#sent.get(received);
+    const sentFrom = sent === undefined ? 0 : this.#appliedEverywhere(...sent);
     const connectedFrom = Math.min(...[...this.#ranAt.keys()].map((id) => login.progress.get(id) ?? 0));
-    this.#attempts.push({ user, what, need, code, from, connectedFrom, to: judge.committed(COORDINATION) });
+    this.#attempts.push({
+      user,
+      what,
+      need,
+      code,
+      from,
+      connectedFrom,
+      to: judge.committed(COORDINATION),
+      canWait,
+      sentFrom,
+    });
     if (code === 'LOGIN_FAILED') this.kill(client);
+  }
+
+  /** The index of `c` that every node that has run since `began` had applied by then. */
+  #appliedEverywhere(began: number, progress: Progress): number {
+    const active = [...this.#ranAt].filter(([, at]) => at >= began);
+    return Math.min(...active.map(([id]) => progress.get(id) ?? 0));
   }
 }
 

@@ -1,0 +1,225 @@
+/** Revocation ends every declared wait and hold within a second, and leaves the permitted ones alone. */
+import { expect } from 'chai';
+import type { Cluster } from '../../protocol/client/types.js';
+import type { ConcordError } from '../../protocol/errors.js';
+import { OPERATIONS } from '../../protocol/operations.js';
+import { KINDS } from '../../protocol/rights.js';
+import { hashOf } from '../../protocol/secret.js';
+import type { Lasting } from '../../protocol/services/service.js';
+import type { PackedRight } from '../../protocol/services/users.js';
+import { SimulatedCluster } from './cluster.js';
+import { HOLDS, OTHER_WAITS, type Scene, WAITS } from './lasting-cases.js';
+import { agreed, lead, led } from './words.js';
+
+const ALL: PackedRight[] = [['write', 'all', '*']];
+const KEPT = KINDS.map((kind): PackedRight => ['write', kind, 'kept:*']);
+const secretOf = (user: string, letter = 'x') => `${user}@sim/${letter.repeat(43)}`;
+
+/** Three nodes with the users ann and bob, who both begin with `write all`. */
+class Stage {
+  readonly cluster = new SimulatedCluster(1);
+  operator!: Cluster;
+  other!: Cluster;
+  annSecret = secretOf('ann');
+  #clients = 0;
+
+  async open(): Promise<this> {
+    const { cluster } = this;
+    cluster.network.hasCertificates = true;
+    cluster.start(...cluster.ids);
+    await lead(cluster, 'n1', 'c');
+    this.operator = await cluster.result(cluster.client('operator'));
+    for (const user of ['ann', 'bob']) await this.grant(user, ALL);
+    this.other = await this.login('bob');
+    return this;
+  }
+
+  login(user: string): Promise<Cluster> {
+    const secret = () => Buffer.from(user === 'ann' ? this.annSecret : secretOf(user));
+    const options = { ttl_ms: 60_000 };
+    return this.cluster.result(
+      this.cluster.client(`${user}${this.#clients++}`, options, { user, secret, trust: null }),
+    );
+  }
+
+  grant(user: string, rights: PackedRight[], secret = secretOf(user)): Promise<unknown> {
+    return this.cluster.result(this.operator.command('user.set', [user, rights, 0, hashOf(secret), 0]));
+  }
+
+  remove(user: string): Promise<unknown> {
+    return this.cluster.result(this.operator.command('user.remove', [user]));
+  }
+}
+
+/** `state` is 'waiting', 'done' or an error code. */
+function follow(call: Promise<unknown>): { state: string } {
+  const followed = { state: 'waiting' };
+  call.then(
+    () => Object.assign(followed, { state: 'done' }),
+    ({ code }: ConcordError) => Object.assign(followed, { state: code }),
+  );
+  return followed;
+}
+
+/** Begins every case on a name that ann loses and on one that she keeps, and reports what `change` does to them. */
+async function observeCases(change: (stage: Stage) => Promise<unknown>, isRemoval: boolean) {
+  const stage = await new Stage().open();
+  const { cluster, other } = stage;
+  const all = <T, R>(items: readonly T[], act: (item: T) => Promise<R>) => cluster.result(Promise.all(items.map(act)));
+  // Separate clients, because a revoked hold is news for every `lock.news` of its session.
+  const [waiter, listener, holder] = [await stage.login('ann'), await stage.login('ann'), await stage.login('ann')];
+  const spread = <C>(cases: Readonly<Record<string, C>>, what: Lasting, userOf: (title: string) => Cluster) =>
+    Object.entries(cases).flatMap(([title, one], i) =>
+      (isRemoval || title === 'lock.news' ? ['lost'] : ['lost', 'kept']).map((side) => {
+        const scene: Scene = { name: `${side}:${what}${i}`, user: userOf(title), other };
+        return { key: `${side} ${what} ${title}`, one, scene };
+      }),
+    );
+  const waits = spread({ ...WAITS, ...OTHER_WAITS }, 'wait', (title) => (title === 'lock.news' ? listener : waiter));
+  const holds = spread(HOLDS, 'hold', () => holder);
+  await all(holds, ({ one, scene }) => one.hold(scene));
+  const blocks = await all(waits, async ({ one, scene }) => one.block?.(scene));
+  const calls = waits.map(({ one, scene }) => follow(one.wait(scene)));
+  await cluster.pass(200);
+  expect(waits.filter((_, i) => calls[i]?.state !== 'waiting').map(({ key }) => key)).to.deep.equal([]);
+
+  await change(stage);
+  await cluster.pass(900);
+  const seen = new Map<string, unknown>();
+  const states = calls.map(({ state }) => state);
+  const delayOf = ({ one }: (typeof holds)[number]) => (isRemoval ? (one.removal_ms ?? 0) : 0);
+  const probe = (some: typeof holds) =>
+    all(some, async ({ key, one, scene }) => seen.set(key, await one.isFree(scene)));
+  await probe(holds.filter((hold) => delayOf(hold) === 0));
+  await all([...waits.entries()], ([i, { one, scene }]) => one.unblock(scene, blocks[i]));
+  await cluster.pass(200);
+  await all([...waits.entries()], async ([i, { key, one, scene }]) => {
+    const isLeft = key.startsWith('kept') || ((await one.isLeft?.(scene)) ?? true);
+    seen.set(key, { afterOneSecond: states[i], finally: calls[i]?.state, isLeft });
+  });
+  await cluster.pass(Math.max(0, Math.max(...holds.map(delayOf)) - 1000));
+  await probe(holds.filter((hold) => delayOf(hold) > 0));
+  return seen;
+}
+
+const declared = (what: Lasting) =>
+  Object.entries(OPERATIONS)
+    .filter(([, { lasting }]) => lasting?.includes(what))
+    .map(([name]) => name);
+
+describe('operations that wait or hold', () => {
+  it('each have a case in lasting-cases.ts', () => {
+    expect(Object.keys(WAITS)).to.have.members(declared('wait'));
+    expect(Object.keys(HOLDS)).to.have.members(declared('hold'));
+  });
+
+  describe('when their permission is revoked', () => {
+    let seen: Map<string, unknown>;
+    before(async () => {
+      seen = await observeCases((stage) => stage.grant('ann', KEPT), false);
+    });
+    const undisturbed = { afterOneSecond: 'waiting', finally: 'done', isLeft: true };
+
+    for (const [title, { isAlwaysPermitted }] of Object.entries({ ...WAITS, ...OTHER_WAITS }))
+      if (isAlwaysPermitted)
+        it(`${title} keeps waiting, because it needs no permission`, () => {
+          expect(seen.get(`lost wait ${title}`)).to.deep.equal(undisturbed);
+        });
+      else
+        it(`${title} stops waiting with FORBIDDEN, but only on the forbidden name`, () => {
+          const ended = { afterOneSecond: 'FORBIDDEN', finally: 'FORBIDDEN', isLeft: true };
+          expect(seen.get(`lost wait ${title}`)).to.deep.equal(ended);
+          expect(seen.get(`kept wait ${title}`)).to.deep.equal(undisturbed);
+        });
+
+    for (const title of Object.keys(HOLDS))
+      it(`${title} loses its hold, but only on the forbidden name`, () => {
+        expect([seen.get(`lost hold ${title}`), seen.get(`kept hold ${title}`)]).to.deep.equal([true, false]);
+      });
+  });
+
+  describe('when their user is removed and created again', () => {
+    let seen: Map<string, unknown>;
+    before(async () => {
+      seen = await observeCases(({ cluster, operator }) => {
+        const removed = operator.command('user.remove', ['ann']);
+        const created = operator.command('user.set', ['ann', ALL, 0, hashOf(secretOf('ann', 'y')), 0]);
+        return cluster.result(Promise.all([removed, created]));
+      }, true);
+    });
+
+    for (const title of Object.keys({ ...WAITS, ...OTHER_WAITS }))
+      it(`${title} stops waiting with an error`, () => {
+        const { afterOneSecond, isLeft } = seen.get(`lost wait ${title}`) as Record<string, unknown>;
+        expect(afterOneSecond).to.be.oneOf(['LOGIN_FAILED', 'FORBIDDEN']);
+        expect(isLeft).to.equal(true);
+      });
+
+    for (const title of Object.keys(HOLDS))
+      it(`${title} loses its hold`, () => {
+        expect(seen.get(`lost hold ${title}`)).to.equal(true);
+      });
+  });
+});
+
+describe('a revocation', () => {
+  let stage: Stage;
+  let cluster: SimulatedCluster;
+  let ann: Cluster;
+  beforeEach(async () => {
+    stage = await new Stage().open();
+    cluster = stage.cluster;
+    ann = await stage.login('ann');
+  });
+
+  for (const [what, change] of [
+    ['permission', () => stage.grant('ann', KEPT)],
+    ['user', () => stage.remove('ann')],
+    ['secret', () => stage.grant('ann', ALL, secretOf('ann', 'y'))],
+  ] as const)
+    it(`of a ${what} ends status subscriptions, and reports each node as down`, async () => {
+      const news: string[] = [];
+      ann.observe((one) => news.push(JSON.stringify(one)));
+      await cluster.pass(200);
+      await change();
+      await cluster.pass(1000);
+      expect(news.filter((one) => one.includes('"kind":"down"'))).to.have.length(3);
+      await cluster.result(stage.other.queue('private').enqueue(1));
+      await cluster.pass(500);
+      expect(news.join()).not.to.contain('private');
+    });
+
+  it('of an old secret lets a client continue its wait with the new secret', async () => {
+    const waiting = follow(ann.command('queue.dequeue', [60_000], { queue: 'jobs', timeout_ms: 60_000 }));
+    await cluster.pass(200);
+    stage.annSecret = secretOf('ann', 'y');
+    await stage.grant('ann', ALL, stage.annSecret);
+    await cluster.result(ann.cache().set('key', 1));
+    await cluster.pass(1000);
+    await cluster.result(stage.other.queue('jobs').enqueue(1));
+    await cluster.pass(500);
+    expect(waiting.state).to.equal('done');
+  });
+
+  for (const [what, change] of [
+    ['permission', () => stage.grant('ann', KEPT)],
+    ['user', () => stage.remove('ann')],
+  ] as const)
+    it(`of a ${what} that a shard's leader missed is the first entry of the next leader`, async () => {
+      const group = ann.groupOf('jobs');
+      await lead(cluster, 'n3', group);
+      await cluster.result(stage.other.queue('jobs').size());
+      follow(ann.command('queue.dequeue', [60_000], { queue: 'jobs', timeout_ms: 60_000 }));
+      await cluster.result(stage.other.queue('jobs').produce('due during the election', { delay_ms: 300 }));
+      await cluster.pass(100);
+      cluster.killClient(ann.clientId);
+      cluster.pause('n3');
+      await change();
+      const enqueued = stage.other.queue('jobs').enqueue('sent during the election', { timeout_ms: 30_000 });
+      await led(cluster, group, 'n3');
+      cluster.resume('n3');
+      await cluster.result(enqueued);
+      expect(await cluster.result(stage.other.queue('jobs').size())).to.equal(2);
+      expect(await agreed(cluster, group)).to.equal(true);
+    });
+});
