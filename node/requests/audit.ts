@@ -39,6 +39,8 @@ const FAILURE_LINES = { each: 100, all: 500 };
 /** Commands that are remembered to recognize retries. */
 const RECENT_MAX = 1024;
 const TEXT_LENGTH_MAX = 1024;
+/** Fits the longest list of permissions. Only for actions that may have taken effect. */
+const DETAIL_LENGTH_MAX = 20_000;
 
 /** After these definite errors nothing has happened and the client retries, usually on another node. */
 const TRANSIENT: ReadonlySet<string> = new Set([
@@ -123,9 +125,11 @@ export class Audit {
   #log(user: string | null, address: string, what: Action, outcome: string): void {
     if (TRANSIENT.has(outcome) || (what.isRoutine && outcome !== 'FORBIDDEN')) return;
     const { request } = what;
-    const [action, target, detail] = [cleaned(what.action), cleaned(what.target), cleaned(what.detail)];
+    const isEffective = outcome === 'ok' || outcome === 'unknown';
+    const [action, target] = [cleaned(what.action), cleaned(what.target)];
+    const detail = cleaned(what.detail, isEffective ? DETAIL_LENGTH_MAX : TEXT_LENGTH_MAX);
     if (request !== '' && this.#isRetry(JSON.stringify([user, request, action, target, outcome]))) return;
-    if (outcome === 'ok' || outcome === 'unknown' || this.#failures.admits(user ?? ''))
+    if (isEffective || this.#failures.admits(user ?? ''))
       this.#write({ user, address, action, target, detail, outcome, request, suppressed: 0 });
   }
 
@@ -143,6 +147,6 @@ function outcomeOf(response: Message): string {
 }
 
 /** Redacts before it truncates. JSON escapes control characters, but not the Unicode line separators at which some tools split lines. */
-function cleaned(text: string): string {
-  return clip(redactSecrets(text), TEXT_LENGTH_MAX).replace(/[\u0085\u2028\u2029]/g, ' ');
+function cleaned(text: string, length_max = TEXT_LENGTH_MAX): string {
+  return clip(redactSecrets(text), length_max).replace(/[\u0085\u2028\u2029]/g, ' ');
 }

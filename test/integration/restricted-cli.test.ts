@@ -97,6 +97,13 @@ describe('a cluster with restricted users @long', () => {
     expect(rows.find(({ user }) => user === 'admin')?.address).to.match(/^127\.0\.0\.1:\d+$/);
   });
 
+  it('keeps a target with line breaks within its own line', async () => {
+    const lock = 'x"}\n{"msg":"audit","action":"forged"}\u2028';
+    await certified.operator.command('lock.revoke', [lock, 0]).catch(() => {});
+    await until('the line', () => audited().some(({ target }) => target === lock.replace('\u2028', ' ')));
+    expect(audited().map(({ action }) => action)).not.to.include('forged');
+  });
+
   it('logs operator actions, forbidden actions and failed logins once each', async () => {
     await run(admin, 'revoke foreign --yes', 'user team remove --yes');
     await run(await certified.user('guest', 'read all'), 'purge foreign --yes');
@@ -112,11 +119,10 @@ describe('a cluster with restricted users @long', () => {
     expect(count('admin', 'user.remove', 'team', 'ok')).to.equal(1);
     expect(count('guest', 'queue.clear', 'foreign', 'FORBIDDEN')).to.equal(1);
     for (const { address } of audited()) expect(address).to.match(/^127\.0\.0\.1:\d+$/);
-    if (process.env['SHOW'])
-      console.log(
-        audited()
-          .map((line) => JSON.stringify(line))
-          .join('\n'),
-      );
+    console.log(
+      audited()
+        .map((line) => JSON.stringify(line))
+        .join('\n'),
+    );
   });
 });
