@@ -4,7 +4,7 @@ import type { ArgumentOf, OperationName } from '../../operations.js';
 import { termsOf, timeWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, Receipt } from '../session/types.js';
-import type { Life } from './life.js';
+import { type Life, PERMISSION_LOST } from './life.js';
 import { Unsure } from './unsure.js';
 
 // Tests of a program may replace the global.
@@ -120,7 +120,11 @@ export class Claims {
         life.tell();
         throw loss;
       }
-      if (error.definite) this.#resume(claim);
+      if (error.code === 'FORBIDDEN') {
+        // The cluster may have taken the claim already. If only the call's fence was forbidden, a plain release ends it.
+        this.lose([claim], PERMISSION_LOST);
+        claim.giveBack();
+      } else if (error.definite) this.#resume(claim);
       throw error;
     }
   }

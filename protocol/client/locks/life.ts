@@ -3,12 +3,16 @@ import { setMaxListeners } from 'node:events';
 import { ConcordError } from '../../errors.js';
 import type { Held } from './types.js';
 
+/** The reason of a loss after which calls on the handle fail with FORBIDDEN, like all other calls on that name. */
+export const PERMISSION_LOST = 'the user no longer has the permission for it';
+
 /** A life. It looks at the clock each time it is asked for its state: after a stall of the process timers are late. */
 export class Life {
   readonly #what: string;
   readonly #look: () => void;
   #state: Held['state'] = 'held';
   #loss: ConcordError | undefined;
+  #isForbidden = false;
   #controller: AbortController | undefined;
 
   /** `what`: what is held, for errors. `look` has to call `lose` when the session may have ended. */
@@ -36,15 +40,17 @@ export class Life {
     return this.#controller.signal;
   }
 
-  /** Does nothing while the state is `held`. @throws ConcordError LOCK_LOST, or NOT_HOLDER after a release */
+  /** Does nothing while the state is `held`. @throws ConcordError LOCK_LOST, FORBIDDEN, or NOT_HOLDER after a release */
   need(): void {
     const state = this.state;
+    if (this.#isForbidden) throw new ConcordError('FORBIDDEN', this.#loss?.message);
     if (state === 'lost') throw this.#loss ?? new ConcordError('LOCK_LOST');
     if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#what} was released before`);
   }
 
   /** Changes the state to `lost`. `tell` aborts the signal later: first all that is lost together has to be marked. */
   lose(why: string): ConcordError {
+    this.#isForbidden ||= this.#loss === undefined && why === PERMISSION_LOST;
     this.#loss ??= new ConcordError('LOCK_LOST', `${this.#what} is lost: ${why}`);
     this.#state = 'lost';
     return this.#loss;

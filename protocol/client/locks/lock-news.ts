@@ -1,6 +1,6 @@
 /** News of locks. One command of the session waits at the cluster until something happens to its locks that the client has not asked for. */
 import { Reminder } from '../../alarms.js';
-import { LOCK_NEWS } from '../../services/locks.js';
+import { FORBIDDEN_NEWS, LOCK_NEWS } from '../../services/locks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { Receipt } from '../session/types.js';
 import type { LockNews } from './types.js';
@@ -21,13 +21,20 @@ export class NewsFeed {
   readonly #connection: ClusterConnection;
   readonly #wanted: () => boolean;
   readonly #heard: (news: LockNews) => void;
+  readonly #forbidden: (owner: number, name: string, token: number) => void;
   readonly #pause = new Reminder(() => this.start());
   #asking = false;
   /** Number of the latest news in this session. */
   #seq = 0;
 
   /** `wanted`: whether there is anything to hear of. `heard` is called once with each piece of news. */
-  constructor(connection: ClusterConnection, wanted: () => boolean, heard: (news: LockNews) => void) {
+  constructor(
+    connection: ClusterConnection,
+    wanted: () => boolean,
+    heard: (news: LockNews) => void,
+    forbidden: (owner: number, name: string, token: number) => void,
+  ) {
+    this.#forbidden = forbidden;
     this.#connection = connection;
     this.#wanted = wanted;
     this.#heard = heard;
@@ -68,6 +75,7 @@ export class NewsFeed {
       const [seq, number, owner, lock, token, ms] = row as [number, number, number, string, number, number];
       if (seq <= this.#seq) continue;
       this.#seq = seq;
+      if (number === FORBIDDEN_NEWS) this.#forbidden(owner, lock, token);
       const kind = KINDS.get(number);
       if (kind !== undefined) this.#heard({ kind, lock, token, owner, ms });
     }

@@ -3,6 +3,7 @@ import { ConcordError } from '../../errors.js';
 import { needFunction, optionsOf } from '../session/arguments.js';
 import type { ClusterConnection, Service } from '../session/connection.js';
 import { type Claim, Claims } from './claims.js';
+import { PERMISSION_LOST } from './life.js';
 import { Handle, type Hold } from './lock.js';
 import { Context } from './lock-context.js';
 import { NewsFeed } from './lock-news.js';
@@ -27,20 +28,21 @@ export class Locks implements Service {
   readonly #listeners = new Set<(news: LockNews) => void>();
   /** Contexts that the program was given. */
   readonly #contexts = new WeakSet<LockContext>();
+  /** The permits that are held, by owner. */
+  readonly #permits = new Map<number, Claim>();
   #owners = 0;
 
   constructor(connection: ClusterConnection) {
     connection.watch(this);
     this.#claims = new Claims(connection, {
-      kept: (claim) => {
-        if (claim instanceof Handle) this.#feed.start();
-      },
+      kept: () => this.#feed.start(),
       lost: (claims) => this.#lost(claims),
     });
     this.#feed = new NewsFeed(
       connection,
-      () => this.#concerned.size > 0,
+      () => this.#concerned.size > 0 || this.#permits.size > 0,
       (news) => this.#heard(news),
+      (owner, name, token) => this.#forbidden(owner, name, token),
     );
   }
 
@@ -71,7 +73,7 @@ export class Locks implements Service {
   }
 
   semaphore(name: string): Semaphore {
-    return semaphoreOf(name, this.#claims, () => ++this.#owners);
+    return semaphoreOf(name, this.#claims, this.#permits, () => ++this.#owners);
   }
 
   /** As `Cluster.onLockNews`. @throws RangeError */
@@ -125,6 +127,13 @@ export class Locks implements Service {
     this.#tell(news);
   }
 
+  /** The cluster has taken a lock or permits, because the user has lost the permission. */
+  #forbidden(owner: number, name: string, token: number): void {
+    const permits = this.#permits.get(owner);
+    if (permits !== undefined) this.#claims.lose([permits], PERMISSION_LOST);
+    else this.#concerned.get(owner)?.ended(name, token, PERMISSION_LOST);
+  }
+
   /** Tells one piece of news for each lock, however often its owner acquired it. */
   #lost(claims: readonly Claim[]): void {
     const told = new Set<Hold>();
@@ -153,7 +162,9 @@ async function leave(lock: Lock, options: Options | undefined, cause?: unknown):
   const { timeout_ms } = options ?? {};
   try {
     if (lock.state !== 'released') await lock.release(timeout_ms === undefined ? {} : { timeout_ms });
-  } catch (error) {
+  } catch (failure) {
+    const isForbidden = failure instanceof ConcordError && failure.code === 'FORBIDDEN';
+    const error: unknown = isForbidden ? lock.signal.reason : failure;
     if (!(error instanceof ConcordError) || error.code !== 'LOCK_LOST') return;
     if (cause !== undefined && cause !== error) error.cause = cause;
     throw error;

@@ -10,8 +10,8 @@ import type { Permits, Semaphore } from './types.js';
 /** Greatest number of permits that messages can carry. */
 const PERMITS_MAX = 2 ** 32 - 1;
 
-/** The semaphore `name`. `owner` returns the number of a new owner. */
-export function semaphoreOf(name: string, claims: Claims, owner: () => number): Semaphore {
+/** The semaphore `name`. `held` lists the permits that are held, by owner. `owner` returns the number of a new owner. */
+export function semaphoreOf(name: string, claims: Claims, held: Map<number, Claim>, owner: () => number): Semaphore {
   return {
     async acquire(count, given) {
       const options = optionsOf(LOCK_OPTIONS.acquirePermits.check(given));
@@ -20,7 +20,7 @@ export function semaphoreOf(name: string, claims: Claims, owner: () => number): 
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
         invalid(`permits are a number from 1 to ${PERMITS_MAX}, not ${shown(count)}`);
       const wait_ms = waitOf(options.wait_ms, WAIT_MS);
-      const taken = new Taken(name, permits, owner(), claims);
+      const taken = new Taken(name, permits, owner(), claims, held);
       return await claims.grant('sem.acquire', [taken.owner, name, permits, wait_ms], options, wait_ms, {
         take: () => {
           taken.keep();
@@ -39,9 +39,11 @@ class Taken implements Permits, Claim {
   readonly owner: number;
   readonly life: Life;
   readonly #claims: Claims;
+  readonly #held: Map<number, Claim>;
   #released: Promise<void> | undefined;
 
-  constructor(name: string, permits: number, owner: number, claims: Claims) {
+  constructor(name: string, permits: number, owner: number, claims: Claims, held: Map<number, Claim>) {
+    this.#held = held;
     this.name = name;
     this.permits = permits;
     this.owner = owner;
@@ -58,10 +60,13 @@ class Taken implements Permits, Claim {
   }
 
   keep(): void {
+    this.#held.set(this.owner, this);
     this.#claims.add(this);
   }
 
-  forget(): void {}
+  forget(): void {
+    this.#held.delete(this.owner);
+  }
 
   giveBack(): void {
     this.#claims.send('sem.release', this.#argument);

@@ -25,7 +25,8 @@ export interface Held extends AsyncDisposable {
   readonly signal: AbortSignal;
   /**
    * Gives it back. If this call is given up it ends in TIMEOUT or CANCELLED, and the library goes on until it is released. A second call returns the result
-   * of the first. @throws ConcordError LOCK_LOST when it was lost before. After any other definite error it is still held.
+   * of the first. @throws ConcordError LOCK_LOST when it was lost before, or FORBIDDEN if it was lost
+   * because the user's permission was revoked. After any other definite error it is still held.
    */
   release(options?: CallOptions): Promise<void>;
 }

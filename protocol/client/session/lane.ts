@@ -437,7 +437,7 @@ export class Lane implements Keeper {
    */
   #refuse(call: Call, error: ConcordError): void {
     this.#pipeline.rewind(call);
-    if (call.void || (call.steadfast && !isPermanent(error.code))) {
+    if (call.void || (call.steadfast && !isPermanent(error.code, call.operation))) {
       this.#pipeline.route.pause();
       return;
     }

@@ -1,6 +1,7 @@
 /** What the library does about a refusal, by its code. */
 import { CODES, ConcordError, detailsIn, type ErrorCode, isErrorCode } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
+import { operationOf } from '../../operations.js';
 
 /**
  * elsewhere: another node may do it. again: send it again after a pause. ended: the session has ended. forgotten: nobody will ever know whether it ran.
@@ -27,10 +28,17 @@ const TREATMENTS: Partial<Record<ErrorCode, Treatment>> = {
 const NOT_RUN: ReadonlySet<string> = new Set(['RETRY', 'LANE_GAP', 'WINDOW_FULL', 'SESSION_EXPIRED']);
 
 /** Rejections that a retry of the same command would get again, possibly for ever. */
-const PERMANENT: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INVALID', 'TOO_BIG', 'NO_SPACE', 'UNKNOWN_COMMAND']);
+const PERMANENT: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INVALID', 'TOO_BIG', 'NO_SPACE']);
+
+/**
+ * A steadfast operation up to this version ends a hold that the cluster has granted, so the cluster supports it.
+ * UNKNOWN_COMMAND then only means that the leader has not met all members yet.
+ */
+const HOLDS_SINCE = 2;
 
 /** True if even a steadfast command must fail with `code`, because retrying it would block its lane. */
-export function isPermanent(code: ErrorCode): boolean {
+export function isPermanent(code: ErrorCode, operation: number): boolean {
+  if (code === 'UNKNOWN_COMMAND') return (operationOf(operation)?.operation.since ?? 1) > HOLDS_SINCE;
   return PERMANENT.has(code);
 }
 
