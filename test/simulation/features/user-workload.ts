@@ -144,7 +144,7 @@ export class UserWork implements Work {
     const value = this.#values++;
     const what = `${user}: ${need.level} ${need.kind} ${need.names} #${value}`;
     const [began, progress] = [time.now(), new Map(this.#progress)];
-    const terms = { timeout_ms, allowed: ['FORBIDDEN', 'LOGIN_FAILED'] };
+    const terms = { timeout_ms, wait_ms: need === INBOX ? WAIT_MS : 0, allowed: ['FORBIDDEN', 'LOGIN_FAILED'] };
     const canWait = need === INBOX;
     let received: unknown;
     const wait = async ({ timeout_ms }: { readonly timeout_ms: number }) => {
