@@ -32,6 +32,12 @@ export function lockModeName(number: unknown): LockMode | undefined {
 /** What `lock.news` tells: a hold ended because its time was up, or because the lock was revoked; or it is asked for. */
 export const LOCK_NEWS = { held_too_long: 1, revoked: 2, asked: 3 } as const;
 
+/**
+ * The kind of `lock.news` for a lock or permits that were taken because the user has lost the permission. For a lock,
+ * `revoked` follows, because release 0.2.0 of the client ignores this kind.
+ */
+export const FORBIDDEN_NEWS = 4;
+
 const limits = {
   locks_per_request_max: limit(64, 'Locks that one command may ask for.'),
   note_length_max: limit(255, 'Characters of a note that a holder leaves on its lock.'),
@@ -208,7 +214,7 @@ export const LOCKS = {
         limits.session_news_max.value,
       ),
       meaning:
-        "`[seq, wait_ms]`: what befell the session's holds without its doing, and forgets the rows up to `seq`. Kind 1: held for longer than `hold_ms`, 2: revoked, 3: asked for, to be given back within `ms`. Without news `pending`, and an empty list after `wait_ms`. A second one ends the first.",
+        "`[seq, wait_ms]`: what befell the session's holds without its doing, and forgets the rows up to `seq`. Kind 1: held for longer than `hold_ms`, 2: revoked, 3: asked for, to be given back within `ms`, 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (token 0). Without news `pending`, and an empty list after `wait_ms`. A second one ends the first.",
       text: ([seq, wait_ms]) => `news of locks after ${seq}${flagText('wait', wait_ms)}`,
     }),
     'lock.find': read(37, {

@@ -1,6 +1,6 @@
 /** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
 
-import { LOCKS } from '../../../protocol/services/locks.js';
+import { FORBIDDEN_NEWS, LOCKS } from '../../../protocol/services/locks.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type {
   Command,
@@ -90,6 +90,12 @@ export class Locks implements Service<typeof LOCKS> {
   modeOf(session: number, owner: number, name: string): Mode | undefined {
     const lock = this.state.locks.get(name);
     return lock && holdOf(lock, this.state.owner(session, owner, 0))?.mode;
+  }
+
+  /** Notifies a holder whose permits were taken. Semaphores have no news of their own. */
+  reportForbidden(session: number, number: number, semaphore: string, effects: Effects): void {
+    this.news.add(this.state.owner(session, number, 0), FORBIDDEN_NEWS, semaphore, 0, 0);
+    this.news.deliver(effects);
   }
 
   /** Locks with a queue, and the locks that were granted last. */
