@@ -9,6 +9,8 @@ import type { NodeState } from '../protocol/node-state.js';
 import { FILES } from '../protocol/services/files.js';
 import { isOfCaches } from './cache/keeping.js';
 import { NodeCache } from './cache/node-cache.js';
+import { RecallLimit } from './cache/recall-limit.js';
+import { RenewalGate } from './cache/renewal-gate.js';
 import { CACHE_SETTINGS } from './cache/settings.js';
 import { StateKeeper } from './checkpoints/state-keeper.js';
 import { NodeFiles } from './files/node-files.js';
@@ -36,6 +38,7 @@ import { RunError } from './raft/run.js';
 import { ForgottenError, type PeerMessage } from './raft/types.js';
 import type { Replica } from './replicas/replica.js';
 import { stoppedError } from './replicas/stop.js';
+import { whyForbidden } from './requests/access.js';
 import { Admin } from './requests/admin.js';
 import { Audit } from './requests/audit.js';
 import { BackupWord } from './requests/backup.js';
@@ -43,6 +46,7 @@ import { certificateWord } from './requests/certificate.js';
 import { Commands } from './requests/commands.js';
 import { Invited } from './requests/invited.js';
 import { logIn } from './requests/login.js';
+import { askedOf } from './requests/needs.js';
 import { Reads } from './requests/reads.js';
 import { recheck } from './requests/recheck.js';
 import { Redirects } from './requests/redirects.js';
@@ -99,6 +103,8 @@ export class Node {
   readonly #layout: Layout;
   readonly #status: StatusFeed;
   readonly cache: NodeCache;
+  readonly #recallLimit: RecallLimit;
+  readonly #renewals = new RenewalGate();
   readonly files: NodeFiles;
   readonly #serving: Serving;
   readonly #startedAt: number;
@@ -210,6 +216,8 @@ export class Node {
         notLeader,
         lacksSpace: ({ raft }) => this.#fullDisk.refuses(raft, now()),
         elsewhere: (command) => this.groups.elsewhere(command),
+        whyForbidden: (user, envelope) =>
+          whyForbidden(accessStateOf(this.groups), user, askedOf({ kind: 'command', correlation: 0, envelope })),
         verify: (command, done) => this.files.verify(command, done),
         watch: (client, command) =>
           audit.watchCommand(command.session === 0 ? addresses.watchOpen(client) : client, command),
@@ -276,6 +284,15 @@ export class Node {
       },
       lacksSpace: () => lacksSpace() && this.#network.members.withRoom().length === 0,
     });
+    this.#recallLimit = new RecallLimit(this.groups, {
+      report: (sessions) => {
+        const { leader } = this.groups.coordination.raft;
+        if (leader === options.id) this.#renewals.report(leader, sessions, now());
+        else if (this.#network.members.understands(leader, RULES_V4))
+          this.#network.peers.send(leader, { kind: 'overdue', sessions });
+      },
+      reclaim: (group, session, asBackup, done) => this.cache.host.reclaim(group, session, asBackup, done),
+    });
     this.files = new NodeFiles(
       world,
       { folder: `${options.data}/files`, starts: options.identity.starts, ...files },
@@ -302,6 +319,7 @@ export class Node {
       addresses,
       status: this.#status,
       cache: this.cache,
+      renewals: this.#renewals,
       files: this.files,
     };
     this.#serving = { ...parts, failed, unfit: () => this.#unfit(), unfitForFiles: () => this.#unfitForFiles() };
@@ -472,6 +490,11 @@ export class Node {
       this.#turn.wake();
       return;
     }
+    if (message.kind === 'overdue') {
+      this.#renewals.report(peer, message.sessions, this.#world.scheduler.now());
+      this.#turn.wake();
+      return;
+    }
     if (message.kind === 'settled') {
       this.#layout.settled(message.shards);
       this.#turn.wake();
@@ -583,6 +606,7 @@ export class Node {
     const { clocks } = this.#network.members;
     clocks.turn(now);
     const othersCame = this.#layout.turn(now);
+    const ofRecalls = Math.min(this.#recallLimit.turn(now), this.#renewals.turn(now));
     this.groups.propose(now);
     const output = this.groups.take();
     const { messages, changes, moved } = output;
@@ -607,7 +631,7 @@ export class Node {
     if (changes.length > 0 || othersCame) this.#announce();
     if (moved) this.#status.touch();
     const wanted = Math.min(this.integrity.turn(now), this.#keeper.turn());
-    const ofRequests = Math.min(this.#commands.deadline(), this.#admin.deadline());
+    const ofRequests = Math.min(this.#commands.deadline(), this.#admin.deadline(), ofRecalls);
     return Math.min(wanted, ofRequests, this.groups.deadline(), this.#layout.deadline(), clocks.deadline());
   }
 

@@ -11,8 +11,9 @@ import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
 import { type Directory, LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
 import { readArgument } from '../services/values.js';
 import { whyBadCron } from './cron-check.js';
+import { canLetGo, isLettingGo } from './letting-go.js';
 import { withLeader } from './redirects.js';
-import { encodeVoidFor, reportingVoidAs } from './rejection.js';
+import { encodeUnfencedVoidFor, encodeVoidFor, reportingVoidAs } from './rejection.js';
 import { WorkBudget } from './work-budget.js';
 
 const OPEN = OPERATIONS['session.open'].number;
@@ -48,6 +49,8 @@ export interface CommandHost {
   elsewhere(command: Envelope): ConcordError | undefined;
   /** Finds out whether there is what a command rests on, where no log can tell. False: nothing has to be found out, and `done` is not called. */
   verify(command: Envelope, done: (error: ConcordError | null) => void): boolean;
+  /** Why the user of a command that was delayed at this node may no longer send it; null if they may. */
+  whyForbidden?(user: string, envelope: Buffer): ConcordError | null;
   /** Returns the client through which the command must be answered, so that its outcome can be observed. */
   watch?(client: Client, command: Envelope): Client;
 }
@@ -152,6 +155,29 @@ export class Commands {
     }
   }
 
+  /**
+   * Handles a forbidden command that can end a hold: runs it if it only gives up what its session holds, and otherwise
+   * consumes its sequence number. Returns false for all other commands, which the caller must reject.
+   */
+  submitForbidden(client: Client, message: MessageOf<'command'>, error: ConcordError): boolean {
+    let envelope: Envelope;
+    try {
+      envelope = decodeEnvelope(message.envelope);
+    } catch {
+      return false;
+    }
+    const { group, session, operation, principal } = envelope;
+    const replica = this.#host.replica(group);
+    if (replica === undefined || session === 0 || principal !== client.user || !canLetGo(operation)) return false;
+    if (!replica.suspended && isLettingGo(replica.machine, envelope)) this.submit(client, message);
+    else {
+      const voided = encodeUnfencedVoidFor(envelope);
+      const reporting = reportingVoidAs(client, error);
+      this.#enter(reporting, message.correlation, decodeEnvelope(voided), voided, replica, operation);
+    }
+    return true;
+  }
+
   /** Proposes, holds or parks a valid command. `replaces`: the operation that this `lane.void` stands for, or 0. */
   #enter(client: Client, correlation: number, envelope: Envelope, bytes: Buffer, replica: Replica, replaces = 0): void {
     const { session, operation, body, deadline_ms } = envelope;
@@ -212,11 +238,18 @@ export class Commands {
   #verify(client: Client, message: MessageOf<'command'>, command: Envelope): boolean {
     let kept = message;
     const isLater = this.#host.verify(command, (error) => {
-      if (error === null) this.submit(client, kept, true);
-      else fail(client, message.correlation, error);
+      const refused = error ?? this.#whyRevoked(client, kept.envelope);
+      if (refused === null) this.submit(client, kept, true);
+      else fail(client, message.correlation, refused);
     });
     if (isLater) kept = { ...message, envelope: Buffer.from(message.envelope) };
     return isLater;
+  }
+
+  /** A command that was delayed here would enter the log behind the revocation that should have ended it. */
+  #whyRevoked({ user }: Client, envelope: Buffer): ConcordError | null {
+    const error = user === undefined || this.#coordination.suspended ? null : this.#host.whyForbidden?.(user, envelope);
+    return error?.code === 'FORBIDDEN' ? error : null;
   }
 
   #hold(command: Command): void {
@@ -249,7 +282,8 @@ export class Commands {
     this.parkedBytes = 0;
     // In order of arrival: the lanes of a session must not overtake each other.
     for (const { command } of parked) {
-      const until = this.#admit(command);
+      const revoked = this.#whyRevoked(command.client, command.bytes);
+      const until = revoked === null ? this.#admit(command) : refuse(command, revoked);
       if (until > 0) this.#park(command, until);
     }
   }

@@ -5,6 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message } from '../../protocol/messages.js';
 import type { NodeCache } from '../cache/node-cache.js';
+import type { RenewalGate } from '../cache/renewal-gate.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Groups } from '../groups/groups.js';
 import { type Asked, fail, type Login } from '../network/client.js';
@@ -29,6 +30,7 @@ export interface Serving {
   /** Pushes the state of this node. */
   readonly status: { subscribe(connection: Connection, interval_ms: number): void };
   readonly cache: NodeCache;
+  readonly renewals: RenewalGate;
   readonly files: NodeFiles;
   /** Reports an exception, and returns the error for the request that caused it. */
   failed(what: string, error: unknown): ConcordError;
@@ -52,20 +54,6 @@ function refusalOf(groups: Groups, login: Login, message: Message, asked: Asked)
 
 export function accessStateOf({ coordination, users, sessions }: Groups): AccessState {
   return { known: coordination.known, users, sessions };
-}
-
-/** Checks the permissions of a request. A request that can wait at this node is recorded for later checks. */
-function admit(
-  groups: Groups,
-  client: ClientConnection,
-  login: Login,
-  message: Message & { readonly correlation: number },
-): ConcordError | null {
-  const asked = askedOf(message);
-  const refused = refusalOf(groups, login, message, asked);
-  const { kind, correlation } = message;
-  if (refused === null && kind !== 'command' && kind !== 'keepalive') client.track(correlation, { kind, asked });
-  return refused;
 }
 
 /** Bytes that a large request holds on to until it is answered; 0 for a light one. */
@@ -121,14 +109,21 @@ function carryOut(serving: Serving, client: ClientConnection, message: Message):
 
 function dispatch(serving: Serving, client: ClientConnection, message: Message): void {
   const { groups, reads, commands, admin, status } = serving;
-  const refused = client.login && 'correlation' in message ? admit(groups, client, client.login, message) : null;
-  if (refused !== null && 'correlation' in message) {
+  let refused: ConcordError | null = null;
+  if (client.login !== null && 'correlation' in message) {
+    const asked = askedOf(message);
+    refused = refusalOf(groups, client.login, message, asked);
     const scoped =
-      refused.code === 'FORBIDDEN' && scopeListing(message, groups.users.find(client.user ?? '')?.rights ?? []);
+      refused?.code === 'FORBIDDEN' && scopeListing(message, groups.users.find(client.login.user)?.rights ?? []);
     if (scoped) {
       dispatch(serving, client, scoped);
       return;
     }
+    client.track(message.correlation, { kind: message.kind, asked });
+  }
+  if (refused !== null && 'correlation' in message) {
+    const isForbiddenCommand = refused.code === 'FORBIDDEN' && message.kind === 'command';
+    if (isForbiddenCommand && serving.unfit() === null && commands.submitForbidden(client, message, refused)) return;
     serving.audit.rejected(client, message, refused);
     fail(client, message.correlation, refused);
     if (refused.code === 'LOGIN_FAILED') client.connection.refuse(refused.code, refused.message);
@@ -170,7 +165,7 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
     }
     case 'keepalive':
       serving.addresses.record(message.session, client);
-      reads.keepalive(client, message);
+      serving.renewals.admit(message.session, () => reads.keepalive(client, message));
       break;
     case 'admin':
       admin.ask(serving.audit.watch(client, message), message);
