@@ -74,6 +74,15 @@ describe('secrets and local files', () => {
     });
   });
 
+  it('keeps a secret that is pasted as two lines out of a recording', () => {
+    for (let cut = 1; cut < SECRET.length; cut++) {
+      const typed = [SECRET.slice(0, cut), SECRET.slice(cut)].map((line, id) => {
+        return { told: { kind: 'output', change: { do: 'queued', id, line } } as const, at: id * 6000, wall: 0 };
+      });
+      expect(gunzipSync(fileOf(recordingOf('test', typed))).toString(), `${cut}`).to.not.contain(KEY.slice(12, 22));
+    }
+  });
+
   it('keeps secrets out of errors', async () => {
     const error = new ConcordError('USAGE', `what is ${SECRET}`, { details: { names: [SECRET] } });
     expect(JSON.stringify(failed(SECRET, error, null))).to.not.contain(LEAK);
@@ -85,6 +94,8 @@ describe('secrets and local files', () => {
     const history = openHistory(path('history'));
     expect(await history.load()).to.deep.equal(['size']);
     history.add(`write k ${SECRET}`);
+    history.add(SECRET.slice(0, 26));
+    history.add(SECRET.slice(26));
     history.add('nodes');
     await until('the history is rewritten', () => readFileSync(path('history'), 'utf8') === 'size\nnodes\n');
     expect(modeOf('history')).to.equal(0o600);

@@ -3,6 +3,7 @@ import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import type { HistoryFile } from './context.js';
+import { WrappedSecrets } from './wrapped-secrets.js';
 
 /** Lines that are kept. The file is cut back to so many when it holds twice as many. */
 export const HISTORY_LINES_MAX = 1000;
@@ -11,6 +12,7 @@ const LINE_LENGTH_MAX = 65_536;
 /** The history in `file`; with null, of this session only. A history that cannot be read or written is no reason to fail. */
 export function openHistory(file: string | null): HistoryFile {
   if (file === null) return { load: async () => [], add: () => {} };
+  const wrapped = new WrappedSecrets();
   let count = 0;
   let last = Promise.resolve();
 
@@ -45,7 +47,8 @@ export function openHistory(file: string | null): HistoryFile {
   return {
     load,
     add(line) {
-      if (line === '' || line.includes('\n') || line.length > LINE_LENGTH_MAX || hasSecret(line)) return;
+      if (wrapped.add(line) || hasSecret(line)) return;
+      if (line === '' || line.includes('\n') || line.length > LINE_LENGTH_MAX) return;
       // One after another, so that the file has them in the order they were typed.
       last = last.then(() => append(line));
     },

@@ -26,7 +26,7 @@ interface Head {
 }
 
 /** The bytes of the file. */
-export function fileOf({ opens, focus, chapters }: Recording): Buffer {
+export function fileOf({ opens, focus, chapters, wrappedSecrets }: Recording): Buffer {
   const head: Head = { recording: VERSION, opens, focus };
   const written = new Map<number, OutputEntry>();
   const parts: Buffer[] = [gzipSync(textOf([JSON.stringify(head)]))];
@@ -35,7 +35,9 @@ export function fileOf({ opens, focus, chapters }: Recording): Buffer {
     for (const entry of fresh) written.set(entry.id, entry);
     // Files of gzip one behind the other are one file.
     if (fresh.length > 0)
-      parts.push(gzipSync(textOf(fresh.map((entry) => JSON.stringify({ entry: plainEntry(entry) })))));
+      parts.push(
+        gzipSync(textOf(fresh.map((entry) => wrappedSecrets.redact(JSON.stringify({ entry: plainEntry(entry) }))))),
+      );
     parts.push(packed ?? gzipSync(textOf(lines ?? []), { level: PACK_LEVEL }));
   }
   return Buffer.concat([...parts, gzipSync(textOf([END]))]);

@@ -9,6 +9,7 @@ import { emptyScreen, type OutputEntry, type ScreenState, toldOf } from './state
 import type { Stamp } from './store.js';
 import { lineOf, type Timed, timedIn } from './told-line.js';
 import { AUTO } from './view.js';
+import { WrappedSecrets } from './wrapped-secrets.js';
 
 /** What a screen remembers: so much time, and so many bytes where a lot is told. */
 const REMEMBERED = { ms_max: 600_000, bytes_max: 20 << 20 };
@@ -47,6 +48,7 @@ export class Recording {
   opens: number | null = null;
   /** The group that nodes and log are shown of then. */
   focus = AUTO;
+  readonly wrappedSecrets = new WrappedSecrets();
   readonly #limits: typeof REMEMBERED;
   #chapters: Chapter[] = [];
   #to = 0;
@@ -79,15 +81,16 @@ export class Recording {
 
   /** Adds what a screen is told; `before`: what it knew until then. */
   add(before: ScreenState, told: Told, stamp: Stamp): void {
+    if (told.kind === 'output' && told.change.do === 'queued') this.wrappedSecrets.add(told.change.line);
     let chapter = this.#chapters.at(-1);
     if (chapter?.lines == null || stamp.at - chapter.at >= CHAPTER_MS) {
       if (chapter !== undefined) pack(chapter);
       chapter = { at: stamp.at, output: before.output, lines: [], packed: null, bytes: 0 };
       this.#chapters.push(chapter);
       this.#forget(stamp.at);
-      write(chapter, openingLine(before, stamp));
+      write(chapter, this.wrappedSecrets.redact(openingLine(before, stamp)));
     }
-    write(chapter, lineOf(told, stamp));
+    write(chapter, this.wrappedSecrets.redact(lineOf(told, stamp)));
     this.#to = stamp.at;
   }
 

@@ -1,5 +1,5 @@
 /** The command line of `concord`: its options, and every word as a subcommand. */
-import { Argument, Command } from 'commander';
+import { Argument, Command, CommanderError } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { runCommand } from '../batch/options.js';
@@ -232,6 +232,10 @@ async function optionsOf(usual: boolean, ...commands: readonly Command[]): Promi
   try {
     return await withAddresses(options, usual);
   } catch (error) {
+    if (options.json) {
+      const exitCode = await reportFailure(lineOf(commands[0]?.args ?? []), error, options, standardOutput());
+      throw new CommanderError(exitCode, 'concord.options', (error as Error).message);
+    }
     return commands[0]?.error(`error: ${(error as Error).message}`) ?? options;
   }
 }

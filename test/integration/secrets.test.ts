@@ -1,0 +1,110 @@
+/** Secrets against a real node: reconnects while the secret is unreadable, every mode of the CLI, and a dying with-lock. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { inspect } from 'node:util';
+import { expect } from 'chai';
+import { procText } from '../../tui/proc-text.js';
+import { CertifiedCluster } from './certified-cluster.js';
+import { refusal } from './local-cluster.js';
+import { until } from './until.js';
+
+const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+
+describe('secrets with a real node @long', () => {
+  let certified: CertifiedCluster;
+  let secret = '';
+  const path = (name: string) => join(certified.cluster.folder, name);
+
+  before(async () => {
+    certified = await CertifiedCluster.make({ nodes: 1, election_ms: null });
+    secret = await certified.user('ann', 'operate');
+  });
+  after(() => certified[Symbol.asyncDispose]());
+
+  function start(words: readonly string[], variable = secret, input = '') {
+    const { folder, addresses } = certified.cluster;
+    const env = { ...process.env, HOME: folder, CONCORD_SECRET: variable };
+    const child = spawn(process.execPath, [MAIN, '--connect', addresses.join(), ...words], { env, cwd: folder });
+    const run = { child, out: '', err: '', ended: once(child, 'close').then(([code]) => code as number | null) };
+    child.stdout.on('data', (text) => (run.out += text));
+    child.stderr.on('data', (text) => (run.err += text));
+    child.stdin.on('error', () => {}).end(input);
+    return run;
+  }
+  async function run(...given: Parameters<typeof start>) {
+    const started = start(...given);
+    return { code: await started.ended, out: started.out.trim(), err: started.err.trim() };
+  }
+
+  it('reports why an async function fails at a reconnect, and recovers', async () => {
+    let source = async (): Promise<Uint8Array> => Buffer.from(secret, 'utf16le');
+    const working = source;
+    const client = await certified.cluster.client({ secret: () => source(), ca: Buffer.from(certified.ca) });
+    await client.queue('jobs').produce(1);
+    expect(inspect(client, { depth: null, showHidden: true, getters: true })).to.not.contain(secret.slice(12));
+    source = () => Promise.reject(new Error('the vault is sealed'));
+    const warned = once(process, 'warning');
+    await certified.cluster.kill('n1');
+    await certified.cluster.start('n1');
+    expect(String(await warned)).to.contain('the vault is sealed');
+    const error = await refusal(client.queue('jobs').produce(2, { timeout_ms: 300 }), 'UNREACHABLE');
+    expect(error.message).to.contain('the vault is sealed');
+    source = working;
+    await client.queue('jobs').produce(3, { timeout_ms: 30_000 });
+  });
+
+  it('prints one line, or one JSON object, for a quoted secret in every mode', async () => {
+    writeFileSync(path('batch.yaml'), 'version: 1\nsteps:\n  - size\n');
+    const modes = ['', 'size', 'exec size', 'with-lock k -- true', 'run batch.yaml', 'drill batch.yaml', 'bench queue'];
+    for (const mode of [...modes, 'doctor', 'backup file', 'invite', 'certs renew']) {
+      const words = mode.split(' ').filter((word) => word !== '');
+      const text = await run(words, `"${secret}"`);
+      expect([text.code, text.out], mode).to.deep.equal([2, '']);
+      expect(text.err, mode).to.match(/^error BAD_CONFIG: CONCORD_SECRET [^\n]*in quotes[^\n]*$/);
+      const json = await run(['--json', ...words], `"${secret}"`);
+      expect(JSON.parse(json.out + json.err), mode).to.nested.include({ ok: false, 'error.code': 'BAD_CONFIG' });
+    }
+  });
+
+  it('reads the secret from standard input', async () => {
+    expect(await run(['--secret-file', '/dev/stdin', 'size', 'none'], '', `${secret}\n`)).to.include({ code: 0 });
+  });
+
+  it('does not print a secret that is given in the wrong place', async () => {
+    for (const words of [[secret], [`--secret=${secret}`], ['--connect', `h:1/${secret}`], ['--json', 'user', secret]])
+      expect(JSON.stringify(await run(words))).to.not.contain(secret.slice(12, 24));
+  });
+
+  it('keeps secrets out of the report of a batch', async () => {
+    writeFileSync(path('users.yaml'), `version: 1\nsteps:\n  - user bob read all\n  - write k "${secret}"\n  - read k\n`);
+    const { code, out, err } = await run(['run', 'users.yaml']);
+    expect(code, err).to.equal(0);
+    expect(out + err).to.not.match(/@concord\/(?!REDACTED)[\w-]{9}/);
+  });
+
+  it('writes a private backup, and replaces an unrelated file only with --force', async () => {
+    writeFileSync(path('notes'), 'text');
+    expect((await run(['backup', 'notes'])).err).to.contain('notes exists and is not a backup');
+    expect(readFileSync(path('notes'), 'utf8')).to.equal('text');
+    expect(await run(['backup', 'notes', '--force'])).to.include({ code: 0 });
+    expect(await run(['backup', 'notes'])).to.include({ code: 0 });
+    expect(statSync(path('notes')).mode & 0o777).to.equal(0o600);
+  });
+
+  for (const signal of ['SIGKILL', 'SIGSTOP'] as const)
+    it(`ends a program that ignores SIGTERM before the lock passes on, after ${signal} to with-lock`, async () => {
+      const script = 'trap "" TERM; echo $$; exec sleep 50';
+      const holder = start(['with-lock', signal, '--kill-after', '1m', '--', 'sh', '-c', script]);
+      await until('the program runs', () => holder.out.endsWith('\n'));
+      holder.child.kill(signal);
+      const lock = await certified.operator.lock(signal).acquire();
+      const stat = procText(`${Number(holder.out)}/stat`);
+      holder.child.kill('SIGCONT');
+      await Promise.all([holder.ended, lock.release()]);
+      expect(stat).to.not.match(/\) [^ZX]/);
+      if (signal === 'SIGSTOP') expect(holder.err).to.contain('LOCK_LOST').and.to.contain('was stopped');
+    });
+});
