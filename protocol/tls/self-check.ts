@@ -4,7 +4,6 @@ import { Duplex } from 'node:stream';
 import tls from 'node:tls';
 import { beginOf, endOf, subjectOf } from './chain.js';
 import type { Credentials } from './credentials.js';
-import { anchorPem } from './dialer.js';
 import { clientOptions, contextOf, serverOptions } from './network.js';
 import { certificatesIn } from './pem.js';
 
@@ -37,8 +36,8 @@ export async function checkCredentials(credentials: Credentials): Promise<void> 
     await handshake(credentials, contextOf(credentials), true);
     // A client with a secret trusts only the certificate of the chain that has the secret's key.
     const anchor = chain[credentials.authorities.findIndex((id) => id.equals(credentials.root))];
-    const ca = anchor === undefined ? credentials.ca : anchorPem(anchor);
-    await handshake(credentials, tls.createSecureContext({ ca, allowPartialTrustChain: true }), false);
+    const ca = anchor?.toString() ?? credentials.ca;
+    await handshake(credentials, contextOf({ ca }), false);
   } catch (error) {
     const { message, reason = message } = error as Error & { reason?: string };
     const remedy = REMEDIES.find(([pattern]) => pattern.test(reason))?.[1] ?? describeUsage(chain);

@@ -31,9 +31,17 @@ class Load {
 
   constructor(client: Cluster, connectAgain: () => Promise<Cluster>) {
     const calls: Record<string, (round: number) => Promise<unknown>> = {
-      queue: (round) => client.queue('jobs').enqueue(round).then(() => client.queue('jobs').dequeue()),
+      queue: (round) =>
+        client
+          .queue('jobs')
+          .enqueue(round)
+          .then(() => client.queue('jobs').dequeue()),
       lock: () => client.withLock('lock', ({ signal }) => sleep(10, null, { signal })),
-      cache: (round) => client.cache().set('key', round).then(() => client.cache().get('key')),
+      cache: (round) =>
+        client
+          .cache()
+          .set('key', round)
+          .then(() => client.cache().get('key')),
       file: (round) => client.files.put('file', Buffer.from(`${round}`)).then(() => buffer(client.files.get('file'))),
       async connect() {
         await using fresh = await connectAgain();
@@ -162,6 +170,12 @@ describe('certificates under load @long', () => {
       rmSync(folder, { recursive: true });
     }
     expect(load.failures).to.deep.equal([]);
-    for (const id of IDS) expect(cluster.node(id).log().map(({ msg }) => msg)).not.to.include('certificate locks users out');
+    for (const id of IDS)
+      expect(
+        cluster
+          .node(id)
+          .log()
+          .map(({ msg }) => msg),
+      ).not.to.include('certificate locks users out');
   });
 });

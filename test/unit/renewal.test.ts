@@ -46,8 +46,8 @@ describe('the renewal of a certificate', () => {
     for (const step of STEPS) expect(hasTaken(step, done, next)).to.equal(true);
   });
 
-    it('is left to whoever has made the certificate', () => {
-      const authority = new Authority();
-      expect(newestOf([authority.certify('concord')])).to.equal(null);
-    });
+  it('is left to whoever has made the certificate', () => {
+    const authority = new Authority();
+    expect(newestOf([authority.certify('concord')])).to.equal(null);
+  });
 });
