@@ -59,7 +59,7 @@ const forMessage = (wait: WaitCase['wait']): WaitCase => ({ wait, unblock: enque
 
 const forEvent = (operation: 'queue.listen' | 'queue.events'): WaitCase => ({
   block: ({ other, name }) => other.command('queue.keep', [LONG_MS], inQueue(name)),
-  wait: ({ user, name }) => user.command(operation, [null, 10, LONG_MS], inQueue(name)),
+  wait: ({ user, name }) => user.command(operation, [0, 10, LONG_MS], inQueue(name)),
   async unblock(scene) {
     await enqueue(scene);
     await (await scene.other.queue(scene.name).consume())[0]?.ack();
