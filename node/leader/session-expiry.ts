@@ -145,11 +145,18 @@ export class SessionWatch {
     this.#replica.propose(proposalOf(expireEntry(over)), null);
   }
 
-  /** True if the session has outlived its user: it was opened during the removal, or release 0.2.0 removed the user. */
+  /**
+   * True if the session has outlived its user. A removal by release 0.2.0 did not mark the session as leaving. A cache
+   * serves hits until its lease is over, so its session ends by its TTL.
+   */
   #isOrphan(session: number): boolean {
     const { sessions, users } = this.#directory;
     const user = sessions.userOf(session);
-    return user !== '' && users.find(user) === undefined && !sessions.isCacheOfOther(session, 0);
+    return (
+      user !== '' &&
+      (sessions.isLeaving(session) || users.find(user) === undefined) &&
+      !sessions.isCacheOfOther(session, 0)
+    );
   }
 
   #stop(): void {

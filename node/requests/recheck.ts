@@ -12,8 +12,9 @@ import { type AccessState, whyForbidden, whyLoggedOut } from './access.js';
 import { askedOf } from './needs.js';
 
 /**
- * A connection whose secret was forgotten is closed after this time, ms. It gets no new request executed, but those in
- * flight can finish: the client probably has the user's newer secret, and reconnects with it.
+ * A connection whose user or secret was removed is closed after this time, ms. Its new requests are rejected. Meanwhile
+ * a removed user's client learns that its waits and locks have ended, and a client with a newer secret gets the
+ * responses to its requests in flight.
  */
 const DRAIN_MS = 300;
 
@@ -41,11 +42,10 @@ function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnect
   const loggedOut = whyLoggedOut(state, login);
   const unsubscribed = loggedOut ?? whyForbidden(state, login.user, SUBSCRIPTION);
   if (unsubscribed !== null) host.status.revoke(connection, unsubscribed.message);
-  if (loggedOut?.code === 'LOGIN_FAILED') {
-    connection.refuse(loggedOut.code, loggedOut.message);
-    return;
-  }
-  if (loggedOut !== null) host.scheduler.after(DRAIN_MS, () => connection.end());
+  if (loggedOut !== null)
+    host.scheduler.after(DRAIN_MS, () =>
+      loggedOut.code === 'LOGIN_FAILED' ? connection.refuse(loggedOut.code, loggedOut.message) : connection.end(),
+    );
   client.cancel((request) => {
     if (request === null) return new ConcordError('FORBIDDEN', AMBIGUOUS, { definite: false });
     const { asked, kind } = request;

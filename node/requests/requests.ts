@@ -126,7 +126,6 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
     if (isForbiddenCommand && serving.unfit() === null && commands.submitForbidden(client, message, refused)) return;
     serving.audit.rejected(client, message, refused);
     fail(client, message.correlation, refused);
-    if (refused.code === 'LOGIN_FAILED') client.connection.refuse(refused.code, refused.message);
     return;
   }
   switch (message.kind) {

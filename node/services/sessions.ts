@@ -7,7 +7,7 @@ import type { ArgumentOf } from '../../protocol/operations.js';
 import { isPrintable } from '../../protocol/printable.js';
 import { isCacheClient, nodeOfCache } from '../../protocol/services/cache.js';
 import { OF_CACHE, SESSIONS } from '../../protocol/services/sessions.js';
-import { ENTRY_SESSIONS_MAX, type Housekeeping } from './entry.js';
+import type { Housekeeping } from './entry.js';
 import { numberKey } from './keys.js';
 import {
   type Command,
@@ -64,7 +64,7 @@ export interface Directory {
 export class Sessions implements Service<typeof SESSIONS> {
   readonly declaration = SESSIONS;
   private readonly table: Table<number, Session>;
-  /** Caches whose session somebody has closed, with the index of that entry. They are no longer kept alive, and end with their TTLs. */
+  /** Closed caches and sessions of removed users, with the index of that entry. They can no longer be renewed. */
   private readonly leaving: Table<number, number>;
   /** Clients that only have the name of a node's cache, with the index of the entry that opened them. */
   private readonly namesakes: Table<number, number>;
@@ -114,9 +114,12 @@ export class Sessions implements Service<typeof SESSIONS> {
     return [...(this.#byUser.get(user) ?? [])];
   }
 
-  /** Ends sessions of a removed user. A cache serves hits until its lease is over, so its session ends by its TTL. */
-  endOfUser(user: string, at: Position, effects: Effects): void {
-    for (const id of this.ofUser(user).slice(0, ENTRY_SESSIONS_MAX)) this.close(id, 0, at, effects);
+  /**
+   * Stops the renewal of a removed user's sessions. The leader ends them right after its revocation, which their
+   * clients would not be notified of if the sessions ended here (leader/session-expiry.ts).
+   */
+  dismiss(user: string, at: Position): void {
+    for (const id of this.ofUser(user)) if (!this.isLeaving(id)) this.leaving.put(id, at.index);
   }
 
   /** True when the session is no longer kept alive. */

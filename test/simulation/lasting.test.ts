@@ -86,6 +86,11 @@ async function observeCases(change: (stage: Stage) => Promise<unknown>, isRemova
   await change(stage);
   await cluster.pass(900);
   const seen = new Map<string, unknown>();
+  const isOpen = ({ session }: Cluster) => cluster.node('n1').groups.sessions.alive(session.id);
+  seen.set(
+    'open sessions',
+    [waiter, listener, holder].filter(isOpen).map(({ clientId }) => clientId),
+  );
   const states = calls.map(({ state }) => state);
   const delayOf = ({ one }: (typeof holds)[number]) => (isRemoval ? (one.removal_ms ?? 0) : 0);
   const probe = (some: typeof holds) =>
@@ -101,6 +106,8 @@ async function observeCases(change: (stage: Stage) => Promise<unknown>, isRemova
   await probe(holds.filter((hold) => delayOf(hold) > 0));
   return seen;
 }
+
+const ENDED = { afterOneSecond: 'FORBIDDEN', finally: 'FORBIDDEN', isLeft: true };
 
 const declared = (what: Lasting) =>
   Object.entries(OPERATIONS)
@@ -127,8 +134,7 @@ describe('operations that wait or hold', () => {
         });
       else
         it(`${title} stops waiting with FORBIDDEN, but only on the forbidden name`, () => {
-          const ended = { afterOneSecond: 'FORBIDDEN', finally: 'FORBIDDEN', isLeft: true };
-          expect(seen.get(`lost wait ${title}`)).to.deep.equal(ended);
+          expect(seen.get(`lost wait ${title}`)).to.deep.equal(ENDED);
           expect(seen.get(`kept wait ${title}`)).to.deep.equal(undisturbed);
         });
 
@@ -148,12 +154,15 @@ describe('operations that wait or hold', () => {
       }, true);
     });
 
-    for (const title of Object.keys({ ...WAITS, ...OTHER_WAITS }))
-      it(`${title} stops waiting with an error`, () => {
-        const { afterOneSecond, isLeft } = seen.get(`lost wait ${title}`) as Record<string, unknown>;
-        expect(afterOneSecond).to.be.oneOf(['LOGIN_FAILED', 'FORBIDDEN']);
-        expect(isLeft).to.equal(true);
-      });
+    for (const [title, { isAlwaysPermitted }] of Object.entries({ ...WAITS, ...OTHER_WAITS }))
+      if (isAlwaysPermitted)
+        it(`${title} ends with its session`, () => {
+          expect(seen.get('open sessions')).to.deep.equal([]);
+        });
+      else
+        it(`${title} stops waiting with FORBIDDEN`, () => {
+          expect(seen.get(`lost wait ${title}`)).to.deep.equal(ENDED);
+        });
 
     for (const title of Object.keys(HOLDS))
       it(`${title} loses its hold`, () => {
@@ -188,6 +197,14 @@ describe('a revocation', () => {
       await cluster.pass(500);
       expect(news.join()).not.to.contain('private');
     });
+
+  it('of a user aborts the signal of their lock', async () => {
+    const lock = await cluster.result(ann.lock('deploy').acquire());
+    await cluster.pass(200);
+    await stage.remove('ann');
+    await cluster.pass(500);
+    expect(lock.signal.aborted).to.equal(true);
+  });
 
   it('of an old secret lets a client continue its wait with the new secret', async () => {
     const waiting = follow(ann.command('queue.dequeue', [60_000], { queue: 'jobs', timeout_ms: 60_000 }));

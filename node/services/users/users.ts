@@ -19,7 +19,6 @@ import {
 import type { Revocation } from '../entry.js';
 import { stringKey } from '../keys.js';
 import {
-  type Effects,
   type Handlers,
   type Holdings,
   type Outcome,
@@ -98,10 +97,10 @@ export class Users implements Service<typeof USERS> {
   /** Told from the rows: when the first of them ends. */
   private next = Number.POSITIVE_INFINITY;
   readonly handlers: Handlers<typeof USERS> = {
-    'user.set': (argument, _command, at, effects) => this.set(argument, at, effects),
+    'user.set': (argument, _command, at) => this.set(argument, at),
     'user.secret': (argument) => this.#addSecret(argument),
     'user.authorities': (argument) => this.#listAuthorities(argument),
-    'user.remove': ([name], _command, at, effects) => this.remove(name, at, effects),
+    'user.remove': ([name], _command, at) => this.remove(name, at),
     'user.list': (argument, _command, { time }) => result(encode(this.list(argument, time).rows)),
     'user.page': (argument, _command, { time }) => {
       const { rows, hasMore } = this.list(argument, time);
@@ -146,17 +145,16 @@ export class Users implements Service<typeof USERS> {
     return isFirst || isSecond;
   }
 
-  private remove(name: string, at: Position, effects: Effects): Outcome {
+  private remove(name: string, at: Position): Outcome {
     const isGone = this.table.delete(name);
-    this.#endSessions(name, at, effects);
+    this.#dismissSessions(name, at);
     this.restored();
     return result(encode(isGone ? name : null));
   }
 
-  /** Before the switch, the leader ends these sessions as if they had expired (leader/session-expiry.ts). */
-  #endSessions(user: string, at: Position, effects: Effects): void {
+  #dismissSessions(user: string, at: Position): void {
     this.#changed({ user, revocation: { rights: [], sessions: this.#sessions.ofUser(user) } });
-    if (at.rules >= RULES_V4) this.#sessions.endOfUser(user, at, effects);
+    if (at.rules >= RULES_V4) this.#sessions.dismiss(user, at);
   }
 
   private list([after, most]: ArgumentOf<'user.list'>, time: number): Page {
@@ -168,13 +166,13 @@ export class Users implements Service<typeof USERS> {
     return page;
   }
 
-  advance(at: Position, effects: Effects): void {
+  advance(at: Position): void {
     const { time } = at;
     if (time < this.next) return;
     for (const [name, { ends }] of this.table.scan()) {
       if (ends === 0 || ends > time) continue;
       this.table.delete(name);
-      this.#endSessions(name, at, effects);
+      this.#dismissSessions(name, at);
     }
     this.restored();
   }
@@ -187,7 +185,7 @@ export class Users implements Service<typeof USERS> {
     return { users: { held: this.table.size, limit: this.limits.users_max } };
   }
 
-  private set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position, effects: Effects): Outcome {
+  private set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
     const known = this.table.get(name);
     if (!USER_NAME.test(name)) return refusal('INVALID', `the name of a user is ${USER_RULE}`);
     if (hash !== null && hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', 'a SHA-256 has 32 bytes');
@@ -200,7 +198,7 @@ export class Users implements Service<typeof USERS> {
     const secrets = [...(hash === null ? [] : [copySecret(hash, null)]), ...kept].slice(0, this.limits.secrets_max);
     this.table.put(name, { rights, ...packSecrets(secrets), ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
     // A new user must not inherit the sessions of a removed user with the same name.
-    if (known === undefined) this.#endSessions(name, at, effects);
+    if (known === undefined) this.#dismissSessions(name, at);
     else {
       const revocation = keepsAll(known.rights, rights) ? null : { rights, sessions: this.#sessions.ofUser(name) };
       this.#changed({ user: name, revocation });
