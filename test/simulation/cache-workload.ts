@@ -7,7 +7,7 @@ import { withDecodedValue } from '../../protocol/client/cache/stored-value.js';
 import type { CallOptions, Cluster, Written } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { OWNED } from '../../protocol/services/cache.js';
+import { OWNED, TAKE } from '../../protocol/services/cache.js';
 import { Calls } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
 import { checkLinearizable } from './history/check.js';
@@ -29,6 +29,8 @@ const ORDERS = 0.03;
 const LOGGED = 0.15;
 /** The share of writes in memory that are followed by another one at once. */
 const VOLLEYS = 0.3;
+/** Once in this many actions, a client also takes a line and ignores its recalls. */
+const ACTIONS_PER_SQUAT = 500;
 const LOOK_MS = 100;
 
 /**
@@ -54,6 +56,7 @@ export class CacheWork implements Work {
   /** Key -> the last version that a client was told. */
   readonly #known = new Map<string, Version>();
   #writes = 0;
+  #actions = 0;
   /** Writes that were acknowledged from memory. */
   readonly #kept: { readonly key: string; readonly version: number; readonly asked: Moment }[] = [];
   /** Sessions of caches that are open, and for the others the moment when their end was known. */
@@ -76,6 +79,7 @@ export class CacheWork implements Work {
     const patient = dice.happens(0.05);
     const timeout_ms = patient ? PATIENT_MS : Math.round(dice.between(TIMEOUT_MS_MIN, TIMEOUT_MS_MAX));
     const key = dice.one(this.#swarm.caches.keys);
+    if (++this.#actions % ACTIONS_PER_SQUAT === 0) this.#squat(client, key);
     if (dice.happens(ORDERS)) return this.#order(client, key);
     if (dice.happens(this.#swarm.caches.writes)) return this.#write(client, key, { timeout_ms, patient });
     return this.#read(client, key, { timeout_ms, patient });
@@ -153,6 +157,13 @@ export class CacheWork implements Work {
     if (then === undefined) return { ...lost, call: 0, called: 0, ...UNKNOWN };
     const { time, place } = then;
     return { ...lost, call: time, called: place - 0.5, ending: 'ok', output: opened, return: time, returned: place };
+  }
+
+  /** Patient calls and the final reads succeed only if the shard takes the line back. */
+  #squat(client: Cluster, key: string): void {
+    const mode = this.#actions % (2 * ACTIONS_PER_SQUAT) === 0 ? TAKE.X : TAKE.S;
+    this.#cluster.note(`${client.clientId} takes ${key} in mode ${mode}, and never returns it`);
+    client.command('line.take', [mode, 0], { key }).catch(() => {});
   }
 
   #read(client: Cluster, key: string, how: How): Promise<string> {

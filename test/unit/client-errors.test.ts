@@ -3,6 +3,8 @@ import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../protocol/client/index.js';
 import type { Network } from '../../protocol/env.js';
+import { decodeEnvelope } from '../../protocol/envelope.js';
+import { OPERATIONS } from '../../protocol/operations.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
@@ -144,6 +146,22 @@ describe('client: errors', () => {
     await world.result(next);
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 'next']);
   });
+
+  for (const code of ['FORBIDDEN', 'INVALID', 'TOO_BIG'] as const)
+    it(`fails an acknowledgement that is rejected with ${code}, and runs the next command`, async () => {
+      await start();
+      await world.result(cluster.queue('jobs').produce(1));
+      const [message] = await world.result(cluster.queue('jobs').consume());
+      const leader = fake.node('n1');
+      leader.intercept = (request, connection) => {
+        if (request.kind !== 'command') return false;
+        if (decodeEnvelope(request.envelope).operation !== OPERATIONS['queue.ack'].number) return false;
+        leader.fail(connection, request.correlation, code);
+        return true;
+      };
+      expect(await failure(Promise.resolve(message?.ack()))).to.include({ code, definite: true });
+      await world.result(enqueue('next'));
+    });
 
   it('finds out what became of an earlier attempt before it passes a refusal on', async () => {
     for (const ran of [true, false]) {

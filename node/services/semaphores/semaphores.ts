@@ -2,10 +2,10 @@
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u32, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
+import { writes } from '../../../protocol/rights.js';
 import { LOCKS } from '../../../protocol/services/locks.js';
 import { SEMAPHORES } from '../../../protocol/services/semaphores.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
-import { writes } from '../../../protocol/rights.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import { compareStrings, stringKey, tupleKey } from '../keys.js';
 import { lockNameProblem } from '../locks/names.js';

@@ -1,0 +1,253 @@
+/** Holders that do not return cache lines, and clients that give up holds after their permission was revoked. */
+import { expect } from 'chai';
+import { isLettingGo } from '../../node/requests/letting-go.js';
+import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
+import { encode } from '../../protocol/codec.js';
+import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { type Right, readRights } from '../../protocol/rights.js';
+import { hashOf } from '../../protocol/secret.js';
+import { HELD, TAKE } from '../../protocol/services/cache.js';
+import { packRights } from '../../protocol/services/users.js';
+import { SimulatedCluster } from './cluster.js';
+import { agreed, failure, lead, SOON_MS } from './words.js';
+
+const LIMIT_MS = 3000;
+const KEY = 'conf:limit';
+
+let cluster: SimulatedCluster;
+let operator: Cluster;
+
+const secretOf = (user: string) => `${user}@sim/${user.padEnd(43, 'x')}`;
+
+/** n1 leads `c` and n2 the only shard, so that overdue holders are reported over the network. */
+async function start(): Promise<void> {
+  cluster = new SimulatedCluster(1, { shards: 1 });
+  cluster.network.hasCertificates = true;
+  cluster.start(...cluster.ids);
+  await lead(cluster, 'n1', 'c');
+  await lead(cluster, 'n2', 's0');
+  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backup !== ''), SOON_MS);
+  operator = await cluster.result(cluster.client('operator'));
+  await write(1);
+}
+
+async function permit(text: string): Promise<void> {
+  const rights = packRights(readRights(text.split(' ')) as Right[]);
+  await cluster.result(operator.command('user.set', ['ann', rights, 0, hashOf(secretOf('ann')), 0]));
+}
+
+async function login(rights: string, options: Partial<ConnectOptions> = {}, name = 'ann'): Promise<Cluster> {
+  await permit(rights);
+  const identity = { user: 'ann', secret: () => Buffer.from(secretOf('ann')), trust: null };
+  return await cluster.result(cluster.client(name, options, identity));
+}
+
+/** Returns the virtual time that the write took, ms. */
+async function write(value: number, key = KEY): Promise<number> {
+  const began = cluster.time.now();
+  await cluster.result(operator.cache().set(key, value, { durability: 'quorum', timeout_ms: 20_000 }));
+  return cluster.time.now() - began;
+}
+
+/** Takes a line as a cache that never answers a recall. Returns the grant. */
+async function take(holder: Cluster, mode: number, backup = 0, key = KEY): Promise<number> {
+  const { value } = await cluster.result(holder.command('line.take', [mode, backup], { key }));
+  return (value as [number])[0];
+}
+
+describe('the recall time limit', () => {
+  beforeEach(start);
+
+  it('does not let a read-only user take a line in a mode that can be exclusive', async () => {
+    const reader = await login('read key=conf:*');
+    for (const mode of [TAKE.E, TAKE.X])
+      expect((await failure(cluster, reader.command('line.take', [mode, 0], { key: KEY }))).code).to.equal('FORBIDDEN');
+    expect(await cluster.result(reader.nearCache().get(KEY))).to.equal(1);
+  });
+
+  it('takes all lines from a holder with a long TTL, which keeps its session @long', async () => {
+    const holder = await login('read key=conf:*', { ttl_ms: 60_000 });
+    const keys = Array.from({ length: 1100 }, (_, i) => `conf:${i}`);
+    await cluster.result(Promise.all(keys.map((key) => holder.command('line.take', [TAKE.S, 0], { key }))));
+    const { id } = holder.session;
+    expect(await write(2, 'conf:999')).to.be.within(2500, LIMIT_MS);
+    expect(await write(2, 'conf:998')).to.be.below(500);
+    expect(holder.session).to.include({ id, state: 'open' });
+    expect(await agreed(cluster)).to.equal(true);
+  });
+
+  it("ends the session of a holder that sends keepalives under the name of a node's cache", async () => {
+    const holder = await login('read key=conf:*', { ttl_ms: 2500 }, 'cache:n3');
+    await take(holder, TAKE.S);
+    expect(await write(2)).to.be.below(LIMIT_MS);
+  });
+
+  it('is not restarted by partial returns or by taking the line again', async () => {
+    const holder = await login('write key=conf:*');
+    const grant = await take(holder, TAKE.X);
+    const began = cluster.time.now();
+    const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
+    for (const keep of [HELD.E, HELD.S]) {
+      await cluster.pass(1000);
+      await cluster.result(holder.command('line.give', [[KEY, grant, keep, 0, null]] as never, { key: KEY }));
+      holder.command('line.take', [TAKE.X, 0], { key: KEY }).catch(() => {});
+    }
+    await cluster.result(written);
+    expect(cluster.time.now() - began).to.be.below(LIMIT_MS);
+  });
+
+  it('frees a line whose ended owner named a client as its backup, and leaves the lines of that client', async () => {
+    const backup = await login('write key=conf:*', {}, 'backup');
+    await take(backup, TAKE.S, 0, 'conf:other');
+    const owner = await login('write key=conf:*');
+    await take(owner, TAKE.X, backup.session.id);
+    await cluster.result(owner.close());
+    expect(await write(2)).to.be.below(LIMIT_MS);
+    expect(await write(2, 'conf:other')).to.be.above(2500);
+  });
+
+  it("frees a line whose owner named a node's cache as its backup", async () => {
+    const holder = await login('write key=conf:*', { ttl_ms: 2500 });
+    await take(holder, TAKE.X, cluster.node('n3').cache.host.session.id);
+    expect(await write(2)).to.be.below(LIMIT_MS);
+  });
+
+  it('still applies after the leader of the shard has failed', async () => {
+    await take(await login('read key=conf:*'), TAKE.S);
+    const written = operator.cache().set(KEY, 2, { durability: 'quorum', timeout_ms: 8000 });
+    await cluster.pass(1000);
+    cluster.kill('n2');
+    await cluster.result(written);
+  });
+
+  it('never lets a near cache that cannot receive recalls serve an overwritten value', async () => {
+    const near = (await login('read key=conf:*')).nearCache();
+    await cluster.result(near.get(KEY));
+    cluster.network.block('n2', 'ann');
+    expect(await write(2)).to.be.within(1000, LIMIT_MS);
+    expect(near.peek(KEY)).to.not.equal(1);
+  });
+
+  it('leaves the other lines to a near cache that returns a line late', async () => {
+    const near = (await login('read key=conf:*')).nearCache();
+    await write(1, 'conf:other');
+    await cluster.result(near.getMany([KEY, 'conf:other']));
+    cluster.network.block('n2', 'ann');
+    const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
+    await cluster.pass(900);
+    cluster.network.heal();
+    await cluster.result(written);
+    await cluster.pass(4000);
+    expect(near.peek('conf:other')).to.equal(1);
+  });
+});
+
+describe('a client whose permission was revoked', () => {
+  beforeEach(start);
+
+  it('drops that key from its near cache, and keeps its other keys', async () => {
+    const near = (await login('read key=conf:* key=own:*')).nearCache();
+    await write(1, 'own:a');
+    await cluster.result(near.getMany([KEY, 'own:a']));
+    await permit('read key=own:*');
+    await cluster.pass(1000);
+    expect(near.peek(KEY)).to.equal(undefined);
+    expect((await failure(cluster, near.get(KEY))).code).to.equal('FORBIDDEN');
+    expect(await write(2)).to.be.below(500);
+    await cluster.pass(4000);
+    expect(near.peek('own:a')).to.equal(1);
+  });
+
+  it('empties its near cache within a second if the user is removed', async () => {
+    const near = (await login('read key=conf:*')).nearCache();
+    await cluster.result(near.get(KEY));
+    await cluster.result(operator.command('user.remove', ['ann']));
+    await cluster.pass(1000);
+    expect(near.peek(KEY)).to.equal(undefined);
+    expect(await write(2)).to.be.below(LIMIT_MS);
+  });
+
+  it('gets FORBIDDEN for its former holds, and goes on with other names', async () => {
+    const client = await login('write lock=* sem=* queue=*');
+    await cluster.result(client.command('sem.set', ['pool', 1]));
+    await cluster.result(client.queue('jobs').enqueue(1));
+    const lock = await cluster.result(client.lock('deploy').acquire());
+    const permits = await cluster.result(client.semaphore('pool').acquire());
+    const [message] = await cluster.result(client.queue('jobs').consume());
+    await permit('write lock=own queue=own');
+    await cluster.pass(1000);
+    expect([lock.signal.reason.code, permits.signal.reason.code]).to.eql(['LOCK_LOST', 'LOCK_LOST']);
+    for (const letGo of [() => lock.release(), () => permits.release(), async () => message?.ack()])
+      expect((await failure(cluster, letGo())).code).to.equal('FORBIDDEN');
+    await cluster.result(client.lock('own').acquire({ wait_ms: 0 }));
+    await cluster.result(client.queue('own').enqueue(1));
+  });
+
+  it('consumes the sequence number of a forbidden acknowledgement, which a 0.2.0 client would retry', async () => {
+    const client = await login('write queue=own');
+    await cluster.result(client.queue('own').enqueue(1));
+    const forbidden = client.command('queue.ack', [[[1, 1]], []], { queue: 'jobs' });
+    expect((await failure(cluster, forbidden)).code).to.equal('FORBIDDEN');
+    const outcome = cluster.replica('n2', 's0')?.machine.outcome(client.session.id, 2);
+    expect(outcome).to.include({ code: 'VOID' });
+  });
+
+  it('ends withLock with LOCK_LOST', async () => {
+    const client = await login('write lock=*');
+    const running = client.withLock(
+      'deploy',
+      ({ signal }) => new Promise((end) => signal.addEventListener('abort', end)),
+    );
+    running.catch(() => {});
+    await cluster.pass(200);
+    await permit('write lock=own');
+    expect((await failure(cluster, running)).code).to.equal('LOCK_LOST');
+  });
+
+  it('ends a worker with FORBIDDEN', async () => {
+    const client = await login('write queue=*');
+    const working = client.queue('jobs').work(() => {}, { signals: false });
+    working.catch(() => {});
+    await cluster.pass(200);
+    await permit('write queue=own');
+    expect((await failure(cluster, working)).code).to.equal('FORBIDDEN');
+  });
+});
+
+describe('a command without permission', () => {
+  it('counts as letting go only if it gives up what its own session holds', async () => {
+    await start();
+    await cluster.result(operator.command('sem.set', ['pool', 1]));
+    await cluster.result(operator.command('sem.acquire', [7, 'pool', 1, 0]));
+    await cluster.result(operator.command('lock.acquire', [7, [['deploy', 2]], 0, 0, 0, 0, '']));
+    await cluster.result(operator.queue('jobs').produceMany([1, 2]));
+    await cluster.result(operator.queue('jobs').consume());
+    const allows = (name: OperationName, argument: unknown, changes = {}) => {
+      const group = name.startsWith('queue') ? 's0' : 'c';
+      const { machine } = cluster.replica(group === 'c' ? 'n1' : 'n2', group) ?? expect.fail();
+      const place = { group, session: operator.session.id, lane: 1, confirmed: 0, deadline_ms: 1, name: 'jobs' };
+      const command = { fence: '', principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
+      return isLettingGo(machine, { ...place, ...command, ...changes });
+    };
+    const [held, ready] = [
+      [1, 1],
+      [2, 1],
+    ];
+    const own = [
+      ['queue.ack', [[held], []]],
+      ['queue.nack', [...held, null, true]],
+      ['queue.reject', [...held, '']],
+      ['lock.convert', [7, 'deploy', 2, 0, 0]],
+      ['sem.release', [7, 'pool', 1]],
+    ] as const;
+    for (const [name, argument] of own) {
+      expect(allows(name, argument), name).to.equal(true);
+      expect(allows(name, argument, { session: 1 }), `${name} of another session`).to.equal(false);
+      expect(allows(name, argument, { fence: 'deploy:9' }), `${name} with a fence`).to.equal(false);
+    }
+    expect(allows('queue.ack', [[held, ready], []])).to.equal(false);
+    expect(allows('queue.ack', [[held], [['jobs', encode(1), 0, 4]]])).to.equal(false);
+    expect(allows('queue.finish', [...held, encode(1)])).to.equal(false);
+    expect(allows('lock.convert', [7, 'deploy', 3, 0, 0])).to.equal(false);
+  });
+});
