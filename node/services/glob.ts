@@ -9,7 +9,16 @@ const compiled = new Map<string, readonly Segment[]>();
 
 /** True when the pattern matches the whole name. */
 export function fitsGlob(name: string, pattern: string): boolean {
+  return fitsSegments(name, segmentsOf(pattern));
+}
+
+/** Like `fitsGlob`, but faster if one pattern is matched against many names. */
+export function compileGlob(pattern: string): (name: string) => boolean {
   const segments = segmentsOf(pattern);
+  return (name) => fitsSegments(name, segments);
+}
+
+function fitsSegments(name: string, segments: readonly Segment[]): boolean {
   const first = segments[0] as Segment;
   if (segments.length === 1) return name.length === first.length && first.isAt(name, 0);
   const last = segments[segments.length - 1] as Segment;

@@ -1,5 +1,5 @@
 /** The names that a listing may return: those that match one of a user's permission patterns. */
-import { beginningOf, fitsGlob } from './glob.js';
+import { beginningOf, compileGlob, fitsGlob } from './glob.js';
 import { compareStrings } from './keys.js';
 
 /** Adjacent names that can match `patterns`. */
@@ -34,10 +34,11 @@ export class Scope {
     after: string | undefined,
   ): IterableIterator<Row> {
     for (const range of this.#rangesWithin(prefix)) {
+      const matchers = range.patterns.map(compileGlob);
       for (const row of scan(after !== undefined && compareStrings(after, range.prefix) > 0 ? after : range.prefix)) {
         const [name] = row;
         if (range.isExact ? name !== range.prefix : !name.startsWith(range.prefix)) break;
-        if (name !== after && (this.#isAll || range.patterns.some((pattern) => fitsGlob(name, pattern)))) yield row;
+        if (name !== after && (this.#isAll || matchers.some((matches) => matches(name)))) yield row;
       }
     }
   }
