@@ -16,6 +16,7 @@ const STALE = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
 const RATES = [2, 5, 12, 40] as const;
 /** How long a worker or a listener can run, ms. */
 const WORKER_MS_MAX = 8000;
+const HANDLER_LIMIT_MS = 2000;
 const LISTENER_MS_MAX = 60_000;
 const POLL_MS = 200;
 
@@ -217,8 +218,12 @@ export class JobWork implements Work {
     const stop = new AbortController();
     const handler = async (_: unknown, task: Task) => {
       queue.lastId = task.id;
+      const process = cluster.processOf(client.clientId);
+      const began = process.now();
       if (dice.happens(0.5)) await task.progress(this.#unique());
       await this.#run(client, queue, task);
+      // A worker gives up on a handler at its limit, which can pass during an election while cluster time stands still.
+      if (process.now() - began >= HANDLER_LIMIT_MS) queue.workEnds.delete(`${task.id}.${task.deliveries}`);
       const value = this.#unique();
       if (dice.happens(0.1)) throw new Error(value);
       queue.returned.push([task.id, task.deliveries, value]);
@@ -226,7 +231,7 @@ export class JobWork implements Work {
     };
     queue.workers.add(client);
     cluster.processOf(client.clientId).after(dice.chance() * WORKER_MS_MAX, () => stop.abort());
-    const options = { concurrency: dice.one([1, 4]), limit_ms: 2000, signal: stop.signal, signals: false };
+    const options = { concurrency: dice.one([1, 4]), limit_ms: HANDLER_LIMIT_MS, signal: stop.signal, signals: false };
     await client.queue(queue.name).work(handler, { ...options, onFailure() {} });
     queue.workers.delete(client);
   }
