@@ -254,7 +254,7 @@ export class NodeFiles {
         );
         return;
       case 'file_append':
-        this.#append(message, answer, refuse);
+        this.#append(message, answer, refuse, () => client.isCancelled?.(correlation) ?? false);
         return;
       default:
         message satisfies never;
@@ -316,7 +316,8 @@ export class NodeFiles {
     );
   }
 
-  #append(message: MessageOf<'file_append'>, answer: Answer, refuse: Refuse): void {
+  /** `isCancelled`: the client has lost its permission, so the next writer must not wait for its commit. */
+  #append(message: MessageOf<'file_append'>, answer: Answer, refuse: Refuse, isCancelled: () => boolean): void {
     const { path, data, least, wanted, deadline_ms } = message;
     const begin = (end: End, isOver: () => boolean) => {
       const names = this.#host.names();
@@ -352,7 +353,7 @@ export class NodeFiles {
         deadline_ms,
         (value) => taken(null, value),
         (error) => taken(error),
-        ({ end, isOver }) => this.#turns.take(path, () => begin(end, isOver)),
+        ({ end, isOver }) => this.#turns.take(path, () => begin(end, () => isOver() || isCancelled())),
       ),
     );
   }
