@@ -77,6 +77,20 @@ describe('users', () => {
     expect(users.knows('join-1', third)).to.equal(false);
   });
 
+  it('record the authority of each secret, and keep the secret of the other authority on request', () => {
+    const next = Buffer.alloc(16, 8);
+    const listed = () => (run('user.authorities', ['cat', 1], 61_000) as [unknown[]])[0];
+    run('user.set', ['dan', [], 0, first, 0], 61_000);
+    for (const hash of [second, third]) run('user.secret', ['dan', hash, next, true], 61_000);
+    expect(listed()).to.deep.equal([['dan', [next, null]]]);
+    expect([first, second, third].map((hash) => users.knows('dan', hash))).to.deep.equal([true, false, true]);
+    run('user.secret', ['dan', second, next, false], 61_000);
+    run('user.set', ['dan', JOBS as never, 2, null, 0], 61_000);
+    expect(listed()).to.deep.equal([['dan', [next, next]]]);
+    expect(run('user.secret', ['dan', second, Buffer.alloc(3), false], 61_000)).to.equal('INVALID');
+    expect(run('user.secret', ['nobody', second, next, false], 61_000)).to.equal('NO_SUCH_USER');
+  });
+
   it('are the same after a restart', () => {
     const again = new Tables();
     const restarted = coordinationMachine(again);
@@ -84,6 +98,7 @@ describe('users', () => {
     restarted.machine.restored(61_000);
     ({ machine, users } = restarted);
     expect(users.knows('resizer', second)).to.equal(true);
+    expect(users.find('dan')?.authorities).to.have.length(2);
     expect(again.fingerprint()).to.equal(tables.fingerprint());
   });
 

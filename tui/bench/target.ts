@@ -44,7 +44,7 @@ export async function openTarget(options: ShellOptions, faults: FaultsTaken): Pr
       cluster,
       keeper,
       ...(keeper === null ? await reachable(cluster) : kept(keeper)),
-      secret: terminal.world.env.network.identity?.secret().toString(),
+      secret: terminal.world.env.network.identity?.trust?.secrets?.map(({ text }) => text).join(' '),
       leave: () => terminal.leave(),
     };
   } catch (error) {

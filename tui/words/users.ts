@@ -183,7 +183,7 @@ function userText({ user, may, secret, authority }: UserAnswer, gap = ' '): stri
   const label = secret?.includes('\n') ? 'its two secrets, shown once:\n' : `its secret, shown once:${gap}`;
   return [
     `${user} may ${may}`,
-    ...(authority === null ? [] : [`the new secret is for the authority ${authority}`]),
+    ...(authority ? [`the new secret is for the authority ${authority}`] : []),
     ...(secret === null ? [] : [label + secret]),
   ].join('\n');
 }
