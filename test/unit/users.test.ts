@@ -79,7 +79,10 @@ describe('users', () => {
 
   it('record the authority of each secret, and keep the secret of the other authority on request', () => {
     const next = Buffer.alloc(16, 8);
-    const listed = () => (run('user.authorities', ['cat', 1], 61_000) as [unknown[]])[0];
+    const listed = () => {
+      const outcome = machine.read(OPERATIONS['user.authorities'].number, encode(['cat', 1]));
+      return outcome.form === 'result' ? (decode(outcome.bytes) as [unknown[]])[0] : outcome;
+    };
     run('user.set', ['dan', [], 0, first, 0], 61_000);
     for (const hash of [second, third]) run('user.secret', ['dan', hash, next, true], 61_000);
     expect(listed()).to.deep.equal([['dan', [next, null]]]);
