@@ -119,10 +119,5 @@ describe('a cluster with restricted users @long', () => {
     expect(count('admin', 'user.remove', 'team', 'ok')).to.equal(1);
     expect(count('guest', 'queue.clear', 'foreign', 'FORBIDDEN')).to.equal(1);
     for (const { address } of audited()) expect(address).to.match(/^127\.0\.0\.1:\d+$/);
-    console.log(
-      audited()
-        .map((line) => JSON.stringify(line))
-        .join('\n'),
-    );
   });
 });

@@ -32,7 +32,6 @@ const LIMITED_BY_HANDLER: readonly OperationName[] = [
   'file.list_scoped',
   'user.list',
   'user.page',
-  'user.authorities',
 ];
 
 /** Upper bounds for the encoding of a field's largest value. */
