@@ -7,7 +7,7 @@
  * nothing until it has applied its log and compared all claims with the current permissions.
  */
 import { proposalOf, type Replica } from '../replicas/replica.js';
-import { ENTRY_SESSIONS_MAX, type Revocation, revokeEntries, sweepEntry } from '../services/entry.js';
+import { type Revocation, revokeEntries } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
 import type { Directory } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
@@ -85,12 +85,11 @@ export class Revoker {
           .set(user, byUser.get(user) ?? [])
           .get(user)
           ?.push(id);
-      else if (id <= coordination.known && !sessions.alive(id) && ended.length < ENTRY_SESSIONS_MAX) ended.push(id);
+      else if (id <= coordination.known && !sessions.alive(id)) ended.push(id);
     }
     const current = [...byUser].map(([user, ids]) => ({ rights: users.find(user)?.rights ?? [], sessions: ids }));
-    const proposals = revokeEntries(machine.violated(current)).map((entry) => proposalOf(entry, RULES_V4));
-    // The sessions of a removed user have ended, and no longer name their user.
-    if (ended.length > 0) proposals.push(proposalOf(sweepEntry(coordination.known, ended)));
-    this.#replica.proposeFirst(proposals);
+    // The sessions of a removed user may have ended already, and then no longer name their user.
+    const violated = machine.violated([...current, { rights: [], sessions: ended }]);
+    this.#replica.proposeFirst(revokeEntries(violated).map((entry) => proposalOf(entry, RULES_V4)));
   }
 }

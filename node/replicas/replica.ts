@@ -148,8 +148,6 @@ export class Replica {
   /** While true, proposals stay queued and no entry lets time pass (leader/revoker.ts). */
   holdsProposals = false;
   #queue: Queued[] = [];
-  /** Number of proposals at the front of the queue that come before every other entry, even the date. */
-  #leading = 0;
   #queuedBytes = 0;
   /** By index, the client that waits for the entry. All were proposed since this node has led. */
   readonly #waiters = new InOrder<Waiter>();
@@ -266,7 +264,6 @@ export class Replica {
     const definite = stoppedError(this.raft.id, stop, true);
     for (const { waiter } of this.#queue.splice(0)) if (waiter !== null) this.#giveUp(waiter, definite);
     this.#queuedBytes = 0;
-    this.#leading = 0;
     this.#dropClients(stoppedError(this.raft.id, stop, false));
     const reads = [...this.#came.splice(0), ...[...this.#asked.values()].flat(), ...this.#confirmed.splice(0)];
     this.#asked.clear();
@@ -327,7 +324,6 @@ export class Replica {
   /** Queues proposals before all others. */
   proposeFirst(proposals: readonly Proposal[]): void {
     this.#queue.unshift(...proposals.map((proposal) => ({ proposal, waiter: null })));
-    this.#leading += proposals.length;
     for (const { payload } of proposals) this.#queuedBytes += payload.length;
   }
 
@@ -394,14 +390,14 @@ export class Replica {
     if (!isDue && this.#gathering.waits(this.#inHand(), now)) return;
     this.#gathering.leaves(now);
     const queue = this.#queue;
-    const leading = this.#leading;
     this.#queue = [];
     this.#queuedBytes = 0;
-    this.#leading = 0;
     const date = this.#dateFor(isDue);
     if (date !== undefined) {
       const version = this.outdated(RULES_V4) === '' ? RULES_V4 : DATES_SINCE;
-      queue.splice(leading, 0, { proposal: proposalOf(this.#dates.entry(date, version), version), waiter: null });
+      const proposal = proposalOf(this.#dates.entry(date, version), version);
+      const kind = queue[0] !== undefined && isRevocation(queue[0]) ? ENTRY_KINDS.deferredDate : proposal.kind;
+      queue.unshift({ proposal: { ...proposal, kind }, waiter: null });
     } else if (isDue) queue.push({ proposal: proposalOf(tickEntry()), waiter: null });
     this.#tickProposed ||= isDue;
     const first = this.raft.propose(
@@ -427,8 +423,7 @@ export class Replica {
           : new ConcordError('NOT_LEADER');
     for (const { waiter } of queue) if (waiter !== null) this.#giveUp(waiter, error);
     // No client retries a revocation, and later commands must not overtake it.
-    const isKept = ({ proposal }: Queued, i: number) => i < leading || proposal.kind === ENTRY_KINDS.revoke;
-    if (this.raft.leads) this.proposeFirst(queue.filter(isKept).map(({ proposal }) => proposal));
+    if (this.raft.leads) this.proposeFirst(queue.filter(isRevocation).map(({ proposal }) => proposal));
   }
 
   #inHand(): InHand {
@@ -736,6 +731,10 @@ export class Replica {
 /** Turns an entry's bytes into a proposal: the kind byte comes first in the log too. `version`: the version of entries that introduced this entry. */
 export function proposalOf(entry: Buffer, version = 1): Proposal {
   return { kind: entry[0] ?? 0, payload: entry.subarray(1), version };
+}
+
+function isRevocation({ proposal }: Queued): boolean {
+  return proposal.kind === ENTRY_KINDS.revoke;
 }
 
 function resultOf(outcome: Exclude<Outcome, { form: 'pending' }>): { ok: boolean; result: Buffer } {

@@ -23,7 +23,7 @@ export function whyLoggedOut({ users }: AccessState, login: Login): ConcordError
   const row = users.find(user);
   // Every change replaces the row, so the hashes need to be compared only once per change.
   if (row !== undefined && verified.get(login) === row) return null;
-  if (row === undefined) return new ConcordError('LOGIN_FAILED', `user ${user} was removed`);
+  if (row === undefined) return removed(user);
   if (!users.knows(user, hash))
     return new ConcordError('STOPPING', `this secret of ${user} was forgotten: reconnect with a current secret`);
   verified.set(login, row);
@@ -36,6 +36,8 @@ export function whyForbidden(
   user: string,
   { what, needs, principal }: Asked,
 ): ConcordError | null {
+  const rights = users.find(user)?.rights;
+  if (rights === undefined) return removed(user);
   if (principal !== null && principal !== user)
     return new ConcordError(
       'FORBIDDEN',
@@ -45,8 +47,12 @@ export function whyForbidden(
   if (needs.some((need) => 'session' in need && need.session > known))
     return new ConcordError('RETRY', 'this node has not heard of that session yet');
   const owns = (session: number) => !sessions.alive(session) || sessions.userOf(session) === user;
-  const missing = missingOf(users.find(user)?.rights ?? [], needs, owns);
+  const missing = missingOf(rights, needs, owns);
   if (missing === undefined) return null;
   const details = { user, operation: what, needs: needText(missing) };
   return new ConcordError('FORBIDDEN', `${what}: ${user} may not ${needText(missing)}`, { details });
+}
+
+function removed(user: string): ConcordError {
+  return new ConcordError('LOGIN_FAILED', `user ${user} was removed`);
 }

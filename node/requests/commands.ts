@@ -249,7 +249,7 @@ export class Commands {
   /** A command that was delayed here would enter the log behind the revocation that should have ended it. */
   #whyRevoked({ user }: Client, envelope: Buffer): ConcordError | null {
     const error = user === undefined || this.#coordination.suspended ? null : this.#host.whyForbidden?.(user, envelope);
-    return error?.code === 'FORBIDDEN' ? error : null;
+    return error?.code === 'RETRY' ? null : (error ?? null);
   }
 
   #hold(command: Command): void {

@@ -52,7 +52,7 @@ function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnect
     // The log decides the outcome of a command.
     if (kind === 'command') return null;
     const error = whyForbidden(state, login.user, asked);
-    if (error?.code !== 'FORBIDDEN') return null;
+    if (error === null || error.code === 'RETRY') return null;
     return new ConcordError(error.code, error.message, { details: error.details, definite: !canTakeEffect(kind) });
   });
 }

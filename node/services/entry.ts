@@ -33,6 +33,8 @@ export const ENTRY_KINDS = {
   wallPlan: 25,
   /** Ends the waits and holds of sessions that these permissions do not cover: [[rights, [ids]]...]. Version 4. */
   revoke: 26,
+  /** A `date` directly before a `revoke`. What is due happens in that entry, once forbidden waits have ended. Version 4. */
+  deferredDate: 27,
   /** The cluster has its first members: [full name, number of shards, copies of each, [newcomers]]. This and the following in group `c`. */
   found: 32,
   /** Shards should have other replicas: [moves]. */
@@ -89,7 +91,13 @@ export type Entry =
   | { readonly kind: 'revoke'; readonly revocations: readonly Revocation[] }
   | { readonly kind: 'tick' | 'digest' }
   | { readonly kind: 'fences'; readonly floor: number }
-  | { readonly kind: 'date'; readonly wall: number; readonly set: boolean; readonly spread?: number }
+  | {
+      readonly kind: 'date';
+      readonly wall: number;
+      readonly set: boolean;
+      readonly spread?: number;
+      readonly isDeferred?: true;
+    }
   | { readonly kind: 'plan'; readonly wall: number; readonly plans: readonly Plan[] }
   | { readonly kind: 'wallPlan'; readonly plans: readonly WallPlan[] }
   | {
@@ -261,6 +269,10 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
         }
         const [wall, set] = DATE.check(payload);
         return { kind: 'date', wall, set };
+      }
+      case ENTRY_KINDS.deferredDate: {
+        const date = decodeEntry(withHead(ENTRY_KINDS.date, 1, bytes.subarray(1)));
+        return date?.kind === 'date' ? { ...date, isDeferred: true } : undefined;
       }
       case ENTRY_KINDS.plan: {
         const [wall, plans] = PLAN.check(decode(bytes.subarray(1)));

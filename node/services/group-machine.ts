@@ -195,7 +195,8 @@ export class GroupMachine {
     };
     // Before time passes, because a message or a lock that is due now must not go to a forbidden wait.
     if (entry?.kind === 'revoke' && rules >= RULES_V4) this.#endWaits(new RevocationCheck(entry.revocations), at);
-    for (const service of this.services) if (isDue(service, at)) service.advance?.(at, this.effects);
+    const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
+    if (!isDeferred) for (const service of this.services) if (isDue(service, at)) service.advance?.(at, this.effects);
     let session = 0;
     let lane = 0;
     let outcome: Outcome | undefined;

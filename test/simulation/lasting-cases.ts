@@ -26,6 +26,8 @@ export interface WaitCase {
   isLeft?(scene: Scene): Promise<boolean>;
   /** True if the operation needs no permission, so that only the removal of the user ends it. */
   readonly isAlwaysPermitted?: true;
+  /** The error code if the user is removed. Default: FORBIDDEN. */
+  readonly onRemoval?: string;
 }
 
 export interface HoldCase {
@@ -144,5 +146,6 @@ export const OTHER_WAITS: Readonly<Record<string, WaitCase>> = {
   "a read of a node's cache": {
     ...forLine(({ user, name }) => user.cache().get(name, { timeout_ms: LONG_MS })),
     isLeft: async () => true,
+    onRemoval: 'LOGIN_FAILED',
   },
 };

@@ -154,14 +154,18 @@ describe('operations that wait or hold', () => {
       }, true);
     });
 
-    for (const [title, { isAlwaysPermitted }] of Object.entries({ ...WAITS, ...OTHER_WAITS }))
+    for (const [title, { isAlwaysPermitted, onRemoval = 'FORBIDDEN' }] of Object.entries({ ...WAITS, ...OTHER_WAITS }))
       if (isAlwaysPermitted)
         it(`${title} ends with its session`, () => {
           expect(seen.get('open sessions')).to.deep.equal([]);
         });
       else
-        it(`${title} stops waiting with FORBIDDEN`, () => {
-          expect(seen.get(`lost wait ${title}`)).to.deep.equal(ENDED);
+        it(`${title} stops waiting with ${onRemoval}`, () => {
+          expect(seen.get(`lost wait ${title}`)).to.deep.equal({
+            ...ENDED,
+            afterOneSecond: onRemoval,
+            finally: onRemoval,
+          });
         });
 
     for (const title of Object.keys(HOLDS))

@@ -15,6 +15,8 @@ export interface Work {
   readonly atOnce_max: number;
   /** Configures the cluster before any fault begins. The client stays connected, and no fault is aimed at it. */
   prepare?(client: Cluster): Promise<void>;
+  /** True if an operator may have ended the session of that client, by removing its user. */
+  isDismissed?(client: string): boolean;
   /** Chooses the user as whom a new client logs in. By default a client has a node's certificate. */
   identityOf?(client: string): Identity;
   /** Lets a client do something. Resolves when it is done. @throws BrokenPromise */
@@ -246,7 +248,13 @@ export class Workload {
       const process = this.#cluster.processOf(name);
       // A client that computes is as sure of its session as any other, because its deputy keeps it alive.
       const awake = !process.stopped && this.#cluster.time.now() > process.resumedAt + LOOK_AT_CLOCK_MS;
-      if (awake && state === 'open' && id <= coordination.applied && !sessions.alive(id))
+      if (
+        awake &&
+        state === 'open' &&
+        id <= coordination.applied &&
+        !sessions.alive(id) &&
+        !this.#work.isDismissed?.(name)
+      )
         throw new BrokenPromise(`session ${id} has ended while ${name} was sure of it`);
     }
   }

@@ -106,7 +106,8 @@ const TABLE: [what: string, message: Message, may: string][] = [
     { kind: 'cache_read', correlation: 1, deadline_ms: 1, key: 'IMG:1', flags: 0 },
     '. . . x x x .',
   ],
-  ['a line for a near cache', command('line.take', [2, 0], { about: 'img:1' }), '. . x x x x .'],
+  ['a shared line for a near cache', command('line.take', [1, 0], { about: 'img:1' }), '. . x x x x .'],
+  ['a line that may be exclusive', command('line.take', [2, 0], { about: 'img:1' }), '. . x . x x .'],
   ['a line to write to it', command('line.take', [3, 0], { about: 'img:1' }), '. . x . x x .'],
   [
     'to pass for the cache of a node',
@@ -158,7 +159,13 @@ describe('rights', () => {
         return false;
       }
     });
-    expect(free.map(([name]) => name)).to.deep.equal(['session.open', 'lane.void', 'lane.confirm', 'lock.news']);
+    expect(free.map(([name]) => name)).to.deep.equal([
+      'session.open',
+      'lane.void',
+      'lane.confirm',
+      'lock.release',
+      'lock.news',
+    ]);
   });
 
   it('are of nobody who speaks for another', () => {

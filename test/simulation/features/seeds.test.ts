@@ -39,7 +39,10 @@ const SEEDS: Readonly<Record<FeatureName, { readonly seeds: readonly number[]; r
       checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
     },
     batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
-    users: { seeds: [207, 248], checks: ['permitted request', 'request after a revocation'] },
+    users: {
+      seeds: [207, 248],
+      checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],
+    },
     backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
   };
 

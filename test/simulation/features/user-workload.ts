@@ -45,6 +45,8 @@ export class UserWork implements Work {
   readonly #ranAt = new Map<string, number>();
   /** For each message in INBOX, the time and the progress of the nodes before it was sent. */
   readonly #sent = new Map<unknown, readonly [began: number, progress: Progress]>();
+  /** Users whose removal was ever requested. */
+  readonly #removed = new Set<string>();
   #operator: Cluster | undefined;
   #values = 0;
 
@@ -63,6 +65,10 @@ export class UserWork implements Work {
     const user = this.#context.dice.one(USERS);
     this.#logins.set(client, { user, progress: new Map(this.#progress) });
     return { user, secret: () => Buffer.from(secretOf(user)), trust: null };
+  }
+
+  isDismissed(client: string): boolean {
+    return this.#removed.has(this.#logins.get(client)?.user ?? '');
   }
 
   looked({ groups }: Node, id: string): void {
@@ -86,7 +92,8 @@ export class UserWork implements Work {
   }
 
   async drain(client: Cluster): Promise<void> {
-    for (const { kind, names } of [...RESOURCES, INBOX]) if (kind === 'queue') await client.queue(names).purge();
+    for (const { kind, names } of RESOURCES) if (kind === 'queue') await client.queue(names).purge();
+    while ((await client.command('queue.dequeue', [0], { queue: INBOX.names })).value !== null);
   }
 
   check(): void {
@@ -102,15 +109,18 @@ export class UserWork implements Work {
       if (written !== null && this.#rejected.has(Number(decode(written))))
         throw new BrokenPromise(`Permissions: write ${decode(written)} failed with a definite error, but took effect`);
     }
-    for (const attempt of this.#attempts)
+    for (const attempt of this.#attempts) {
       if (checkAttempt(grants.get(attempt.user) ?? [], attempt))
         context.exercised(attempt.code === 'ok' ? 'permitted request' : 'request after a revocation');
+      if (attempt.sentFrom) context.exercised('message for a waiting user');
+    }
   }
 
   async #change(operator: Cluster): Promise<void> {
     const context = this.#context;
     const user = context.dice.one(USERS);
     if (context.dice.happens(0.1)) {
+      this.#removed.add(user);
       await context.call(operator, `remove ${user}`, (options) => operator.command('user.remove', [user], options));
       await context.pause(context.dice.between(100, 2000));
     }
