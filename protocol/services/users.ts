@@ -81,8 +81,7 @@ export const USERS = {
       needs: OPERATE,
       argument: tuple(name),
       result: named('whether there was one', orNull(name)),
-      meaning:
-        '`[name]` -> its name, or nil when there was none: its connections are closed and its sessions end.',
+      meaning: '`[name]` -> its name, or nil when there was none: its connections are closed and its sessions end.',
       text: ([of]) => `user ${of} remove`,
     }),
     'user.list': read(130, {

@@ -284,7 +284,17 @@ describe('the words about the cluster', () => {
     const told = [{ id: 14, client: 'client01', node: 'n1', ttl: 10_000, age: 5, locks: 0, inflight: 0, more: 1 }];
     const cluster = new FakeCluster({ sessions: told, 'session.close': true });
     const context = contextOf(cluster);
-    const row = { id: 14, client: 'client01', user: null, address: null, node: 'n1', ttl: 10_000, age: 5, locks: 0, inflight: 0 };
+    const row = {
+      id: 14,
+      client: 'client01',
+      user: null,
+      address: null,
+      node: 'n1',
+      ttl: 10_000,
+      age: 5,
+      locks: 0,
+      inflight: 0,
+    };
     expect(await result(context, 'sessions')).to.deep.equal([row]);
     expect(await result(context, 'session 14')).to.deep.equal(row);
     expect(await code(context, 'session 15')).to.equal('INVALID');

@@ -113,8 +113,8 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: LINES,
-        before: '        this.recall(key, line, session, asked, effects);\n        break;\n',
-        after: '        this.recall(key, line, session, asked, effects);\n',
+        before: '        this.recall(key, line, session, asked, at, effects);\n        break;\n',
+        after: '        this.recall(key, line, session, asked, at, effects);\n',
       },
     ],
   },

@@ -75,7 +75,11 @@ const WHO_HOLDS: readonly Mutation[] = [
     mistake: 'A lock whose holder died is free at once, whatever delay its holder asked for.',
     source: 'Chubby, Burrows 2006: lock-delay for those who cannot check sequencers',
     edits: [
-      { file: ENDING, before: 'if (delay_ms > 0) this.state.delay', after: 'if (delay_ms < 0) this.state.delay' },
+      {
+        file: ENDING,
+        before: 'this.granting.end(hold, now);\n    if (delay_ms > 0)',
+        after: 'this.granting.end(hold, now);\n    if (delay_ms < 0)',
+      },
     ],
   },
   {

@@ -125,8 +125,12 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: 'node/groups/groups.ts',
-        before:
-          'if (id === COORDINATION) this.#services = this.#coordinationMachine();\n    replica.suspend(id === COORDINATION ? this.#services.machine :',
+        before: '      this.#services = this.#coordinationMachine();\n      for (const revoker',
+        after: '      for (const revoker',
+      },
+      {
+        file: 'node/groups/groups.ts',
+        before: 'replica.suspend(id === COORDINATION ? this.#services.machine :',
         after: 'replica.suspend(id === COORDINATION ? this.#coordinationMachine().machine :',
       },
     ],
