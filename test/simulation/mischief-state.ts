@@ -175,9 +175,12 @@ export const STATE_MISCHIEF = {
     if (!cluster.isUp(frail)) return nothing;
     cluster.kill(frail);
     const putBack = cluster.machine(frail).copy();
+    const lastStart = () => cluster.machine(frail).identity()?.starts.at(-1);
+    const copiedStart = lastStart();
     cluster.start(frail);
     after(dice.between(500, 8000), () => {
-      if (!isMetByAll(cluster, frail)) return;
+      // If the node died before it recorded its new start, the copy is not older, and the node has nothing to detect.
+      if (lastStart() === copiedStart || !isMetByAll(cluster, frail)) return;
       cluster.kill(frail);
       cluster.note(`${frail} has an older copy of its folder`);
       cluster.count('node started on an older copy');
