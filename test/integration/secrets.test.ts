@@ -79,7 +79,10 @@ describe('secrets with a real node @long', () => {
   });
 
   it('keeps secrets out of the report of a batch', async () => {
-    writeFileSync(path('users.yaml'), `version: 1\nsteps:\n  - user bob read all\n  - write k "${secret}"\n  - read k\n`);
+    writeFileSync(
+      path('users.yaml'),
+      `version: 1\nsteps:\n  - user bob read all\n  - write k "${secret}"\n  - read k\n`,
+    );
     const { code, out, err } = await run(['run', 'users.yaml']);
     expect(code, err).to.equal(0);
     expect(out + err).to.not.match(/@concord\/(?!REDACTED)[\w-]{9}/);

@@ -5,6 +5,7 @@ import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import type { Output } from '../plain/output.js';
 import { renderJson, renderText } from '../plain/render.js';
 import { failed, succeeded } from '../session/execute.js';
+import { loggedIn } from '../session/login.js';
 import { benchCache } from './cache.js';
 import { benchCompare } from './compare/compare.js';
 import { benchFailover } from './failover.js';
@@ -55,6 +56,8 @@ export async function bench(
   try {
     const wanted = benchOptions(kind, options);
     profile = wanted.profile;
+    // Before any progress is printed, so that a bad secret gives a single line.
+    if (options.connect.length > 0) loggedIn(options.login);
     await carryOut(kind, options, wanted, signal, ear);
   } catch (caught) {
     error = caught;
