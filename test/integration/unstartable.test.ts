@@ -4,6 +4,7 @@ import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import { called } from '../../node/startup/join.js';
@@ -15,6 +16,7 @@ import { restoreBackup } from '../../node/startup/restore-backup.js';
 import type { World } from '../../node/world/world.js';
 import { realWorld } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
+import { isUnknownCommand } from '../../protocol/errors.js';
 import { freeAddresses } from '../../tui/cluster/ports.js';
 import { projectRoot } from '../mutations/source.js';
 
@@ -91,6 +93,18 @@ describe('data on which release 0.2.0 could not start', () => {
     expect(await text(cluster.files.get('notes.txt'))).to.equal('text');
   }
 
+  /** Each shard switches to the new apply rules by itself, and rejects `queue.peek` until it has. */
+  async function awaitSwitch(cluster: Cluster, name: string): Promise<void> {
+    for (;;)
+      try {
+        await cluster.read('queue.peek', ['', 9, 0, 1], { queue: name });
+        return;
+      } catch (error) {
+        if (!isUnknownCommand(error)) throw error;
+        await sleep(20);
+      }
+  }
+
   async function expectUnreadableRows(cluster: Cluster): Promise<void> {
     // The message with priority 10 becomes deliverable at the switch, which waits until all members have met.
     let job = await cluster.queue('jobs').dequeue();
@@ -98,6 +112,7 @@ describe('data on which release 0.2.0 could not start', () => {
     expect(job?.body).to.equal(1);
     const users = (await cluster.read('user.list', ['', 10])).value as unknown[][];
     expect(users.map(([name]) => name)).to.eql(['forever']);
+    for (const key of ['huge', 'deleted']) await awaitSwitch(cluster, key);
     expect(await cluster.cache().get('huge')).to.equal(2);
     for (const key of ['huge', 'deleted']) {
       await cluster.cache().set(key, 3);

@@ -25,7 +25,7 @@ describe('a node that has just been started', () => {
 
   /** What it answers to a request for files. */
   function asked(message: typeof READ | typeof WRITE, unfit: ConcordError | null): unknown {
-    const client = Object.assign(new Listener(), { begin() {}, mayRun: () => true });
+    const client = Object.assign(new Listener(), { login: null, begin() {}, mayRun: () => true });
     const files = { serve: () => client.answer({ kind: 'answer', correlation: 1, value: 'served' }) };
     serve({ unfitForFiles: () => unfit, files } as unknown as Serving, client as unknown as ClientConnection, message);
     return client.said[1];

@@ -3,7 +3,7 @@ import { CODES, type ConcordError, type ErrorCode } from '../../protocol/errors.
 
 const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   TLS_NEEDED:
-    'Connect with a secret, which an operator makes with `user`; nodes need the cert, key and ca of their cluster.',
+    'CONCORD_SECRET is unset or empty: set it, or pass --secret-file. An operator creates a secret with `user`. A node needs the cert, key and ca of its cluster.',
   LOGIN_FAILED: 'Give the whole secret, by --secret-file or CONCORD_SECRET; an operator makes a new one with `user`.',
   FORBIDDEN: 'An operator allows it with `user`, by the names of queues, locks, semaphores, keys or files.',
   NO_SUCH_USER: 'Look with `users`; to make one, say what it may do: `user name read all`.',
