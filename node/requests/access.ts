@@ -54,5 +54,5 @@ export function whyForbidden(
 }
 
 function removed(user: string): ConcordError {
-  return new ConcordError('LOGIN_FAILED', `user ${user} was removed`);
+  return new ConcordError('LOGIN_FAILED', `user ${user} was removed`, { details: { removed: user } });
 }

@@ -44,7 +44,9 @@ function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnect
   if (unsubscribed !== null) host.status.revoke(connection, unsubscribed.message);
   if (loggedOut !== null)
     host.scheduler.after(DRAIN_MS, () =>
-      loggedOut.code === 'LOGIN_FAILED' ? connection.refuse(loggedOut.code, loggedOut.message) : connection.end(),
+      loggedOut.code === 'LOGIN_FAILED'
+        ? connection.refuse(loggedOut.code, loggedOut.message, loggedOut.details)
+        : connection.end(),
     );
   client.cancel((request) => {
     if (request === null) return new ConcordError('FORBIDDEN', AMBIGUOUS, { definite: false });

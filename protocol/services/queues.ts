@@ -593,7 +593,8 @@ export const QUEUES = {
     'queue.missing': read(141, {
       since: 4,
       about: QUEUE,
-      needs: TO_READ,
+      // A worker that has lost the write permission has lost its messages too, and learns that from the rejection.
+      needs: TO_WRITE,
       argument: tuple(list(id, many.value)),
       result: list(id, many.value),
       meaning:

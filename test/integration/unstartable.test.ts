@@ -4,7 +4,6 @@ import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import { called } from '../../node/startup/join.js';
@@ -93,7 +92,7 @@ describe('data on which release 0.2.0 could not start', () => {
     expect(await text(cluster.files.get('notes.txt'))).to.equal('text');
   }
 
-  /** Each shard switches to the new apply rules by itself, and rejects `queue.peek` until it has. */
+  /** Each shard switches to the new apply rules with its next command, and rejects `queue.peek` until it has. */
   async function awaitSwitch(cluster: Cluster, name: string): Promise<void> {
     for (;;)
       try {
@@ -101,7 +100,7 @@ describe('data on which release 0.2.0 could not start', () => {
         return;
       } catch (error) {
         if (!isUnknownCommand(error)) throw error;
-        await sleep(20);
+        await cluster.queue(name).dequeue({ wait_ms: 20 });
       }
   }
 

@@ -1,6 +1,6 @@
 /** Revocation ends every declared wait and hold within a second, and leaves the permitted ones alone. */
 import { expect } from 'chai';
-import type { Cluster } from '../../protocol/client/types.js';
+import type { Cluster, Task } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { KINDS } from '../../protocol/rights.js';
@@ -202,13 +202,30 @@ describe('a revocation', () => {
       expect(news.join()).not.to.contain('private');
     });
 
-  it('of a user aborts the signal of their lock', async () => {
-    const lock = await cluster.result(ann.lock('deploy').acquire());
+  it('of a user aborts the signals of all their locks and permits', async () => {
+    await cluster.result(stage.operator.command('sem.set', ['pool', 1]));
+    const locks = ['deploy', 'build', 'test'].map((name) => ann.lock(name).acquire());
+    const holds = await cluster.result(Promise.all([...locks, ann.semaphore('pool').acquire()]));
     await cluster.pass(200);
     await stage.remove('ann');
     await cluster.pass(500);
-    expect(lock.signal.aborted).to.equal(true);
+    expect(holds.map(({ signal }) => signal.aborted)).to.deep.equal([true, true, true, true]);
   });
+
+  for (const [what, change, code] of [
+    ['write permission', () => stage.grant('ann', [['read', 'all', '*']]), 'FORBIDDEN'],
+    ['user', () => stage.remove('ann'), 'LOGIN_FAILED'],
+  ] as const)
+    it(`of a ${what} aborts the signal of a running job`, async () => {
+      await cluster.result(stage.other.queue('jobs').enqueue(1));
+      const signals: AbortSignal[] = [];
+      const handler = (_: unknown, { signal }: Task) => new Promise(() => signals.push(signal));
+      follow(ann.queue('jobs').work(handler, { signals: false, onFailure() {} }));
+      await cluster.pass(1500);
+      await change();
+      await cluster.pass(1200);
+      expect(signals.map(({ reason }) => reason?.code)).to.deep.equal([code]);
+    });
 
   it('of an old secret lets a client continue its wait with the new secret', async () => {
     const waiting = follow(ann.command('queue.dequeue', [60_000], { queue: 'jobs', timeout_ms: 60_000 }));

@@ -1,5 +1,7 @@
 /** The messages that this client was given and has yet to decide about, and its workers. When the client closes, these messages go back. */
+
 import { encode } from '../../codec.js';
+import type { ConcordError } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import { OPERATIONS } from '../../operations.js';
 import { ANSWERS_MS, type ClusterConnection, type Service } from '../session/connection.js';
@@ -15,6 +17,8 @@ const MESSAGES_MAX = 10_000;
 export interface AtWork {
   /** The session may have ended, or has. */
   sessionLost(): void;
+  /** Aborts the running handlers, whose messages the cluster has taken back. */
+  abortHandlers(error: ConcordError): void;
   /** The client closes: the worker gives back what it has in hand. */
   close(): void;
 }
@@ -44,6 +48,10 @@ export class InHand implements Service {
 
   sessionInDanger(): void {
     this.sessionLost();
+  }
+
+  userRemoved(error: ConcordError): void {
+    for (const worker of this.workers) worker.abortHandlers(error);
   }
 
   sessionLost(): void {

@@ -1,6 +1,7 @@
 /**
- * Aborts the handlers of a worker whose jobs were removed or purged. It polls, because a queue need not keep events.
- * Only jobs that have run for a whole interval are included, so a worker with short jobs sends nothing.
+ * Aborts the handlers of a worker whose jobs were removed or purged, or were taken back with its permission. It polls,
+ * because a queue need not keep events. Only jobs that have run for a whole interval are included, so a worker with
+ * short jobs sends nothing.
  */
 import { Reminder, UNSET } from '../../alarms.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
@@ -48,6 +49,8 @@ export class RemovalPoller<Job> {
     try {
       while (tasks.length > 0) await this.#check(tasks.splice(0, IDS_MAX));
     } catch (error) {
+      if (error instanceof ConcordError && error.code === 'FORBIDDEN')
+        for (const task of this.#running) if (this.#isOpen(task)) task.abort(error);
       // Any other failure is retried by the next poll.
       if (isUnknownCommand(error)) interval_ms = OLD_RELEASE_MS;
     }

@@ -112,6 +112,10 @@ export class Worker<Job> {
   }
 
   /** The session may have ended: somebody else may have the messages in hand by now. */
+  abortHandlers(error: ConcordError): void {
+    for (const task of this.#running) task.abort(error);
+  }
+
   sessionLost(): void {
     for (const task of this.#tasks) task.sessionLost();
   }

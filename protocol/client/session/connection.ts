@@ -59,6 +59,8 @@ export interface Settings extends SessionSettings {
 
 /** What a service hears of its connection. Each service has the methods that it needs. */
 export interface Service extends LinksWatcher, SessionWatcher {
+  /** The cluster has removed the user of this client, and has taken back all that the client held. */
+  userRemoved?(error: ConcordError): void;
   /** The client closes: what waits for something ends now. `close` waits for the promise. */
   closing?(): void | Promise<void>;
   /** Nothing waits any more. What the cluster has yet to be told is said now. */
@@ -269,6 +271,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   linkDown(_link: Link, _wasUp: boolean, reason: CloseReason): void {
+    // The removal of a user has ended their sessions, and this client can no longer log in to learn that.
+    if (reason.error?.code === 'LOGIN_FAILED' && 'removed' in reason.error.details) {
+      this.session.ended(this.session.info.id);
+      for (const service of this.#services) service.userRemoved?.(reason.error);
+    }
     const failures = this.links.all.map((one) => one.failure?.error?.code);
     if (failures.every((code) => code !== undefined && FATAL.has(code)))
       this.#connecting?.reject(reason.error ?? new ConcordError('UNREACHABLE', reason.message));
