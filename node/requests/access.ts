@@ -18,12 +18,12 @@ export interface AccessState {
 const verified = new WeakMap<Login, User>();
 
 /** LOGIN_FAILED if the user was removed. STOPPING, which makes a client reconnect, if only the secret was forgotten. */
-export function whyLoggedOut({ users }: AccessState, login: Login): ConcordError | null {
+export function whyLoggedOut({ users, known }: AccessState, login: Login): ConcordError | null {
   const { user, hash } = login;
   const row = users.find(user);
   // Every change replaces the row, so the hashes need to be compared only once per change.
   if (row !== undefined && verified.get(login) === row) return null;
-  if (row === undefined) return removed(user);
+  if (row === undefined) return removed(user, known);
   if (!users.knows(user, hash))
     return new ConcordError('STOPPING', `this secret of ${user} was forgotten: reconnect with a current secret`);
   verified.set(login, row);
@@ -37,7 +37,7 @@ export function whyForbidden(
   { what, needs, principal }: Asked,
 ): ConcordError | null {
   const rights = users.find(user)?.rights;
-  if (rights === undefined) return removed(user);
+  if (rights === undefined) return removed(user, known);
   if (principal !== null && principal !== user)
     return new ConcordError(
       'FORBIDDEN',
@@ -53,6 +53,6 @@ export function whyForbidden(
   return new ConcordError('FORBIDDEN', `${what}: ${user} may not ${needText(missing)}`, { details });
 }
 
-function removed(user: string): ConcordError {
-  return new ConcordError('LOGIN_FAILED', `user ${user} was removed`, { details: { removed: user } });
+function removed(user: string, known: number): ConcordError {
+  return new ConcordError('LOGIN_FAILED', `user ${user} was removed`, { details: { removedAt: known } });
 }

@@ -272,7 +272,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   linkDown(_link: Link, _wasUp: boolean, reason: CloseReason): void {
     // The removal of a user has ended their sessions, and this client can no longer log in to learn that.
-    if (reason.error?.code === 'LOGIN_FAILED' && 'removed' in reason.error.details) {
+    // A session's id is its index in the log of `c`. A later one belongs to a user who was created again.
+    if (reason.error?.code === 'LOGIN_FAILED' && this.session.info.id <= Number(reason.error.details['removedAt'])) {
       this.session.ended(this.session.info.id);
       for (const service of this.#services) service.userRemoved?.(reason.error);
     }
