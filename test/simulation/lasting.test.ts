@@ -227,6 +227,21 @@ describe('a revocation', () => {
       expect(signals.map(({ reason }) => reason?.code)).to.deep.equal([code]);
     });
 
+  it('of a user spares the session that they open after being created again', async () => {
+    await cluster.result(ann.queue('jobs').enqueue(1));
+    await cluster.pass(200);
+    await stage.remove('ann');
+    await stage.grant('ann', ALL);
+    // The old session has ended by then, but the old connections are closed only after 300 ms.
+    await cluster.pass(200);
+    const oldSession = ann.session.id;
+    const acquire = () => ann.lock('deploy').acquire();
+    const lock = await cluster.result(acquire().catch(acquire));
+    expect(ann.session.id).to.be.above(oldSession);
+    await cluster.pass(2000);
+    expect(lock.state).to.equal('held');
+  });
+
   it('of an old secret lets a client continue its wait with the new secret', async () => {
     const waiting = follow(ann.command('queue.dequeue', [60_000], { queue: 'jobs', timeout_ms: 60_000 }));
     await cluster.pass(200);

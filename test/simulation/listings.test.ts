@@ -1,0 +1,77 @@
+/** Scoped listings, blocked jobs and the authorities of secrets are the same after every leader has changed. */
+import { expect } from 'chai';
+import type { Cluster } from '../../protocol/client/types.js';
+import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
+import { type Right, readRights } from '../../protocol/rights.js';
+import { drawSecret, hashOf } from '../../protocol/secret.js';
+import { packRights } from '../../protocol/services/users.js';
+import { SimulatedCluster } from './cluster.js';
+import { agreed, lead, led } from './words.js';
+
+const SECRET = `ann@sim/${'x'.repeat(43)}`;
+const AUTHORITY = Buffer.alloc(16, 7);
+const OPTIONS = { timeout_ms: 30_000 };
+
+describe('after the leader of all groups has failed', () => {
+  let cluster: SimulatedCluster;
+  let operator: Cluster;
+  let ann: Cluster;
+
+  /** Creates a key, a file, two grouped jobs and a lock with a waiter, all under one name. */
+  async function populate(name: string): Promise<void> {
+    await operator.cache().set(name, 1, { durability: 'quorum' });
+    await operator.files.put(name, Buffer.from('text'));
+    await operator.queue(name).produceMany([1, 2], { group: 'g' });
+    await operator.lock(name).acquire();
+    operator
+      .lock(name)
+      .acquire({ wait_ms: 600_000 })
+      .catch(() => {});
+  }
+
+  before(async () => {
+    cluster = new SimulatedCluster(1, { shards: 1 });
+    cluster.network.hasCertificates = true;
+    cluster.start(...cluster.ids);
+    for (const group of cluster.groups) await lead(cluster, 'n1', group);
+    operator = await cluster.result(cluster.client('operator', OPTIONS));
+    const rights = packRights(readRights('read key=own* file=own* queue=own* lock=own*'.split(' ')) as Right[]);
+    await cluster.result(operator.command('user.set', ['ann', rights, 0, hashOf(SECRET), 0]));
+    await cluster.result(addSecret(operator, drawSecret('ann', { tls_name: 'sim', root: AUTHORITY })));
+    for (const name of ['foreign', 'own']) await cluster.result(populate(name));
+    await cluster.pass(200);
+    cluster.kill('n1');
+    for (const group of cluster.groups) await led(cluster, group, 'n1');
+    cluster.start('n1');
+    const identity = { user: 'ann', secret: () => Buffer.from(SECRET), trust: null };
+    ann = await cluster.result(cluster.client('ann', OPTIONS, identity));
+  });
+
+  it('a restricted user lists exactly their own names', async () => {
+    const shard = { group: 's0' };
+    const listings = {
+      'line.keys': ann.read('line.keys', ['', '', 10], shard),
+      'line.list': ann.read('line.list', ['*', '', 10], shard),
+      'queue.list': ann.read('queue.list', ['*', '', 10], shard),
+      'file.list': ann.read('file.list', ['', '', 10]),
+      'lock.list': ann.read('lock.list', ['*', 0, 10]),
+      'lock.waits': ann.read('lock.waits', [10]),
+    };
+    for (const [operation, listing] of Object.entries(listings)) {
+      const rows = (await cluster.result(listing)).value as unknown[][];
+      const names = rows.map((row) => row.find((field) => field === 'own' || field === 'foreign'));
+      expect(names, operation).to.deep.equal(['own']);
+    }
+  });
+
+  it('peek shows the job behind its message group as blocked', async () => {
+    const jobs = await cluster.result(ann.queue('own').peek());
+    expect(jobs.map(({ state }) => state)).to.deep.equal(['ready', 'blocked']);
+  });
+
+  it('the authority of a secret is still known, on all replicas', async () => {
+    const { users } = await cluster.result(listSecrets(operator));
+    expect(users).to.deep.equal([['ann', [AUTHORITY.toString('hex'), null]]]);
+    expect(await agreed(cluster)).to.equal(true);
+  });
+});
