@@ -11,6 +11,11 @@ export const DIST = fileURLToPath(new URL('../..', import.meta.url));
 const SWITCH = `cc${process.pid}sw`;
 /** Of RFC 5737: nobody has it. */
 const NETWORK = '192.0.2';
+const MOUNTS = [
+  ['etc', '/etc'],
+  ['lib', '/var/lib'],
+  ['home', '/root'],
+] as const;
 
 const ip = (...words: string[]) => void execFileSync('ip', words, { stdio: ['ignore', 'ignore', 'inherit'] });
 
@@ -24,7 +29,7 @@ export function makeSwitch(): () => void {
 
 export class Machine {
   readonly name: string;
-  readonly address: string;
+  #address: string;
   readonly #space: string;
   readonly #port: string;
   readonly #folder: string;
@@ -33,7 +38,7 @@ export class Machine {
   /** `folder`: for all machines. */
   constructor(number: number, folder: string) {
     this.name = `m${number}`;
-    this.address = `${NETWORK}.${10 + number}`;
+    this.#address = `${NETWORK}.${10 + number}`;
     this.#space = `cc${process.pid}m${number}`;
     this.#port = `p${number}`;
     this.#folder = join(folder, this.name);
@@ -46,17 +51,25 @@ export class Machine {
     for (const device of ['lo', 'eth']) ip('-n', this.#space, 'link', 'set', device, 'up');
   }
 
+  get address(): string {
+    return this.#address;
+  }
+
+  /** Where a path below /etc, /var/lib or /root of this machine is stored. */
+  pathOf(path: string): string {
+    for (const [own, place] of MOUNTS)
+      if (path.startsWith(place)) return join(this.#folder, own, path.slice(place.length));
+    throw new Error(`${path} is not a path of ${this.name} alone`);
+  }
+
   /** Starts a program there. What it says is told line by line. */
   start(words: readonly string[], input: string | null, env: NodeJS.ProcessEnv = {}): ChildProcess {
-    const binds = ['etc:/etc', 'lib:/var/lib', 'home:/root'].map((pair) => {
-      const [own, place] = pair.split(':');
-      return `mount --bind "${join(this.#folder, own ?? '')}" ${place}`;
-    });
+    const binds = MOUNTS.map(([, place]) => `mount --bind "${this.pathOf(place)}" ${place}`);
     const script = [...binds, 'exec "$@"'].join(' && ');
     const child = spawn(
       'ip',
       ['netns', 'exec', this.#space, 'unshare', '--mount', 'sh', '-c', script, 'sh', process.execPath, ...words],
-      { stdio: ['pipe', 'pipe', 'pipe'], env: { PATH: process.env['PATH'], HOME: '/root', ...env } },
+      { stdio: ['pipe', 'pipe', 'pipe', 'ipc'], env: { PATH: process.env['PATH'], HOME: '/root', ...env } },
     );
     this.#running.add(child);
     child.once('exit', () => this.#running.delete(child));
@@ -93,6 +106,40 @@ export class Machine {
     ip('-n', SWITCH, 'link', 'set', this.#port, isIn ? 'up' : 'down');
   }
 
+  /**
+   * Drops all packets to and from this machine, or stops doing so. Unlike a pulled cable, this gives no sender an
+   * error.
+   */
+  isolate(isIsolated: boolean): void {
+    ip('-n', SWITCH, 'link', 'set', this.#port, ...(isIsolated ? ['nomaster'] : ['master', 'sw']));
+  }
+
+  /** Makes the hardware address of `other` permanent here. A failed ARP request would reveal a partition. */
+  pinNeighbour(other: Machine): void {
+    const links = execFileSync('ip', ['-n', other.#space, '-json', 'link', 'show', 'eth'], { encoding: 'utf8' });
+    const [{ address }] = JSON.parse(links) as [{ address: string }];
+    ip('-n', this.#space, 'neigh', 'replace', other.address, 'lladdr', address, 'dev', 'eth', 'nud', 'permanent');
+  }
+
+  /** Gives this machine another address in the same network. Open connections are not closed. */
+  renumber(host: number): void {
+    ip('-n', this.#space, 'addr', 'del', `${this.#address}/24`, 'dev', 'eth');
+    this.#address = `${NETWORK}.${host}`;
+    ip('-n', this.#space, 'addr', 'add', `${this.#address}/24`, 'dev', 'eth');
+  }
+
+  /** Ends all programs on this machine, and waits until they have exited. */
+  async stop(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
+    for (const child of this.#running) child.kill(signal);
+    while (this.#running.size > 0) await new Promise((resolve) => setTimeout(resolve, 20));
+  }
+
+  /** Loses this machine as in a power failure: its connections are never closed. */
+  async destroy(): Promise<void> {
+    this.isolate(true);
+    await this.stop('SIGKILL');
+  }
+
   /** A slow line: so many kbit a second, and a queue before it. */
   slow(kbit: number): void {
     const how = ['root', 'tbf', 'rate', `${kbit}kbit`, 'burst', '32kbit', 'latency', '400ms'];
@@ -104,8 +151,7 @@ export class Machine {
   }
 
   async remove(): Promise<void> {
-    for (const child of this.#running) child.kill('SIGKILL');
-    while (this.#running.size > 0) await new Promise((resolve) => setTimeout(resolve, 20));
+    await this.stop('SIGKILL');
     ip('netns', 'del', this.#space);
   }
 }

@@ -1,120 +1,29 @@
 /**
- * Four machines are set up by the lines that the pages name, and a fifth works with a secret while cables are pulled and lines are slow. Needs root, for
- * network namespaces: `npm run machines`.
+ * Plays an operator's routine work and disasters on machines made of network namespaces, with the manual's commands.
+ * Needs root: `npm run machines [-- scenario...]`.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { DIST, Machine, makeSwitch } from './machine.js';
+import { DISASTERS } from './disasters.js';
+import { playRoutine } from './routine.js';
+import { print, Site } from './site.js';
 
-const NODE = join(DIST, 'node/main.js');
-const TERMINAL = join(DIST, 'tui/main.js');
-const WORKER = join(DIST, 'test/machines/worker.js');
-const CROWD = join(DIST, 'test/machines/crowd.js');
-const JOBS = 300;
-const CLIENTS = 1000;
+/** A scenario can return a line for the final report. */
+const SCENARIOS: Readonly<Record<string, (site: Site) => Promise<unknown>>> = { routine: playRoutine, ...DISASTERS };
 
-const tell = (text: string) => void process.stdout.write(`${text}\n`);
-
-function need(holds: boolean, what: string): void {
-  if (!holds) throw new Error(`not so: ${what}`);
-  tell(`✓ ${what}`);
-}
-
-async function groupsOf(concord: (...words: string[]) => Promise<string>) {
-  const { result } = JSON.parse(await concord('groups', '--json')) as { result: { group: string; term: number }[] };
-  return result;
-}
-
-/** The invitation in what was printed. */
-function invitationIn(text: string): string {
-  const found = /echo (\S+) \| sudo concord-node setup/.exec(text)?.[1];
-  if (found === undefined) throw new Error(`no invitation in ${text}`);
-  return found;
-}
-
-const folder = mkdtempSync(join(tmpdir(), 'concord-machines-'));
-const removeSwitch = makeSwitch();
-const machines: Machine[] = [];
-const machine = () => {
-  const made = new Machine(machines.length + 1, folder);
-  machines.push(made);
-  return made;
-};
-// Whatever ends this program.
+const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENARIOS);
+const report: string[] = [];
+let site: Site | undefined;
 for (const signal of ['SIGTERM', 'SIGINT'] as const)
-  process.once(signal, () => void removeAll().then(() => process.exit(1)));
-try {
-  const [m1, m2, m3, m4, m5] = [machine(), machine(), machine(), machine(), machine()];
-  const first = await m1.until([NODE, 'setup'], /look at it/);
-  tell(first.trimEnd());
-  const invitation = invitationIn(first);
-  for (const one of [m2, m3]) tell((await one.until([NODE, 'setup'], /is a member.*/, `${invitation}\n`)).trimEnd());
-  const concord = (...words: string[]) => m1.run([TERMINAL, '--connect', 'concord', ...words]);
-  tell((await m4.until([NODE, 'setup'], /is a member/, `${invitationIn(await concord('invite'))}\n`)).trimEnd());
-  need(/up 4 of 4/.test(await concord('status')), 'four nodes are up');
-  need(/up 4 of 4/.test(await m3.run([TERMINAL, 'status'])), 'root needs no secret where there is a node');
+  process.once(signal, () => void (site?.remove() ?? Promise.resolve()).then(() => process.exit(1)));
 
-  // As after an hour.
-  const late = invitationIn(await concord('invite'));
-  await concord('user', /join-\d+/.exec(late)?.[0] ?? '', 'remove', '--yes');
-  const refusal = await m5.run([NODE, 'setup'], `${late}\n`).catch((error: Error) => error.message);
-  need(/another one by `sudo concord invite`/.test(refusal), 'a late invitation says how to get another one');
-
-  const secret = /once: (\S+)/.exec(await concord('user', 'worker', 'write', 'queue=jobs*'))?.[1] ?? '';
-  const work = m5.run([WORKER, `${m1.address}:7101`, `${JOBS}`], null, { CONCORD_SECRET: secret });
-  const trouble = (async () => {
-    for (const one of [m2, m3, m1]) {
-      await sleep(1000);
-      one.plug(false);
-      await sleep(3000);
-      one.plug(true);
-      await sleep(1000);
-      one.slow(500);
-      await sleep(2000);
-      one.fast();
-    }
-  })();
-  const { refused, seen } = JSON.parse(await work) as { refused: string; seen: number[] };
-  need(refused.includes('worker may not write queue=mail'), `the worker may not send mail: ${refused}`);
-  need(
-    new Set(seen).size === JOBS && seen.length === JOBS,
-    `each of ${JOBS} jobs was done once, while cables were pulled`,
-  );
-  await trouble;
-  await sleep(3000);
-  need((await concord('health')).trim() === 'healthy', 'all is well again');
-  tell(await m2.run([TERMINAL, 'users']));
-
-  need(
-    /new certificate is trusted by n1, n2, n3 and n4/.test(await concord('certs', 'renew')),
-    'all nodes trust a new certificate',
-  );
-  const renewed = await m3.run([TERMINAL, 'certs', 'renew', '--yes']);
-  need(
-    /no other is trusted/.test(renewed),
-    'root has them forget the old one, on a node that changes its own meanwhile',
-  );
-  need(/up 4 of 4/.test(await concord('status')), 'and the operator has a secret for the new one');
-
-  // Links that rested on the old certificate are made anew, and some groups elect another leader.
-  await sleep(5000);
-  const terms = async () => JSON.stringify((await groupsOf(concord)).map(({ group, term }) => [group, term]));
-  const before = await terms();
-  const secrets: string[] = [];
-  for (const user of ['ann', 'ben', 'cem', 'dora'])
-    secrets.push(/once: (\S+)/.exec(await concord('user', user, 'write', 'queue=crowd'))?.[1] ?? '');
-  const nodes = [m1, m2, m3].map(({ address }) => `${address}:7101`);
-  const came = JSON.parse(await m5.run([CROWD, `${CLIENTS}`, ...nodes], null, { SECRETS: secrets.join(' ') }));
-  need(came.served === CLIENTS, `${CLIENTS} clients came at once and were let in, ${JSON.stringify(came)}`);
-  need((await terms()) === before, 'and no other leader was elected meanwhile');
-} finally {
-  await removeAll();
+for (const name of names) {
+  const play = SCENARIOS[name];
+  if (play === undefined) throw new Error(`unknown scenario ${name}: use ${Object.keys(SCENARIOS).join(', ')}`);
+  print(`\n== ${name}`);
+  site = new Site();
+  try {
+    report.push(`${name.padEnd(14)}${(await play(site)) ?? 'passed'}`);
+  } finally {
+    await site.remove();
+  }
 }
-
-async function removeAll(): Promise<void> {
-  for (const one of machines.splice(0)) await one.remove();
-  removeSwitch();
-  rmSync(folder, { recursive: true, force: true });
-}
+print(`\n${report.join('\n')}`);

@@ -1,0 +1,117 @@
+/**
+ * The checking client: a program that keeps using queues, keys, a lock and a file while its cluster fails, and records
+ * what was acknowledged. Its parent controls it over IPC (checking-client.ts).
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Cluster, connect } from '../../protocol/client/index.js';
+import type { Audit, CheckerRequest } from './checking-client.js';
+
+/** Enough queues to use most shards, so that a failure of any node affects some of them. */
+const QUEUES = 64;
+const PAUSE_MS = 200;
+const CALL = { timeout_ms: 5000 } as const;
+
+/** Repeats one durable call with a rising number until the audit. */
+class Probe {
+  /** The numbers 1 to `acknowledged` have all been acknowledged. */
+  acknowledged = 0;
+  longestStall_ms = 0;
+  readonly finished: Promise<void>;
+
+  constructor(call: (number: number) => Promise<unknown>) {
+    this.finished = this.#run(call);
+  }
+
+  async #run(call: (number: number) => Promise<unknown>): Promise<void> {
+    while (!isAuditing) {
+      const start = performance.now();
+      while (!(await succeeds(() => call(this.acknowledged + 1)))) await sleep(50);
+      this.acknowledged++;
+      this.longestStall_ms = Math.max(this.longestStall_ms, performance.now() - start);
+      await sleep(PAUSE_MS);
+    }
+  }
+}
+
+let cluster: Cluster;
+let isAuditing = false;
+let probes: { queues: Probe[]; key: Probe; file: Probe; lock: Probe } | undefined;
+let highestToken = 0;
+let reusedTokens = 0;
+
+const succeeds = (call: () => Promise<unknown>) =>
+  call().then(
+    () => true,
+    () => false,
+  );
+
+async function takeLock(): Promise<void> {
+  const lock = await cluster.lock('check').acquire({ wait_ms: 4000, ...CALL });
+  if (lock.token <= highestToken) reusedTokens++;
+  highestToken = Math.max(highestToken, lock.token);
+  await lock.release();
+}
+
+function startProbes() {
+  const produce = (queue: number) => (number: number) =>
+    cluster.queue(`check${queue}`).produce(number, { dedup: `${number}`, ...CALL });
+  return {
+    queues: Array.from({ length: QUEUES }, (_, queue) => new Probe(produce(queue))),
+    key: new Probe((number) => cluster.cache().set('check', number, { durability: 'quorum', ...CALL })),
+    file: new Probe((number) => cluster.files.put('check', Buffer.from(`${number}`), CALL)),
+    lock: new Probe(takeLock),
+  };
+}
+
+function allProbes(): Probe[] {
+  return Object.values(probes ?? {}).flat();
+}
+
+/** Resolves with the time until every probe has finished the call that it was stalled in. */
+async function awaitService(): Promise<number> {
+  const start = performance.now();
+  const before = new Map(allProbes().map((probe) => [probe, probe.acknowledged]));
+  while (allProbes().some((probe) => probe.acknowledged === before.get(probe))) await sleep(10);
+  return performance.now() - start;
+}
+
+async function bodiesOf(queue: string): Promise<number[]> {
+  const bodies: number[] = [];
+  for (;;) {
+    const messages = await cluster.queue<number>(queue).consume({ n: 1000, visibility_ms: 600_000 });
+    if (messages.length === 0) return bodies;
+    bodies.push(...messages.map(({ body }) => body));
+  }
+}
+
+async function audit(): Promise<Audit> {
+  if (probes === undefined) throw new Error('the checker has not connected');
+  isAuditing = true;
+  await Promise.all(allProbes().map((probe) => probe.finished));
+  let [acknowledged, lost, duplicated] = [0, 0, 0];
+  for (const [queue, probe] of probes.queues.entries()) {
+    const bodies = await bodiesOf(`check${queue}`);
+    const distinct = new Set(bodies).size;
+    acknowledged += probe.acknowledged;
+    lost += probe.acknowledged - distinct;
+    duplicated += bodies.length - distinct;
+  }
+  const file = Buffer.concat(await cluster.files.get('check').toArray());
+  const isCurrent =
+    (await cluster.cache().get('check')) === probes.key.acknowledged && Number(file) === probes.file.acknowledged;
+  const longestStall_ms = Math.max(...allProbes().map((probe) => probe.longestStall_ms));
+  return { acknowledged, lost, duplicated, reusedTokens, isCurrent, longestStall_ms };
+}
+
+async function serve(request: CheckerRequest): Promise<unknown> {
+  if (request.kind === 'audit') return audit();
+  if (request.kind === 'connect') {
+    const previous = probes === undefined ? undefined : cluster;
+    cluster = await connect({ nodes: request.nodes, secret: request.secret, timeout_ms: 30_000 });
+    void previous?.close();
+    probes ??= startProbes();
+  }
+  return awaitService();
+}
+
+process.on('message', async (request: CheckerRequest) => process.send?.(await serve(request)));
