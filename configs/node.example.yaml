@@ -15,6 +15,8 @@ listen: 10.0.0.11:7101
 #http:
 # folder for its log and identity, on a local disk
 data: /var/lib/concord
+# failure domain of the node, such as a rack or an availability zone; replicas are spread over zones
+#zone:
 
 # --- its cluster ---
 # name of the cluster: others are refused
@@ -41,7 +43,9 @@ ca: /etc/concord/ca.pem
 # --- a new cluster ---
 # parts into which queues and keys are divided, for ever, 1 to 64
 #shards: 32
-# nodes that have each of these parts: with 3 any one may be lost, 1 to 9
+# initial replication factor: 3 survives one node failure, 5 two; `concord replicas` changes it later, 1 to 9
+#replicas: 3
+# older name of replicas, 1 to 9
 #copies: 3
 # backup with which it begins, on one node; of no effect once the data folder has a node
 #from:

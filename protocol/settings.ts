@@ -3,6 +3,7 @@
  * setting that stands here is there everywhere, and one that does not is nowhere.
  */
 import { LIMITS } from './limits.js';
+import { REPLICAS_DEFAULT, REPLICAS_MAX } from './replication.js';
 import { SHARDS_DEFAULT } from './shards.js';
 
 /** What kinds of settings hold: a path counts from where the node is started. */
@@ -59,6 +60,12 @@ export const SETTINGS = {
     meaning: 'where it answers /metrics, /healthz and /readyz to everybody, by plain HTTP; nowhere when left out',
   },
   data: { kind: 'path', part: 'the node', meaning: 'folder for its log and identity, on a local disk' },
+  zone: {
+    kind: 'text',
+    default: '',
+    part: 'the node',
+    meaning: 'failure domain of the node, such as a rack or an availability zone; replicas are spread over zones',
+  },
   cluster: {
     kind: 'text',
     default: 'concord',
@@ -118,13 +125,21 @@ export const SETTINGS = {
     part: 'a new cluster',
     meaning: 'parts into which queues and keys are divided, for ever',
   },
+  replicas: {
+    kind: 'number',
+    default: REPLICAS_DEFAULT,
+    min: 1,
+    max: REPLICAS_MAX,
+    part: 'a new cluster',
+    meaning: 'initial replication factor: 3 survives one node failure, 5 two; `concord replicas` changes it later',
+  },
   copies: {
     kind: 'number',
-    default: 3,
+    default: REPLICAS_DEFAULT,
     min: 1,
-    max: 9,
+    max: REPLICAS_MAX,
     part: 'a new cluster',
-    meaning: 'nodes that have each of these parts: with 3 any one may be lost',
+    meaning: 'older name of replicas',
   },
   from: {
     kind: 'path',
