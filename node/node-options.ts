@@ -23,6 +23,8 @@ export interface NodeOptions {
   readonly shards: number;
   /** Replicas of each shard, if there are as many members. */
   readonly copies: number;
+  /** The failure domain of this node. Default, also for '': none. */
+  readonly zone?: string;
   /** Silence after which a member's replicas move to other members, ms. */
   readonly replace_ms: number;
   /** Interval between comparisons of each Raft group's replicas, ms. Default, also for 0: only on demand. */

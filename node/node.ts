@@ -275,6 +275,7 @@ export class Node {
         isUp: (id) => this.#network.peers.isUp(id),
         heard: (id) => this.#network.peers.trafficOf(id).receivedFrames,
         understands: (id) => this.#network.members.understands(id, WITH_STOPS),
+        zoneOf: (id) => this.groups.map.zoneOf(id),
         suffice: (ids) => this.groups.suffice(ids),
         send: (to, message) => this.#network.peers.send(to, message),
       },
@@ -301,6 +302,7 @@ export class Node {
         nodes: () => [this.#network.own],
         isCut: (node) => this.#network.members.cutOff(node) !== null,
         members: () => [...this.groups.map.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
+        quorumOf: (members) => this.groups.files.quorumOf(members),
         everyone: () => [...this.groups.map.members()].map(({ id }) => id),
         names: () => (this.groups.coordination.suspended ? null : this.groups.files),
         time: () => this.groups.coordination.machine.time,
@@ -354,6 +356,7 @@ export class Node {
     const known = {
       repairs: (id: string) => this.#keeper.repairs(id),
       mustNotLead: (id: string) => this.cache.isStopping(id) || this.integrity.stops.hasStoppedReplica(id),
+      command: (operation: number, body: Buffer, done: () => void) => this.cache.host.order(operation, body, done),
     };
     this.#layout = new Layout(options.id, options, this.groups, this.#network, known, now);
     this.#redirects = new Redirects(options.id, this.groups, this.#network);

@@ -124,6 +124,8 @@ export interface MemberState {
   readonly connected: boolean;
   /** It was told to leave, and still has replicas that have to move. */
   readonly leaving: boolean;
+  /** The member's zone on the cluster map. Absent if it has none. */
+  readonly zone?: string;
 }
 
 /** The last change of a line in the cache of a node. */
@@ -213,6 +215,8 @@ export interface NodeState {
   readonly members: readonly MemberState[];
   /** How many shards the cluster has; 0 before it is known. */
   readonly shards: number;
+  /** The replication factor. Absent before the node knows the cluster map, and from releases up to 0.2.0. */
+  readonly replicas?: number;
   /** The groups of which this node has a replica. */
   readonly groups: Readonly<Record<string, GroupState>>;
   readonly sessions: number;

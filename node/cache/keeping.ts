@@ -16,6 +16,8 @@ const KEPT_BYTES_MAX = 64 << 20;
 const LOOK_MS = 1000;
 /** Longest silence of a backup before another one is chosen, ms: writers are waiting for it. */
 const SILENCE_MS = 250;
+/** How long other backups are preferred to one that was silent, even those in this node's zone, ms. */
+const AVOID_MS = 10_000;
 
 /** The cache of this node, for requests of any type. */
 type KeepingHost = StoppingHost &
@@ -31,6 +33,8 @@ export interface CachePeers extends Audible, Bystanders {
   isOpen(session: number): boolean;
   /** Connected other members, in an order that is the same on all nodes. */
   up(): readonly string[];
+  /** The zone of a member, or ''. */
+  zoneOf(node: string): string;
   /** True when these nodes are a majority in every group, as far as this node knows. */
   suffice(nodes: ReadonlySet<string>): boolean;
   send(to: string, message: Word): void;
@@ -60,6 +64,8 @@ export class Keeping {
   #node = '';
   /** The node of a backup that did not answer in time: any other backup is better, and so is none. */
   #suspected = '';
+  /** Until when each node that was silent is avoided, monotonic ms. */
+  readonly #avoided = new Map<string, number>();
   /** Earlier backups with open sessions, and their nodes: they still keep records that were not in the log at that time. */
   readonly #former = new Map<number, string>();
   /** The answers to shards that are being given: group and owner, for example `s0 17`. */
@@ -87,7 +93,7 @@ export class Keeping {
   /**
    * Chooses a backup: the next connected member whose cache has a session. The present backup stays while it is usable, because a change flushes everything
    * that is not in the log yet. When the connected members are not enough for the log, there is no backup: then a write is acknowledged only when it is in the
-   * log.
+   * log. A member in another zone is preferred, also to the present backup, so that the loss of a zone loses no write.
    */
   choose(): void {
     const { alarms } = this.#host;
@@ -104,7 +110,7 @@ export class Keeping {
     const isWritable = this.#suffice(up);
     const inTurn = [...up.filter((id) => id > this.#peers.self), ...up.filter((id) => id < this.#peers.self)];
     const isGood = (id: string) => isWritable && up.includes(id) && this.#caches.has(id) && id !== this.#suspected;
-    const next = [this.#node, ...inTurn].find(isGood) ?? '';
+    const next = this.#bestOf([this.#node, ...inTurn].filter(isGood));
     this.#suspected = '';
     const backup = this.#caches.get(next) ?? 0;
     if (backup === this.#backup) return;
@@ -115,6 +121,16 @@ export class Keeping {
     this.#node = next;
     alarms.clear(this.#silent);
     this.#host.do((controller, now_ms) => controller.nameBackup(backup, now_ms));
+  }
+
+  /** The first of the most suitable `candidates`, or ''. */
+  #bestOf(candidates: readonly string[]): string {
+    const now = this.#host.alarms.now();
+    for (const [id, until] of this.#avoided) if (until <= now) this.#avoided.delete(id);
+    const zone = this.#peers.zoneOf(this.#peers.self);
+    const rank = (id: string) =>
+      (this.#avoided.has(id) ? 2 : 0) + (zone !== '' && this.#peers.zoneOf(id) === zone ? 1 : 0);
+    return candidates.toSorted((a, b) => rank(a) - rank(b))[0] ?? '';
   }
 
   /** True when the nodes that this one hears are not enough for the log. */
@@ -234,6 +250,7 @@ export class Keeping {
 
   #suspect(): void {
     this.#suspected = this.#node;
+    this.#avoided.set(this.#node, this.#host.alarms.now() + AVOID_MS);
     this.choose();
   }
 

@@ -8,7 +8,7 @@ import type { MessageOf } from '../../protocol/messages.js';
 import { operationOf } from '../../protocol/operations.js';
 import { FILES } from '../../protocol/services/files.js';
 import { type Client, fail } from '../network/client.js';
-import type { Files } from '../services/files/files.js';
+import type { CopyQuorum, Files } from '../services/files/files.js';
 import { hashBytes, hashText, type Version } from '../services/files/rows.js';
 import type { Files as Disk } from '../world/world.js';
 import { Appending } from './appending.js';
@@ -51,6 +51,8 @@ export interface NodeFilesHost {
   isCut(node: string): boolean;
   /** Members that are to stay in the cluster. */
   members(): readonly string[];
+  /** The copies that a new file needs among `members`. */
+  quorumOf(members: readonly string[]): CopyQuorum;
   /** All members, including those that were told to leave: they may have chunks that the others lack. */
   everyone(): readonly string[];
   /** Names and versions as applied here; null while a snapshot replaces them. */

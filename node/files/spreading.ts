@@ -1,7 +1,7 @@
 /** Brings the chunks of a file to enough nodes before the file is put, to this node too if possible. */
 import { ConcordError } from '../../protocol/errors.js';
 import { FILES, type SPREAD } from '../../protocol/services/files.js';
-import { enough } from '../services/files/files.js';
+import type { CopyQuorum } from '../services/files/files.js';
 import { hashBytes } from '../services/files/rows.js';
 import type { ChunkName } from './chunks.js';
 import type { Copies } from './copies.js';
@@ -25,6 +25,7 @@ export interface SpreadingHost {
   readonly self: string;
   /** Members that are to stay in the cluster. */
   members(): readonly string[];
+  quorumOf(members: readonly string[]): CopyQuorum;
   time(): number;
 }
 
@@ -92,7 +93,8 @@ export class Spreading {
       done(new ConcordError('RETRY', this.#unknown), [], 0);
       return;
     }
-    const needed = wanted === 'all' ? members.length : enough(members.length);
+    const quorum = this.#host.quorumOf(members);
+    const needed = wanted === 'all' ? members.length : quorum.nodes;
     const times = new Map<string, number>();
     const reasons: string[] = [];
     let left = members.length;
@@ -103,9 +105,10 @@ export class Spreading {
     };
     const look = () => {
       if (isOver) return;
-      if (times.size >= needed) end(null);
+      if (times.size >= needed && quorum.isMetBy([...times.keys()])) end(null);
       else if (left === 0) {
-        const message = `${times.size} of ${members.length} nodes have the file, ${needed} are wanted: ${reasons.join('; ')}`;
+        const zones = quorum.zones > 1 ? ` in at least ${quorum.zones} zones` : '';
+        const message = `${times.size} of ${members.length} nodes have the file, ${needed} are wanted${zones}: ${reasons.join('; ')}`;
         end(new ConcordError('TOO_FEW_COPIES', message, { details: { nodes: [...times.keys()], needed } }));
       }
     };

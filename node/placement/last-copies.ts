@@ -2,7 +2,7 @@
  * Keeps a leaving member in the cluster while it has one of the last copies of a file, until enough other members have one. The leader of `c` asks again and
  * again while a member leaves. Each check goes on behind the last version that does not need the member.
  */
-import { enough, type Files } from '../services/files/files.js';
+import type { Files } from '../services/files/files.js';
 
 /** Versions that are checked at a time, and the pause before the next ones, ms. */
 const LOOKS_MAX = 1000;
@@ -22,13 +22,14 @@ export class LastCopies {
   /** How long the member has to stay at least, ms; 0: it can leave. */
   needed(leaving: string, staying: readonly string[]): number {
     const files = this.#files();
-    const key = staying.join();
+    const quorum = files.quorumOf(staying);
+    const key = [quorum.nodes, quorum.zones, ...staying].join();
     const known = this.#safe.get(leaving);
     let upTo = known?.staying === key ? known.upTo : 0;
     let left = LOOKS_MAX;
     let needed_ms = 0;
     for (const version of files.behind(upTo)) {
-      const isSafe = () => staying.filter((id) => files.has(id, version)).length >= enough(staying.length);
+      const isSafe = () => quorum.isMetBy(staying.filter((id) => files.has(id, version)));
       if (left-- === 0) needed_ms = NEXT_MS;
       else if (files.has(leaving, version) && !isSafe()) needed_ms = WAIT_MS;
       if (needed_ms > 0) break;

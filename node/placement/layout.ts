@@ -1,14 +1,28 @@
 /** Applies the map of the cluster on this node: links to the members, moves of the shards that it leads, and changes of the map itself while it leads `c`. */
 
+import { encode } from '../../protocol/codec.js';
+import { CLUSTER } from '../../protocol/services/cluster.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { Network } from '../network/network.js';
 import type { GroupId, NodeId } from '../raft/types.js';
+import { RULES_V4 } from '../services/rules.js';
 import { GroupMover } from './group-mover.js';
 import { LastCopies } from './last-copies.js';
 import { MapKeeper, type MapPlan } from './map-keeper.js';
+import { ZoneReporter } from './zone-reporter.js';
 
 /** Longest wait for confirmation that the map is up to date, ms. */
 const REFRESH_MS = 1000;
+
+const SET_ZONE = CLUSTER.operations['member.zone'].number;
+
+/** What the layout needs from the other parts of its node. */
+export interface LayoutHost {
+  repairs(id: NodeId): number;
+  mustNotLead(id: NodeId): boolean;
+  /** Sends a command to `c` in the node's own session, and calls `done` after any outcome. */
+  command(operation: number, body: Buffer, done: () => void): void;
+}
 
 export class Layout {
   readonly #self: string;
@@ -16,15 +30,16 @@ export class Layout {
   readonly #network: Network;
   readonly #keeper: MapKeeper;
   readonly #mover: GroupMover;
+  readonly #zone: ZoneReporter;
   /** The last change of the map that was looked at (ClusterMap.changed). */
   #seen = 0;
 
   constructor(
     self: string,
-    plan: MapPlan,
+    plan: MapPlan & { readonly zone?: string },
     groups: Groups,
     network: Network,
-    state: { repairs(id: NodeId): number; mustNotLead(id: NodeId): boolean },
+    state: LayoutHost,
     now: () => number,
   ) {
     this.#self = self;
@@ -55,6 +70,14 @@ export class Layout {
       refresh: (done) => groups.coordination.confirm(now() + REFRESH_MS, (refused) => done(refused === null)),
       settled: (shards) => this.#tell(shards),
     });
+    const { zone = '' } = plan;
+    this.#zone = new ZoneReporter(self, zone, {
+      map() {
+        const { suspended, machine, raft } = groups.coordination;
+        return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.map;
+      },
+      report: (done) => state.command(SET_ZONE, encode([self, zone]), done),
+    });
   }
 
   /** A link has come up or gone down. */
@@ -78,6 +101,7 @@ export class Layout {
     const isNews = this.#look();
     this.#mover.turn(now);
     this.#keeper.turn(now);
+    this.#zone.turn(now);
     return isNews;
   }
 
@@ -89,6 +113,7 @@ export class Layout {
     const { map, coordination } = this.#groups;
     if (coordination.suspended || map.changed === this.#seen) return false;
     this.#seen = map.changed;
+    this.#zone.touch();
     this.touch();
     const others = [...map.members()].filter(({ id }) => id !== this.#self);
     const own = map.member(this.#self)?.address;

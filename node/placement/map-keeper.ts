@@ -43,7 +43,7 @@ export interface MapKeeperHost {
 /** The settings that the cluster got at its first start. */
 export interface MapPlan {
   readonly shards: number;
-  /** Replicas of each shard; fewer while there are fewer members. */
+  /** The replication factor with which the map is founded. After that, only the map's counts. */
   readonly copies: number;
   /** A member that has been silent for this long is replaced if others can do its part, ms. */
   readonly replace_ms: number;
@@ -149,6 +149,8 @@ export class MapKeeper {
     const voters = votersAmong(
       staying.map(({ id, since }) => ({ id, since, up: this.#host.isUp(id), lost: lost.has(id) })),
       present,
+      map.replicas,
+      map.zoneOf,
     );
     const learners = members
       .filter(
@@ -192,6 +194,7 @@ export class MapKeeper {
       nodes.map(({ id }) => id),
       copies,
       nodes.filter(({ id }) => !this.#host.isUp(id)).map(({ id }) => id),
+      map.zoneOf,
     );
     let moving = placements.filter(({ settled }) => !settled).length;
     const moves: Move[] = [];

@@ -3,12 +3,15 @@
  * nodes with convex costs, solved by successive shortest paths. Each path is found by Dijkstra's algorithm with potentials (Ahuja, Magnanti and Orlin, Network
  * Flows, 9.7 and 14.4).
  */
+import type { ZoneLimit } from './zone-limit.js';
 
 /** A node that a shard may be given. */
 export interface Option {
   readonly node: string;
   /** Finite; may be negative. */
   readonly cost: number;
+  /** The failure domain of the node. Only used if the shard has a `ZoneLimit`. */
+  readonly domain?: string;
 }
 
 /** The cost of one more shard on a node that has `load` of them. It must not fall as the load rises. Infinity: the node takes no more. */
@@ -20,6 +23,8 @@ interface Seat {
   readonly cost: number;
   /** All options of the same shard. */
   readonly shard: readonly Seat[];
+  readonly domain: string;
+  readonly limit: ZoneLimit | undefined;
   taken: boolean;
 }
 
@@ -42,17 +47,25 @@ interface NodeSeats {
 /**
  * Gives each shard `copies` different nodes out of its options, so that the sum of all costs is the least. Costs have to be integers whose sums are exact.
  * Throws when there is no such choice.
+ *
+ * `limits`: by shard. A limit amounts to a layer of capacities between the shard and its nodes, so the problem remains
+ * a flow. The layer is not built: it only decides which steps exist.
  */
-export function assign(shards: readonly (readonly Option[])[], copies: number, burden: Burden): string[][] {
+export function assign(
+  shards: readonly (readonly Option[])[],
+  copies: number,
+  burden: Burden,
+  limits: readonly ZoneLimit[] = [],
+): string[][] {
   const places = new Map<string, NodeSeats>();
   const table: Seat[][] = [];
-  for (const options of shards) {
+  for (const [i, options] of shards.entries()) {
     const shard: Seat[] = [];
     table.push(shard);
-    for (const { node, cost } of options) {
+    for (const { node, cost, domain = '' } of options) {
       const place = places.get(node) ?? makePlace(node);
       places.set(node, place);
-      const seat = { place, cost, shard, taken: false };
+      const seat = { place, cost, shard, domain, limit: limits[i], taken: false };
       shard.push(seat);
       place.seats.push(seat);
     }
@@ -73,7 +86,8 @@ function addCopy(shard: readonly Seat[], places: readonly NodeSeats[], burden: B
     place.distance = Number.POSITIVE_INFINITY;
     place.settled = false;
   }
-  for (const seat of shard) if (!seat.taken) step(seat, undefined, seat.cost);
+  const fits = roomIn(shard);
+  for (const seat of shard) if (!seat.taken && fits(seat)) step(seat, undefined, seat.cost);
 
   // A way that ends at this node, or at one that is further ahead, costs at least `ahead(next) + rest`.
   const rest = Math.min(...places.map(({ potential, load }) => potential + burden(load)));
@@ -98,8 +112,27 @@ function addCopy(shard: readonly Seat[], places: readonly NodeSeats[], burden: B
 /** Looks for other nodes that the shard of a seat could take instead, to make room there. */
 function moveOn(give: Seat): void {
   const left = give.place.distance - give.cost;
+  const fits = roomIn(give.shard, give);
   for (const take of give.shard)
-    if (!take.taken && left + take.cost < take.place.distance) step(take, give, left + take.cost);
+    if (!take.taken && left + take.cost < take.place.distance && fits(take)) step(take, give, left + take.cost);
+}
+
+const ALWAYS = () => true;
+
+/** Returns whether the shard's zone limit allows one more seat, after the shard has given up `give`. */
+function roomIn(shard: readonly Seat[], give?: Seat): (take: Seat) => boolean {
+  const limit = shard[0]?.limit;
+  if (limit === undefined) return ALWAYS;
+  const counts = new Map<string, number>();
+  let full = 0;
+  for (const seat of shard) {
+    if (!seat.taken || seat === give) continue;
+    const count = (counts.get(seat.domain) ?? 0) + 1;
+    counts.set(seat.domain, count);
+    if (count === limit.most) full++;
+  }
+  const most = full < limit.fullest ? limit.most : limit.most - 1;
+  return ({ domain }) => (counts.get(domain) ?? 0) < most;
 }
 
 function step(take: Seat, give: Seat | undefined, distance: number): void {

@@ -3,9 +3,11 @@
  * load; the plan has the least total cost. Between equal plans, the ring decides. Whoever carries out a part of the plan and then plans anew gets the same
  * plan: that part has saved as much as it cost, and there is always exactly one best plan.
  */
+import { domainOf, NO_ZONES, type ZoneOf } from '../../protocol/replication.js';
 import { groupOfShard } from '../../protocol/shards.js';
 import { assign, type Option } from './assignment.js';
 import { makeRing, nodesBehind, positionOf, type Ring } from './ring.js';
+import { hasZoneChoice, type ZoneLimit, zoneLimitOf } from './zone-limit.js';
 
 /** Where a shard is. */
 export interface Placement {
@@ -26,32 +28,54 @@ const UNIT = 2 ** 38;
 const MOVE = 3 * UNIT;
 /** An additional cost for a new replica on a node that is down: greater than that of any way around it. */
 const WAIT = 512 * UNIT;
+/** With zones, the additional cost of a shard beyond LOAD_MAX. It is finite because a small zone must take more. */
+const OVERLOAD = 64 * UNIT;
 
 /**
  * The plan for the shards 0, 1, ..., which are now as in `present`. Each gets `copies` replicas, at least 1, or as many as there are `nodes`. `nodes` are the 1
  * to 64 members that are there or expected back, in any order. Members that are `down` keep what they have, and get a new replica only when there are too few
- * others, because its shard would have to wait for them.
+ * others, because its shard would have to wait for them. A shard that has too many replicas gives up those that are down
+ * first, or the remaining ones could lack a majority.
+ *
+ * An even spread over zones takes precedence over an even load.
  */
 export function planPlacements(
   present: readonly Placement[],
   nodes: readonly string[],
   copies: number,
   down: readonly string[] = [],
+  zoneOf: ZoneOf = NO_ZONES,
 ): Placement[] {
   const ring = makeRing(nodes);
   const options = present.map((_, shard) => optionsOf(ring, groupOfShard(shard)));
   const holders = present.map((placement) => placement.replicas);
-  const waits = (node: string, shard: number) => down.includes(node) && !holders[shard]?.includes(node);
-  const choices = options.map((all, shard) =>
-    all.map(({ node, cost }) => ({ node, cost: waits(node, shard) ? cost + WAIT : cost })),
-  );
+  const count = Math.min(copies, ring.nodes.length);
+  const isZoned = hasZoneChoice(ring.nodes, zoneOf);
+  const choices = options.map((all, shard) => {
+    const held = holders[shard]?.filter((node) => ring.nodes.includes(node)) ?? [];
+    const waits = (node: string) => down.includes(node) && (held.length > count || !held.includes(node));
+    // The zone limit must not force a replica onto a node that is down.
+    const ready = all.filter(({ node }) => !waits(node));
+    return (isZoned && ready.length >= count ? ready : all).map(({ node, cost }) => ({
+      node,
+      cost: waits(node) ? cost + WAIT : cost,
+      domain: domainOf(node, zoneOf),
+    }));
+  });
+  const limitOf = (choice: readonly Option[]) =>
+    zoneLimitOf(
+      choice.map(({ node }) => node),
+      zoneOf,
+      count,
+    );
   // The nodes that are up need room for all new replicas.
   const takers = ring.nodes.filter((node) => !down.includes(node)).length;
-  const replicas = spread(takers, choices, Math.min(copies, ring.nodes.length), holders);
-  // There always is a choice of leaders: since no node has too many replicas, any set of shards is on enough nodes (Hall's theorem).
+  const overload = isZoned ? OVERLOAD : Number.POSITIVE_INFINITY;
+  const replicas = spread({ takers, overload }, choices, count, holders, isZoned ? choices.map(limitOf) : []);
+  // Without zones there always is a choice of leaders: since no node has too many replicas, any set of shards is on enough nodes (Hall's theorem).
   const candidates = options.map((all, shard) => all.filter(({ node }) => replicas[shard]?.includes(node)));
   const leaders = spread(
-    takers,
+    { takers, overload },
     candidates,
     1,
     present.map(({ leader }) => [leader]),
@@ -69,19 +93,20 @@ function optionsOf(ring: Ring, group: string): Option[] {
 
 /**
  * Gives every shard `copies` of its options. The load is evened out as far as that is worth moving shards away from their `holders`. `takers`: number of nodes
- * that share the load.
+ * that share the load. `overload`: the additional cost of a shard beyond LOAD_MAX.
  */
 function spread(
-  takers: number,
+  { takers, overload }: { readonly takers: number; readonly overload: number },
   shards: readonly (readonly Option[])[],
   copies: number,
   holders: readonly (readonly (string | null)[])[],
+  limits: readonly ZoneLimit[] = [],
 ): string[][] {
   const load_max = Math.ceil((LOAD_MAX * copies * shards.length) / takers);
   const costs = shards.map((options, shard) =>
-    options.map(({ node, cost }) => ({ node, cost: holders[shard]?.includes(node) ? cost : cost + MOVE })),
+    options.map((option) => (holders[shard]?.includes(option.node) ? option : { ...option, cost: option.cost + MOVE })),
   );
-  return assign(costs, copies, (load) => (load < load_max ? burden(load) : Number.POSITIVE_INFINITY));
+  return assign(costs, copies, (load) => burden(load) + (load < load_max ? 0 : overload), limits);
 }
 
 /**

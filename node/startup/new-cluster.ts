@@ -75,6 +75,8 @@ export function changesFor(cluster: NewCluster, index: number): (key: Buffer, va
       changed: index,
     })),
     'cluster.members': () => null,
+    // Each node of the new cluster reports its own zone. The replication factor is in the facts, and stays.
+    'cluster.zones': () => null,
     'cluster.shards': changed(stringKey, PLACEMENT_ROW, ({ group, epoch }) => {
       return { group, replicas: [node], leader: '', epoch: epoch + 1, settled: true };
     }),

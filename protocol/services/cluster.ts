@@ -2,10 +2,11 @@
  * The map of the cluster: who its members are, and where its shards shall live. Who votes in a group stands in the configuration of that group, which
  * follows the map (node/README.md).
  */
-import { clamped } from '../bounds.js';
+import { clamped, ranged } from '../bounds.js';
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
+import { REPLICAS_MAX, ZONE_LENGTH_MAX } from '../replication.js';
 import { OPERATE, READ_ALL } from '../rights.js';
 import { command, read } from './service.js';
 
@@ -82,6 +83,24 @@ export const CLUSTER = {
       result: tuple(MEMBER_ROWS, named('more', flag)),
       meaning: '`[id after which to begin, most]` -> `[rows of member.list, whether more members follow]`.',
       text: () => 'member.page',
+    }),
+    'member.zone': command(170, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(id, named('zone', text(ZONE_LENGTH_MAX))),
+      result: named('changed', flag),
+      meaning:
+        '`[id, zone]` -> whether the zone of the member has changed; `""` is no zone. A node sends it whenever the map differs from its `zone` setting. UNKNOWN_NODE if the node is not a member.',
+      text: ([of, zone]) => (zone === '' ? `${of} has no zone` : `${of} is in zone ${zone}`),
+    }),
+    'shard.replicas': command(171, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(ranged('replicas', u32, 1, REPLICAS_MAX)),
+      result: named('previous', u32),
+      meaning:
+        '`[replicas]` -> the previous replication factor. Sets the replication factor. The shards then move in the background, each to that many members or to all members if there are fewer: see `shard.map`.',
+      text: ([replicas]) => `replicas ${replicas}`,
     }),
     'shard.map': read(67, {
       since: 1,

@@ -2,9 +2,10 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { commandEntry, dateEntry, foundEntry } from '../../node/services/entry.js';
-import { enough, FILE_LIMITS } from '../../node/services/files/files.js';
+import { FILE_LIMITS } from '../../node/services/files/files.js';
 import { coordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
+import { fileMajority } from '../../protocol/replication.js';
 import { FILES } from '../../protocol/services/files.js';
 import { openEntry } from './entries.js';
 import { FileGroup, hashOfText } from './file-words.js';
@@ -143,7 +144,7 @@ describe('names of files', () => {
     // Who leaves does not count: its copy goes with it.
     c.map.leave('n1');
     expect(c.put('x', 'one', { on: ['n1', 'n2'] })).to.equal('RESTAGE');
-    expect([1, 2, 3, 4, 5].map(enough)).to.deep.equal([1, 2, 2, 3, 3]);
+    expect([1, 2, 3, 4, 5].map(fileMajority)).to.deep.equal([1, 2, 2, 3, 3]);
   });
 
   it('tell who has the bytes: as of the put, and from then on as the nodes say', () => {

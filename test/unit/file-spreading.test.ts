@@ -6,7 +6,12 @@ import { Spreading } from '../../node/files/spreading.js';
 
 describe('spreading of chunks', () => {
   it('is left to other nodes, or for later, by one that has just been started and knows no members', () => {
-    const host = { self: 'n1', members: () => [], time: () => 0 };
+    const host = {
+      self: 'n1',
+      members: () => [],
+      quorumOf: () => ({ nodes: 0, zones: 1, isMetBy: () => true }),
+      time: () => 0,
+    };
     const nobody = {} as never;
     const told: (string | undefined)[] = [];
     new Spreading(host, nobody, nobody, nobody, nobody).write('a', Buffer.alloc(1), (error) => told.push(error?.code));

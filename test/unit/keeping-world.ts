@@ -21,4 +21,5 @@ export const PEERS: Omit<Peers, 'self' | 'sessions' | 'up' | 'send'> = {
   heard: () => 0,
   understands: () => true,
   suffice: () => true,
+  zoneOf: () => '',
 };

@@ -5,10 +5,26 @@
 import { encode } from '../../../protocol/codec.js';
 import { list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import {
+  REPLICAS_DEFAULT,
+  REPLICAS_MAX,
+  ZONE,
+  ZONE_LENGTH_MAX,
+  ZONE_RULE,
+  type ZoneOf,
+} from '../../../protocol/replication.js';
 import { CLUSTER } from '../../../protocol/services/cluster.js';
 import type { Housekeeping } from '../entry.js';
 import { stringKey } from '../keys.js';
-import { type Handlers, type Holdings, type Position, refusal, result, type Service } from '../machine.js';
+import {
+  type Handlers,
+  type Holdings,
+  type Outcome,
+  type Position,
+  refusal,
+  result,
+  type Service,
+} from '../machine.js';
 import { allOrTooBig, pageOf } from '../paging.js';
 import type { RowForm } from '../stored-table.js';
 import type { Table } from '../table.js';
@@ -16,13 +32,13 @@ import type { Tables } from '../tables.js';
 import { type Member, type MemberLimits, Members } from './members.js';
 import { type Placement, Placements } from './placements.js';
 
-/** What was fixed when the cluster was founded. */
+/** The settings of the cluster as a whole. */
 export interface ClusterFacts {
   /** The name of the cluster, with a part that distinguishes it from others of that name. */
   readonly cluster: string;
   /** Number of shards. It never changes. */
   readonly shards: number;
-  /** Wanted replicas of each shard, if there are as many members. */
+  /** The replication factor: replicas of each shard, if there are as many members. `shard.replicas` changes it. */
   readonly copies: number;
   /** Ids of the first members: the configuration with which the log of every group begins. */
   readonly firstMembers: readonly string[];
@@ -38,6 +54,12 @@ export const FACTS_ROW: RowForm<unknown, ClusterFacts> = {
     return { cluster, shards, copies, firstMembers, changed };
   },
 };
+const ZONE_NAME = text(ZONE_LENGTH_MAX);
+const ZONE_ROW: RowForm<string, string> = {
+  since: 5,
+  pack: (zone) => zone,
+  unpack: (packed) => ZONE_NAME.check(packed),
+};
 /** The key of the only row of the table. */
 const ONLY = 'cluster';
 
@@ -47,6 +69,8 @@ export class ClusterMap implements Service<typeof CLUSTER> {
   private readonly rows: Table<string, ClusterFacts>;
   private readonly membership: Members;
   private readonly shards: Placements;
+  /** The zone of each member that has one. */
+  readonly #zones: Table<string, string>;
   readonly handlers: Handlers<typeof CLUSTER> = {
     'member.join': (argument, _command, { index }) => {
       if (this.facts === undefined) return refusal('NOT_FOUNDED');
@@ -61,14 +85,15 @@ export class ClusterMap implements Service<typeof CLUSTER> {
       const { rows, hasMore } = pageOf(members.map(listed), most);
       return result(encode([rows, hasMore]));
     },
+    'member.zone': ([id, zone], _command, { index }) => this.#setZone(id, zone, index),
+    'shard.replicas': ([replicas], _command, { index }) => this.#setReplicas(replicas, index),
     'shard.map': () => result(encode([...this.placements()].map(mapped))),
   };
 
   constructor(tables: Tables, limits?: MemberLimits) {
-    const changed = (index: number): void => {
-      if (this.facts !== undefined) this.rows.put(ONLY, { ...this.facts, changed: index });
-    };
+    const changed = (index: number): void => this.#markChanged(index);
     this.rows = tables.open('cluster', stringKey, FACTS_ROW);
+    this.#zones = tables.open('cluster.zones', stringKey, ZONE_ROW);
     this.membership = new Members(tables, changed, limits);
     this.shards = new Placements(tables, changed);
   }
@@ -89,6 +114,13 @@ export class ClusterMap implements Service<typeof CLUSTER> {
   get changed(): number {
     return this.facts?.changed ?? 0;
   }
+
+  /** The replication factor. */
+  get replicas(): number {
+    return this.facts?.copies ?? REPLICAS_DEFAULT;
+  }
+
+  readonly zoneOf: ZoneOf = (id) => this.#zones.get(id) ?? '';
 
   /** The present members by id, including those that are leaving. */
   members(): IterableIterator<Member> {
@@ -134,7 +166,7 @@ export class ClusterMap implements Service<typeof CLUSTER> {
         for (const [group, epoch] of entry.shards) this.shards.settle(group, epoch, index);
         return true;
       case 'gone':
-        for (const [id, since] of entry.members) if (!this.shards.wants(id)) this.membership.remove(id, since, index);
+        for (const [id, since] of entry.members) if (!this.shards.wants(id)) this.#remove(id, since, index);
         return true;
       default:
         return false;
@@ -143,6 +175,35 @@ export class ClusterMap implements Service<typeof CLUSTER> {
 
   holdings(): Holdings {
     return this.membership.holdings();
+  }
+
+  #markChanged(index: number): void {
+    if (this.facts !== undefined) this.rows.put(ONLY, { ...this.facts, changed: index });
+  }
+
+  #remove(id: string, since: number, index: number): void {
+    this.membership.remove(id, since, index);
+    if (this.member(id)?.state === 'removed' && this.zoneOf(id) !== '') this.#zones.delete(id);
+  }
+
+  #setZone(id: string, zone: string, index: number): Outcome {
+    if (zone !== '' && !ZONE.test(zone)) return refusal('INVALID', `a zone must be ${ZONE_RULE}`);
+    if ((this.member(id)?.state ?? 'removed') === 'removed')
+      return refusal('UNKNOWN_NODE', `cannot set the zone of ${id}: it is not a member`, { id });
+    if (zone === this.zoneOf(id)) return result(encode(false));
+    if (zone === '') this.#zones.delete(id);
+    else this.#zones.put(id, zone);
+    this.#markChanged(index);
+    return result(encode(true));
+  }
+
+  #setReplicas(replicas: number, index: number): Outcome {
+    const { facts } = this;
+    if (facts === undefined) return refusal('NOT_FOUNDED');
+    if (replicas < 1 || replicas > REPLICAS_MAX)
+      return refusal('INVALID', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
+    if (replicas !== facts.copies) this.rows.put(ONLY, { ...facts, copies: replicas, changed: index });
+    return result(encode(facts.copies));
   }
 
   private found({ cluster, shards, copies, members }: Housekeeping & { kind: 'found' }, index: number): void {

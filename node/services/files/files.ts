@@ -7,6 +7,7 @@ import { encode } from '../../../protocol/codec.js';
 import { pathProblem } from '../../../protocol/file-path.js';
 import type { RecentFile } from '../../../protocol/node-state.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/operations.js';
+import { fileQuorumOf, isFileQuorum, NO_ZONES, REPLICAS_DEFAULT, type ZoneOf } from '../../../protocol/replication.js';
 import { FILES } from '../../../protocol/services/files.js';
 import type { Member } from '../cluster/members.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../keys.js';
@@ -77,6 +78,20 @@ const BY_DATE = tupleKey('number', 'string').compare;
 /** Called with each version that is forgotten. Its bytes need not be kept any more. */
 export type Forgotten = (version: Version) => void;
 
+/** The part of the cluster map that decides where the copies of a file must be. */
+export interface Replication {
+  readonly replicas: number;
+  readonly zoneOf: ZoneOf;
+}
+
+/** The copies that a file needs before it is committed. */
+export interface CopyQuorum {
+  readonly nodes: number;
+  /** The number of zones that the nodes must span; 1 if zones do not matter. */
+  readonly zones: number;
+  isMetBy(holders: readonly string[]): boolean;
+}
+
 export class Files implements Service<typeof FILES> {
   readonly declaration = FILES;
   private readonly rows: Table<string, FileRow>;
@@ -95,6 +110,7 @@ export class Files implements Service<typeof FILES> {
   private readonly members: () => Iterable<Member>;
   private readonly limits: FileLimits;
   private readonly forgotten: Forgotten;
+  readonly #replication: Replication;
   readonly handlers: Handlers<typeof FILES> = {
     'file.put': (argument, _command, at) => this.put(argument, at, this.descriptionOf(argument[7]?.[1] ?? 0)),
     'file.describe': ([argument, description], _command, at) => this.put(argument, at, description),
@@ -118,7 +134,9 @@ export class Files implements Service<typeof FILES> {
     members: () => Iterable<Member>,
     limits: FileLimits = FILE_LIMITS,
     forgotten: Forgotten = () => {},
+    replication: Replication = { replicas: REPLICAS_DEFAULT, zoneOf: NO_ZONES },
   ) {
+    this.#replication = replication;
     const since = 3;
     this.rows = tables.open('files', stringKey, FILE_ROW);
     this.changes = tables.open('files.changes', stringKey, { ...numberRow, since });
@@ -196,6 +214,14 @@ export class Files implements Service<typeof FILES> {
     return nodes;
   }
 
+  /** Without zones this is a majority of `members`, as in release 0.2.0. Zones exist only after the switch to RULES_V4. */
+  quorumOf(members: readonly string[]): CopyQuorum {
+    const { replicas, zoneOf } = this.#replication;
+    const quorum = fileQuorumOf(members, zoneOf, replicas);
+    const zones = members.some((id) => zoneOf(id) !== '') ? quorum.domains : 1;
+    return { nodes: quorum.nodes, zones, isMetBy: (holders) => isFileQuorum(holders, zoneOf, quorum) };
+  }
+
   /** The files that were changed last, newest first, for people who watch. */
   recent(): RecentFile[] {
     const files: RecentFile[] = [];
@@ -224,7 +250,7 @@ export class Files implements Service<typeof FILES> {
       return refusal('RESTAGE', `the bytes of ${path} were sent too long ago`);
     const present = [...this.members()].filter(({ state }) => state === 'member').map(({ id }) => id);
     const staged = present.filter((id) => nodes.includes(id));
-    if (staged.length < enough(present.length))
+    if (!this.quorumOf(present).isMetBy(staged))
       return refusal('RESTAGE', `the bytes of ${path} are on ${staged.length} of ${present.length} members`);
     const { described_max } = this.limits;
     if (isSaid(description) && this.descriptions.size >= described_max)
@@ -418,11 +444,6 @@ export class Files implements Service<typeof FILES> {
   holdings(): Holdings {
     return { files: { held: this.rows.size, limit: this.limits.files_max } };
   }
-}
-
-/** How many members need the bytes of a file before it can be put: a majority, and at least two if there are two. */
-export function enough(members: number): number {
-  return Math.min(members, Math.max(2, Math.floor(members / 2) + 1));
 }
 
 /** Number of chunks of a file, its index among them. */

@@ -124,8 +124,12 @@ export const FILE_MISTAKES: readonly Mutation[] = [
     source: 'our own checklist: any one node may be lost',
     edits: [
       { file: SPREADING, before: 'const needed = Math.min(2, members.length);', after: 'const needed = 1;' },
-      { file: SPREADING, before: ': enough(members.length);', after: ': Math.min(1, enough(members.length));' },
-      { file: NAMES, before: 'staged.length < enough(present.length)', after: 'staged.length < 1' },
+      {
+        file: SPREADING,
+        before: 'times.size >= needed && quorum.isMetBy([...times.keys()])',
+        after: "times.size >= (wanted === 'all' ? needed : 1)",
+      },
+      { file: NAMES, before: '!this.quorumOf(present).isMetBy(staged)', after: 'staged.length < 1' },
     ],
   },
 ];
