@@ -56,6 +56,16 @@ export const CLUSTER = {
         '`[id, address, incarnation]` -> what a node has to know to take part: the full name of the cluster, how many shards there are, the ids of the first members, with which the log of every group begins, all members, and as of which entry that is so. Makes a node a member. Said again, it changes nothing; with another address, the member has moved there; one that was told to leave stays. A name belongs to one incarnation for ever: another one is refused with NAME_TAKEN.',
       text: ([of, at]) => `join ${of} at ${at}`,
     }),
+    'member.move': command(176, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(id, address, incarnation),
+      takes: 'move takes the id, address and incarnation of a member',
+      result: flag,
+      meaning:
+        '`[id, address, incarnation]` -> whether the node is a member. Records the new address of a member. Unlike `member.join`, it never admits a node and never cancels a removal. Nodes send it when their address has changed.',
+      text: ([of, at]) => `move ${of} to ${at}`,
+    }),
     'member.leave': command(65, {
       since: 1,
       needs: OPERATE,

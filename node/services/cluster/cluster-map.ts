@@ -76,6 +76,7 @@ export class ClusterMap implements Service<typeof CLUSTER> {
       if (this.facts === undefined) return refusal('NOT_FOUNDED');
       return this.membership.join(argument, index) ?? result(encode(this.welcome(this.facts, index)));
     },
+    'member.move': (argument, _command, { index }) => this.membership.move(argument, index),
     'member.leave': ([id], _command, { index }) =>
       this.membership.leave(id, index) ?? result(encode(this.member(id)?.state)),
     'member.list': () =>

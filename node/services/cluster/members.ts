@@ -3,13 +3,14 @@
  * name, without knowing how it has voted, the cluster could split.
  */
 import { isAddress } from '../../../protocol/address.js';
+import { encode } from '../../../protocol/codec.js';
 import { oneOf, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isPlain, isPrintable } from '../../../protocol/printable.js';
 import { MEMBER_STATES, type MemberState, NODE_ID, NODE_ID_RULE } from '../../../protocol/services/cluster.js';
 import type { Newcomer } from '../entry.js';
 import { compareStrings, stringKey } from '../keys.js';
-import { type Holdings, type Outcome, refusal } from '../machine.js';
+import { type Holdings, type Outcome, refusal, result } from '../machine.js';
 import type { RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -98,6 +99,17 @@ export class Members {
     if (known?.state !== 'member') this.admit(newcomer, index);
     else if (known.address !== address) this.put({ ...known, address }, index);
     return undefined;
+  }
+
+  /** Records the new address of a member, even of a leaving one. The result is false for any other node. */
+  move(newcomer: Newcomer, index: number): Outcome {
+    const [id, address] = newcomer;
+    const known = this.rows.get(id);
+    if (known === undefined || known.state === 'removed') return result(encode(false));
+    const refused = this.whyNot(newcomer, known);
+    if (refused !== undefined) return refused;
+    if (known.address !== address) this.put({ ...known, address }, index);
+    return result(encode(true));
   }
 
   /**
