@@ -5,7 +5,7 @@
 import { LIMITS } from './limits.js';
 import { SHARDS_DEFAULT } from './shards.js';
 
-/** What kinds of settings hold: a path counts from where the node is started. */
+/** What kinds of settings hold: a relative path counts from the file that contains it, else from the working directory. */
 interface Kinds {
   readonly text: string;
   readonly path: string;
@@ -27,6 +27,8 @@ export interface Setting<K extends keyof Kinds = keyof Kinds> {
   /** Of numbers. */
   readonly min?: number;
   readonly max?: number;
+  /** The only values that a text setting accepts. */
+  readonly choices?: readonly string[];
   /** For the help, in a few words. */
   readonly meaning: string;
   /** Where it belongs on a page. */
@@ -37,6 +39,7 @@ export interface Setting<K extends keyof Kinds = keyof Kinds> {
     | 'a new cluster'
     | 'time'
     | 'memory and disk'
+    | 'monitoring'
     | 'tests';
 }
 
@@ -212,6 +215,41 @@ export const SETTINGS = {
     part: 'memory and disk',
     meaning: 'bytes of these keys and their values',
   },
+  log_level: {
+    kind: 'text',
+    default: 'info',
+    choices: ['info', 'warn', 'error'],
+    part: 'monitoring',
+    meaning: 'lowest level that is logged: info, warn or error; audit records are logged at every level',
+  },
+  log_file: {
+    kind: 'path',
+    default: '',
+    part: 'monitoring',
+    meaning: 'log file, or stdout; by default stdout under systemd and in a container, else node.log in data',
+  },
+  log_file_bytes: {
+    kind: 'number',
+    default: 64 * MIB,
+    min: MIB / 16,
+    max: 2 ** 40,
+    part: 'monitoring',
+    meaning: 'size at which the log file is renamed to NAME.old, which replaces the previous one',
+  },
+  queue_metrics: {
+    kind: 'number',
+    default: 100,
+    min: 0,
+    max: 500,
+    part: 'monitoring',
+    meaning: 'maximum number of queues for which this node reports metrics by name',
+  },
+  public_queue_metrics: {
+    kind: 'yes',
+    default: false,
+    part: 'monitoring',
+    meaning: 'show queue names on /metrics, which has no authentication, even if clients must authenticate',
+  },
   faults: {
     kind: 'yes',
     default: false,
@@ -233,6 +271,9 @@ export type SettingValues = { readonly [N in SettingName]: Kinds[(typeof SETTING
 
 /** The settings with their declarations, for whoever goes through all of them. */
 export const ALL_SETTINGS = Object.entries(SETTINGS) as readonly (readonly [SettingName, Setting])[];
+
+/** The value of `log_file` that selects standard output. */
+export const STANDARD_OUTPUT = 'stdout';
 
 /** `--election-ms` of `election_ms`. */
 export function flagOf(name: string): string {

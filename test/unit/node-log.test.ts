@@ -1,0 +1,92 @@
+/** A node's log: levels, destinations, rotation, and a standard output that accepts nothing. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { expect } from 'chai';
+import { openNodeLog } from '../../node/observe/log.js';
+import { until } from '../integration/until.js';
+
+describe("a node's log", () => {
+  let folder: string;
+  const read = (name: string) => (fs.existsSync(join(folder, name)) ? fs.readFileSync(join(folder, name), 'utf8') : '');
+  const events = (name: string) => [...read(name).matchAll(/"msg":"(.*?)"/g)].map(([, event]) => event);
+
+  beforeEach(() => {
+    folder = fs.mkdtempSync(join(tmpdir(), 'node-log-'));
+  });
+  afterEach(() => fs.rmSync(folder, { recursive: true }));
+
+  for (const [log_level, expected] of [
+    ['info', ['role', 'peer down', 'internal error', 'audit']],
+    ['warn', ['peer down', 'internal error', 'audit']],
+    ['error', ['internal error', 'audit']],
+  ] as const)
+    it(`keeps audit records and events from the level ${log_level} up`, () => {
+      const log = openNodeLog(folder, 'n1', { log_level });
+      for (const event of ['role', 'peer down', 'internal error', 'audit']) log.event(event, {});
+      log.flush();
+      expect(events('node.log')).to.deep.equal(expected);
+    });
+
+  it('names the setting if the file cannot be opened', () => {
+    expect(() => openNodeLog(folder, 'n1', { log_file: join(folder, 'no/such.log') })).to.throw(/such.log.*log_file/);
+  });
+
+  it('writes to a new file after the old one was moved and the log reopened', async () => {
+    const log = openNodeLog(folder, 'n1');
+    log.event('before', {});
+    log.flush();
+    fs.renameSync(join(folder, 'node.log'), join(folder, 'node.log.1'));
+    log.reopen();
+    log.event('after', {});
+    await until('the new file has the line', () => events('node.log').length === 1);
+    expect(events('node.log.1')).to.deep.equal(['before']);
+  });
+
+  it('replaces the .old file when the file reaches its maximum size', async () => {
+    fs.writeFileSync(join(folder, 'node.log.old'), 'oldest\n');
+    fs.writeFileSync(join(folder, 'node.log'), 'older\n'.repeat(30));
+    openNodeLog(folder, 'n1', { log_file_bytes: 200 }).event('new', {});
+    await until('the line is written', () => events('node.log').length === 1);
+    expect(read('node.log')).not.to.contain('older');
+    expect(read('node.log.old')).to.equal('older\n'.repeat(30));
+  });
+
+  describe('in a process of its own @long', () => {
+    /** `then` runs with the open log. */
+    function start(then: string, before = '', settings = {}) {
+      const program = `
+        const { openNodeLog } = await import(${JSON.stringify(import.meta.resolve('../../node/observe/log.js'))});
+        ${before};
+        const log = openNodeLog(${JSON.stringify(folder)}, 'n1', ${JSON.stringify(settings)});
+        ${then}`;
+      return spawn(process.execPath, ['--input-type=module', '-e', program], { stdio: ['ignore', 'pipe', 'inherit'] });
+    }
+    const ONE_LINE = "log.event('starting', {}); log.flush()";
+
+    it('goes to standard output if that is the journal of systemd', async () => {
+      const journal = `const { dev, ino } = (await import('node:fs')).fstatSync(1, { bigint: true });
+        process.env.JOURNAL_STREAM = dev + ':' + ino`;
+      expect(await text(start(ONE_LINE, journal).stdout)).to.contain('"msg":"starting"');
+      expect(fs.readdirSync(folder)).to.deep.equal([]);
+    });
+
+    it("stays in node.log if systemd's variables are only inherited", async () => {
+      const inherited = "Object.assign(process.env, { JOURNAL_STREAM: '8:1', SYSTEMD_EXEC_PID: process.ppid })";
+      expect(await text(start(ONE_LINE, inherited).stdout)).to.equal('');
+      expect(events('node.log')).to.deep.equal(['starting']);
+    });
+
+    for (const state of ['blocked', 'closed'])
+      it(`lets the process run and exit if standard output is ${state}`, async () => {
+        const flood = `setInterval(() => { for (let i = 0; i < 100; i++) log.event('x'.repeat(1000), {}); }, 10);
+          setTimeout(() => { log.flush(); process.exit(0); }, 900)`;
+        const child = start(flood, '', { log_file: 'stdout' });
+        if (state === 'closed') child.stdout.destroy();
+        expect(await once(child, 'exit')).to.deep.equal([0, null]);
+      });
+  });
+});
