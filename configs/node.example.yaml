@@ -47,28 +47,40 @@ ca: /etc/concord/ca.pem
 #from:
 
 # --- time ---
-# silence after which the others take over the part of a node: longer than a restart, 1000 to 86400000
-#replace_ms: 300000
-# silence after which a new leader is elected: longer than any pause of a busy machine, 50 to 60000
-#election_ms: 1000
-# interval of heartbeats, a third of election_ms at most, 5 to 10000
-#heartbeat_ms: 100
-# interval at which the replicas of each Raft group compare their state; 0: only on demand, 0 to 604800000
-#compare_ms: 900000
+# silence after which the others take over the part of a node: longer than a restart, 1s to 1d
+#replace_ms: 5m
+# silence after which a new leader is elected: longer than any pause of a busy machine, 50ms to 1m
+#election_ms: 1s
+# interval of heartbeats, a third of election_ms at most, 5ms to 10s
+#heartbeat_ms: 100ms
+# interval at which the replicas of each Raft group compare their state; 0: only on demand, 0 to 7d
+#compare_ms: 15m
 
 # --- memory and disk ---
-# length of a log segment: small ones are given back sooner, large ones cost less, 65536 to 1073741824
-#segment_bytes: 16777216
-# bytes of messages and of unwritten state in memory; a node takes some 100 MB beside it, 1048576 to 68719476736
-#memory_budget: 268435456
-# bytes of log on disk, four segments at least; half is kept for members that were away for a short while, 1048576 to 1099511627776
-#log_budget: 536870912
-# how long the log may be behind what two caches have in memory, 10 to 60000
-#cache_flush_ms: 1000
+# length of a log segment: small ones are given back sooner, large ones cost less, 64KiB to 1GiB
+#segment_bytes: 16MiB
+# bytes of messages and of unwritten state in memory; a node takes some 100 MB beside it, 1MiB to 64GiB
+#memory_budget: 256MiB
+# bytes of log on disk, four segments at least; half is kept for members that were away for a short while, 1MiB to 1TiB
+#log_budget: 512MiB
+# how long the log may be behind what two caches have in memory, 10ms to 1m
+#cache_flush_ms: 1s
 # keys that its cache holds, 1 to 10000000
 #cache_lines: 50000
-# bytes of these keys and their values, 1048576 to 68719476736
-#cache_bytes: 67108864
+# bytes of these keys and their values, 1MiB to 64GiB
+#cache_bytes: 64MiB
+
+# --- monitoring ---
+# lowest level that is logged: info, warn or error; audit records are logged at every level
+#log_level: info
+# log file, or stdout; by default stdout under systemd and in a container, else node.log in data
+#log_file:
+# size at which the log file is renamed to NAME.old, which replaces the previous one, 64KiB to 1TiB
+#log_file_bytes: 64MiB
+# maximum number of queues for which this node reports metrics by name, 0 to 500
+#queue_metrics: 100
+# show queue names on /metrics, which has no authentication, even if clients must authenticate
+#public_queue_metrics: false
 
 # --- tests ---
 # take faults on order: whoever may operate it may break this node

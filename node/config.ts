@@ -1,13 +1,20 @@
 /** Reads a node's configuration: flags count before variables, these before the YAML file, and that before defaults. Remembers where each value comes from. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { isIPv4, isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { resolve } from 'node:path';
 import { Command } from 'commander';
 import { parse } from 'yaml';
 import { formatAddress, isAddress, parseAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
 import { LIMITS } from '../protocol/limits.js';
+import { formatQuantity, unitOf } from '../protocol/quantity.js';
+import {
+  findStrayPathText,
+  findStrayText,
+  hintAtUnquotedAddress,
+  quoteForPasting,
+  unquote,
+} from '../protocol/setting-text.js';
 import {
   ALL_SETTINGS,
   flagOf,
@@ -19,6 +26,7 @@ import {
   variableOf,
 } from '../protocol/settings.js';
 import { textOf } from '../protocol/text.js';
+import { resolvePath } from './setting-paths.js';
 import { checkSetting, type Given, settingOf } from './setting-values.js';
 
 /** Fewest segments in the budget of the log: its room is freed segment by segment. */
@@ -42,6 +50,8 @@ export interface Told {
   readonly origins: Readonly<Record<SettingName, string>>;
   /** Environment variables that look like settings but are not, perhaps misspelt. They have no effect. */
   readonly strange: readonly string[];
+  /** Settings that work, but that the operator should change. */
+  readonly warnings: readonly string[];
   /** Only print the configuration, do not start the node. */
   readonly check: boolean;
 }
@@ -72,6 +82,8 @@ export function readConfig(argv: readonly string[], version: string, around = NO
 export function readTold(argv: readonly string[], version: string, { variables, addresses }: Surroundings): Told {
   const flags = readFlags(argv, version);
   const file = flags.get('config') ?? (variables[variableOf('config')] || undefined);
+  const strayInFile = file === undefined || existsSync(file) ? null : findStrayPathText(file);
+  if (strayInFile !== null) throw badConfig(flags.has('config') ? '--config' : variableOf('config'), strayInFile);
   const stored = fileOf(file);
   const mistakes = Object.keys(stored)
     .filter((name) => name !== 'version' && !Object.hasOwn(SETTINGS, name))
@@ -81,20 +93,33 @@ export function readTold(argv: readonly string[], version: string, { variables, 
 
   const values: Partial<Record<SettingName, unknown>> = {};
   const origins: Partial<Record<SettingName, string>> = {};
+  const warnings: string[] = [];
   for (const [name, setting] of ALL_SETTINGS) {
-    const { value, origin } = found(name, setting, { flags, variables, stored, file });
+    const { value: given, origin } = found(name, setting, { flags, variables, stored, file });
+    let value = given;
+    if (setting.kind === 'path' && typeof given === 'string' && given !== '') {
+      const resolved = resolvePath(name, given, origin === file ? file : undefined);
+      if ('mistake' in resolved)
+        value = new Error(origin === file ? resolved.mistake : `${origin}: ${resolved.mistake}`);
+      else {
+        value = resolved.path;
+        if (resolved.warning !== undefined) warnings.push(resolved.warning);
+      }
+    }
     const wrong = value instanceof Error ? value.message : checkSetting(setting, value);
     if (wrong !== null) mistakes.push(`${name}${wrong.startsWith('.') ? '' : ': '}${wrong}`);
-    values[name] = setting.kind === 'path' && value && typeof value === 'string' ? resolve(value) : value;
+    values[name] = value;
     origins[name] = origin;
   }
   const config = { ...values, keeper_fd: numberIn(flags.get('keeper-fd')) } as NodeConfig;
-  if (isAddress(config.listen)) mistakes.push(...openTo(config));
+  if (typeof config.listen === 'string' && isAddress(config.listen)) mistakes.push(...openTo(config));
   // These rules need valid settings.
   if (mistakes.length === 0) mistakes.push(...contradictions(config));
   const advertise = mistakes.length > 0 ? '' : advertised(config, addresses);
-  if (advertise === null)
-    mistakes.push(`advertise: say which address others reach: ${addresses.join(', ') || 'there is none'}`);
+  if (advertise === null) {
+    const choices = advertiseChoices(config.listen, addresses).join(', ');
+    mistakes.push(`advertise: say which address others reach: ${choices || 'there is none'}`);
+  }
   if (mistakes.length > 0) throw badConfig(file, mistakes.join('; '));
   const known = new Set([...ALL_SETTINGS.map(([name]) => variableOf(name)), variableOf('config')]);
   return {
@@ -106,6 +131,7 @@ export function readTold(argv: readonly string[], version: string, { variables, 
     },
     origins: origins as Record<SettingName, string>,
     strange: Object.keys(variables).filter((name) => name.startsWith(VARIABLE_PREFIX) && !known.has(name)),
+    warnings,
     check: flags.has('check'),
   };
 }
@@ -119,8 +145,9 @@ export function toldText({ config, origins }: Told): string {
 }
 
 function shownValue(value: SettingValues[SettingName]): string {
-  if (value instanceof Map) return [...value].map(([name, address]) => `${name}=${address}`).join(',') || '-';
-  return (Array.isArray(value) ? value.join(',') : String(value)) || '-';
+  if (typeof value === 'number' || typeof value === 'boolean') return String(value);
+  const text = String(value instanceof Map ? [...value].map(([name, address]) => `${name}=${address}`) : value);
+  return text === '' ? '-' : quoteForPasting(text);
 }
 
 /** The values of the flags as typed, by name; '' for flags without a value. */
@@ -132,8 +159,8 @@ function readFlags(argv: readonly string[], version: string): ReadonlyMap<string
     .option('--config <file>', 'YAML file with version: 1 and settings, by their names in --check')
     .option('--check', 'print each setting and where it comes from, and start nothing');
   for (const [name, setting] of ALL_SETTINGS) {
-    const word = setting.kind === 'yes' ? '' : ` <${WORDS[setting.kind]}>`;
-    program.option(`${flagOf(name)}${word}`, meaningOf(setting));
+    const word = setting.kind === 'yes' ? '' : ` <${wordOf(name, setting.kind)}>`;
+    program.option(`${flagOf(name)}${word}`, meaningOf(name, setting));
   }
   program
     .option('--keeper-fd <fd>', 'descriptor of the process that started this node')
@@ -158,12 +185,20 @@ const WORDS = {
   number: 'n',
 } as const;
 
-function meaningOf({ meaning, default: standard }: Setting): string {
-  return standard === undefined || standard === '' || standard === false ? meaning : `${meaning} (default ${standard})`;
+function wordOf(name: SettingName, kind: keyof typeof WORDS): string {
+  const unit = kind === 'number' ? unitOf(name) : null;
+  return unit === null ? WORDS[kind] : { ms: 'duration', bytes: 'size' }[unit];
+}
+
+function meaningOf(name: SettingName, { meaning, default: standard }: Setting): string {
+  if (standard === undefined || standard === '' || standard === false) return meaning;
+  return `${meaning} (default ${typeof standard === 'number' ? formatQuantity(standard, unitOf(name)) : standard})`;
 }
 
 const HELP = `
 Each flag is also a variable, --election-ms for example ${variableOf('election_ms')}, and a setting of the file, election_ms.
+A duration is a number of milliseconds or has a unit: 500ms, 2s, 5m. A size is a number of bytes or has a unit: 512Mi, 1GiB.
+A relative path in the file counts from the file; in a flag or a variable, from the working directory.
 
 Example: three nodes on this machine, each in a terminal of its own
   concord-node --id n1 --listen 127.0.0.1:7101 --data data/n1 --peers n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103
@@ -189,23 +224,44 @@ function found(
 ): { value: Given; origin: string } {
   const flag = flags.get(flagOf(name).slice('--'.length));
   if (flag !== undefined) return { value: settingOf(setting, flag, flagOf(name)), origin: flagOf(name) };
-  const variable = variables[variableOf(name)];
-  if (variable !== undefined && variable !== '')
-    return { value: settingOf(setting, variable, variableOf(name)), origin: variableOf(name) };
-  if (stored[name] === undefined) return { value: settingOf(setting, undefined, ''), origin: 'default' };
+  const variable = variableValue(setting, variables[variableOf(name)] ?? '', variableOf(name));
+  if (variable !== undefined) return { value: variable, origin: variableOf(name) };
   const value = stored[name];
+  // `advertise:` without a value, as in the example file, is null in YAML.
+  if (value === undefined || (value === null && setting.default === ''))
+    return { value: settingOf(setting, undefined, ''), origin: 'default' };
+  const origin = file ?? '';
+  // The file also accepts the form that flags have and `--check` prints.
+  if (typeof value === 'string' && setting.kind !== 'yes') return { value: settingOf(setting, value, ''), origin };
   const isMap = setting.kind === 'peers' && typeof value === 'object' && value !== null && !Array.isArray(value);
-  return { value: isMap ? new Map(Object.entries(value)) : value, origin: file ?? '' };
+  return { value: isMap ? new Map(Object.entries(value)) : value, origin };
+}
+
+/**
+ * Parses a variable; undefined if it is empty. An env file can leave quotes, a CR or a comment in the value. In a name
+ * or a path they are rejected, not removed: release 0.2.0 took them literally, so removing them would select another
+ * cluster or directory.
+ */
+function variableValue(setting: Setting, text: string, variable: string): Given {
+  const bare = unquote(text);
+  if (bare === '') return undefined;
+  if (setting.kind !== 'text' && setting.kind !== 'path') return settingOf(setting, bare, variable);
+  if (setting.kind === 'path' && /\s#/.test(text))
+    return new Error(`${variable}: the comment in ${JSON.stringify(text)} is part of the value; remove it`);
+  const stray = setting.kind === 'text' ? findStrayText(text) : null;
+  return stray === null ? text : new Error(`${variable}: ${stray}`);
 }
 
 function fileOf(path: string | undefined): Record<string, unknown> {
   if (path === undefined) return {};
+  let text = '';
   try {
-    const content: unknown = parse(textOf(readFileSync(path)));
+    text = textOf(readFileSync(path));
+    const content: unknown = parse(text);
     if (typeof content === 'object' && content !== null && !Array.isArray(content))
       return content as Record<string, unknown>;
   } catch (error) {
-    throw badConfig(path, (error as Error).message);
+    throw badConfig(path, (error as Error).message.trimEnd() + hintAtUnquotedAddress(text).replace('; ', '\n'));
   }
   throw badConfig(path, 'has to be a map of settings');
 }
@@ -270,6 +326,13 @@ export function advertised(
   if (!EVERYWHERE.has(host)) return '';
   const [only, ...others] = addresses.filter((address) => host === '::' || isIPv4(address));
   return peers.get(id) ?? (only === undefined || others.length > 0 ? null : formatAddress(only, port));
+}
+
+/** The values of `advertise` that reach a node which listens on all addresses, ready to be pasted. */
+export function advertiseChoices(listen: string, addresses: readonly string[]): string[] {
+  const { host, port } = parseAddress(listen);
+  const reachable = addresses.filter((address) => host === '::' || isIPv4(address));
+  return reachable.map((address) => quoteForPasting(formatAddress(address, port)));
 }
 
 function numberIn(word: string | undefined): number | null {

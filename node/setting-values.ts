@@ -2,9 +2,10 @@
 
 import { isAddress } from '../protocol/address.js';
 import { LIMITS } from '../protocol/limits.js';
+import { type BaseUnit, describeUnits, parseQuantity, unitOf } from '../protocol/quantity.js';
 import { ownValue } from '../protocol/records.js';
 import { NODE_ID, NODE_ID_RULE } from '../protocol/services/cluster.js';
-import { SETTINGS, type Setting } from '../protocol/settings.js';
+import { ALL_SETTINGS, SETTINGS, type Setting } from '../protocol/settings.js';
 
 /** A parsed value that is not checked yet, or an error that says how it must be written. */
 export type Given = unknown;
@@ -24,10 +25,13 @@ const YES: Readonly<Record<string, boolean>> = {
 export function settingOf(setting: Setting, word: string | undefined, source: string): Given {
   const text = word ?? (setting.default === undefined ? undefined : String(setting.default));
   if (text === undefined) return undefined;
-  const wrong = (what: string) => new Error(`${source}: ${what}`);
+  const wrong = (what: string) => new Error(source === '' ? what : `${source}: ${what}`);
   switch (setting.kind) {
-    case 'number':
-      return /^\d+$/.test(text) ? Number(text) : wrong('write a whole number');
+    case 'number': {
+      const unit = unitOfSetting(setting);
+      if (unit === null) return /^\d+$/.test(text) ? Number(text) : wrong('write a whole number');
+      return parseQuantity(text, unit) ?? wrong(`write a whole number${orWithUnit(setting)}`);
+    }
     case 'yes':
       return ownValue(YES, text) ?? wrong('write true or false');
     case 'addresses':
@@ -57,7 +61,7 @@ export function checkSetting(setting: Setting, value: unknown): string | null {
   switch (kind) {
     case 'number':
       if (Number.isInteger(value) && Number(value) >= min && Number(value) <= max) return null;
-      return `has to be a whole number from ${min} to ${max}`;
+      return `has to be a whole number from ${min} to ${max}${orWithUnit(setting)}`;
     case 'yes':
       return typeof value === 'boolean' ? null : 'has to be true or false';
     case 'address':
@@ -78,6 +82,16 @@ export function checkSetting(setting: Setting, value: unknown): string | null {
   }
 }
 
+function unitOfSetting(setting: Setting): BaseUnit | null {
+  return unitOf(ALL_SETTINGS.find(([, one]) => one === setting)?.[0] ?? '');
+}
+
+function orWithUnit(setting: Setting): string {
+  const { min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
+  const unit = unitOfSetting(setting);
+  return unit === null ? '' : `, or ${describeUnits(unit, min, max)}`;
+}
+
 function wrongAddress(value: unknown): string | null {
   const fits = typeof value === 'string' && value.length <= LIMITS.address_length_max && isAddress(value);
   return fits ? null : 'has to be host:port';
@@ -85,6 +99,7 @@ function wrongAddress(value: unknown): string | null {
 
 function wrongText(setting: Setting, value: unknown): string | null {
   if (typeof value !== 'string' || value === '') return 'has to be text';
+  if (setting.choices?.includes(value) === false) return `must be one of ${setting.choices.join(', ')}`;
   if (setting === SETTINGS.id && !NODE_ID.test(value)) return `is ${NODE_ID_RULE}`;
   if (setting === SETTINGS.cluster && !CLUSTER.test(value)) return 'is 1 to 64 characters, no # among them';
   return null;

@@ -90,6 +90,11 @@ describe("a node's configuration", () => {
       cache_flush_ms: 1000,
       cache_lines: 50_000,
       cache_bytes: 64 << 20,
+      log_level: 'info',
+      log_file: '',
+      log_file_bytes: 64 << 20,
+      queue_metrics: 100,
+      public_queue_metrics: false,
       faults: false,
       faults_hold_writes: false,
       keeper_fd: null,
@@ -111,7 +116,7 @@ describe("a node's configuration", () => {
     expect({ id, cluster, data, election_ms, heartbeat_ms }).to.deep.equal({
       id: 'n2',
       cluster: 'filed',
-      data: resolve('data/n2'),
+      data: join(folder, 'data/n2'),
       election_ms: 3000,
       heartbeat_ms: 100,
     });
@@ -218,7 +223,7 @@ describe("a node's configuration", () => {
     });
     it('by what it is told, where it has several', () => {
       expect(at(['10.0.0.11', '10.1.0.11'], '--advertise', 'm1.example:7101')).to.equal('m1.example:7101');
-      expect(() => at(['10.0.0.11', '10.1.0.11'])).to.throw(/advertise: say which .*10.0.0.11, 10.1.0.11/);
+      expect(() => at(['10.0.0.11', '10.1.0.11'])).to.throw(/advertise: say which .*10.0.0.11:7101, 10.1.0.11:7101/);
     });
     it('as its peers name it', () => {
       const flags = { id: 'n1', data: 'd', listen: '0.0.0.0:7101', peers: 'n1=10.1.0.11:7101', ...CERTIFIED };
@@ -270,7 +275,7 @@ describe("a node's configuration", () => {
       ['when a peer has no good name', { peers: `${PEERS},4=127.0.0.1:7104` }, /^command line: peers\.4: /],
       ['with a cluster name that holds a #', { cluster: 'a#b' }, /^command line: cluster: /],
       ['with half a certificate', { cert: 'a', ca: 'b' }, /^command line: cert, key and ca belong together/],
-      ['with a number that is none', { 'election-ms': '1s' }, /--election-ms.*whole number/],
+      ['with a number that is none', { 'election-ms': 'soon' }, /--election-ms.*whole number/],
       [
         'with a budget for less log than four segments',
         { 'log-budget': '1048576' },

@@ -6,6 +6,7 @@ import { parse } from 'yaml';
 import { CACHE_SETTINGS } from '../../node/cache/settings.js';
 import { readConfig } from '../../node/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
+import { formatQuantity, unitOf } from '../../protocol/quantity.js';
 import { ALL_SETTINGS, flagOf, SETTINGS, type Setting, variableOf } from '../../protocol/settings.js';
 import { projectRoot } from '../mutations/source.js';
 import { pageWith, withPart } from './page.js';
@@ -22,14 +23,16 @@ const FIRST: Readonly<Record<string, string>> = {
   ca: '/etc/concord/ca.pem',
 };
 
-function standardOf({ default: standard, kind }: Setting): string {
+function standardOf(name: string, { default: standard, kind }: Setting): string {
   if (standard === undefined) return 'has to be given';
-  return typeof standard === 'number' && kind === 'number' ? standard.toLocaleString('en') : String(standard) || '-';
+  return typeof standard === 'number' && kind === 'number'
+    ? formatQuantity(standard, unitOf(name))
+    : String(standard) || '-';
 }
 
 function list(): string {
   const rows = ALL_SETTINGS.map(
-    ([name, setting]) => `| \`${flagOf(name)}\` | ${standardOf(setting)} | ${setting.meaning} |`,
+    ([name, setting]) => `| \`${flagOf(name)}\` | ${standardOf(name, setting)} | ${setting.meaning} |`,
   );
   return ['| Flag | Default | What it says |', '|---|---|---|', ...rows].join('\n');
 }
@@ -40,8 +43,9 @@ function example(): string {
     const heading = setting.part === part ? [] : ['', `# --- ${setting.part} ---`];
     part = setting.part;
     const { default: standard, min, max, meaning } = setting;
-    const range = min === undefined ? '' : `, ${min} to ${max}`;
-    const value = FIRST[name] ?? (standard === '' ? '' : String(standard));
+    const shown = (value: unknown) => (typeof value === 'number' ? formatQuantity(value, unitOf(name)) : String(value));
+    const range = min === undefined ? '' : `, ${shown(min)} to ${shown(max)}`;
+    const value = FIRST[name] ?? shown(standard);
     // What stands behind a # is as it would be without it.
     return [...heading, `# ${meaning}${range}`, `${name in FIRST ? '' : '#'}${name}: ${value}`.trimEnd()];
   });

@@ -1,9 +1,11 @@
 /** Reads the configuration of a local cluster: YAML in; a typed ClusterConfig, or a mistake with its line and field, out. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type Document, isMap, isScalar, LineCounter, parseDocument } from 'yaml';
 import * as z from 'zod';
 import { ConcordError } from '../../protocol/errors.js';
+import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/quantity.js';
+import { findStrayPathText, hintAtUnquotedAddress } from '../../protocol/setting-text.js';
 import { systemMessage } from '../../protocol/system-message.js';
 import { TextError, textOf } from '../../protocol/text.js';
 import { foreignTextIn } from '../foreign-text.js';
@@ -45,12 +47,7 @@ export interface NodeSettings {
 }
 
 const NAME_ERROR = `expected a name: ${NAME_RULE}`;
-const MEMORY_RULE = 'expected bytes, 1048576 (1 MiB) to 68719476736 (64 GiB)';
-const LOG_RULE = 'expected bytes, 67108864 (64 MiB) to 1099511627776 (1 TiB)';
-const FLUSH_RULE = 'expected milliseconds, 10 to 60000';
-const LINES_RULE = 'expected a number of keys, 1 to 10000000';
-const CACHE_RULE = 'expected bytes, 1048576 (1 MiB) to 68719476736 (64 GiB)';
-const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1:7101 or [::1]:7101';
+const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
 
 const name = z.string({ error: NAME_ERROR }).regex(NAME, { error: NAME_ERROR });
 const address = z.string({ error: ADDRESS_RULE }).refine(isLoopback, { error: ADDRESS_RULE });
@@ -79,21 +76,29 @@ const schema = z.strictObject({
         owners.set(at, id);
       }
     }),
-  stop_grace_ms: z
-    .int({ error: 'expected milliseconds, 100 to 20000' })
-    .min(100, { error: 'expected milliseconds, 100 to 20000' })
-    .max(20_000, { error: 'expected milliseconds, 100 to 20000' })
-    .default(5000),
-  http_offset: whole(1, 65_534, 'expected a number of ports, 1 to 65534'),
-  memory_budget: whole(1 << 20, 2 ** 36, MEMORY_RULE),
-  log_budget: whole(64 << 20, 2 ** 40, LOG_RULE),
-  cache_flush_ms: whole(10, 60_000, FLUSH_RULE),
-  cache_lines: whole(1, 10_000_000, LINES_RULE),
-  cache_bytes: whole(1 << 20, 2 ** 36, CACHE_RULE),
+  stop_grace_ms: quantity('ms', 100, 20_000).default(5000),
+  http_offset: whole(1, 65_534, 'expected a number of ports, 1 to 65534').nullable().default(null),
+  memory_budget: quantity('bytes', 1 << 20, 2 ** 36)
+    .nullable()
+    .default(null),
+  log_budget: quantity('bytes', 64 << 20, 2 ** 40)
+    .nullable()
+    .default(null),
+  cache_flush_ms: quantity('ms', 10, 60_000).nullable().default(null),
+  cache_lines: whole(1, 10_000_000, 'expected a number of keys, 1 to 10000000').nullable().default(null),
+  cache_bytes: quantity('bytes', 1 << 20, 2 ** 36)
+    .nullable()
+    .default(null),
 });
 
 function whole(min: number, max: number, error: string) {
-  return z.int({ error }).min(min, { error }).max(max, { error }).nullable().default(null);
+  return z.int({ error }).min(min, { error }).max(max, { error });
+}
+
+function quantity(unit: BaseUnit, min: number, max: number) {
+  const error = `expected ${unit === 'ms' ? 'milliseconds' : 'bytes'}, ${min} to ${max}, or ${describeUnits(unit, min, max)}`;
+  const parse = (value: unknown) => (typeof value === 'string' ? (parseQuantity(value, unit) ?? value) : value);
+  return z.preprocess(parse, whole(min, max, error));
 }
 
 /** Reads a configuration file. @throws ConcordError BAD_CONFIG with file, line, column and field in its details */
@@ -122,7 +127,8 @@ export function parseConfig(text: string, file: string): ClusterConfig {
   const foreign = foreignTextIn(text, document);
   if (foreign !== undefined) throw mistakeAt(file, lines, foreign.offset, '', foreign.message);
   const [broken] = yamlMistakes(document);
-  if (broken !== undefined) throw mistakeAt(file, lines, broken.offset, '', broken.message);
+  if (broken !== undefined)
+    throw mistakeAt(file, lines, broken.offset, '', broken.message + hintAtUnquotedAddress(text));
 
   const value = plainValue(document, file, lines);
   refuseOtherVersion(value, document, file, lines);
@@ -133,6 +139,9 @@ export function parseConfig(text: string, file: string): ClusterConfig {
     throw ofIssue(issue, document, file, lines);
   }
   const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, ...settings } = result.data;
+  // Release 0.2.0 took such a path literally, so a cluster can have its data there.
+  const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
+  if (stray !== null) throw mistakeAt(file, lines, placeOf(document, ['data']), 'data', stray);
   return {
     cluster,
     data: resolve(dirname(file), data),

@@ -4,6 +4,7 @@ import { type Delivery, readReceipt } from '../../protocol/delivery.js';
 import { FENCE_RULE, type Fence, readFence } from '../../protocol/fence.js';
 import { pathProblem } from '../../protocol/file-path.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { parseQuantity } from '../../protocol/quantity.js';
 import { LOCKS } from '../../protocol/services/locks.js';
 import { PRIORITY } from '../../protocol/services/queues.js';
 import { NAME, NAME_RULE } from '../names.js';
@@ -177,14 +178,6 @@ function numberRule(wanted: Argument | Flag, min: number, max: number): string {
   return [`a whole number ${range}`, ...also].join(' or ');
 }
 
-const UNITS = new Map([
-  ['ms', 1],
-  ['s', 1000],
-  ['m', 60_000],
-  ['h', 3_600_000],
-  ['d', DAY_MS],
-]);
-
 function readDuration(token: Token, name: string, max_ms: number): number {
   const duration_ms = token.form === 'bare' ? durationOf(token.text) : undefined;
   if (duration_ms === undefined)
@@ -195,10 +188,8 @@ function readDuration(token: Token, name: string, max_ms: number): number {
 
 /** The milliseconds of a duration as it is typed, or undefined. */
 export function durationOf(text: string): number | undefined {
-  const [, digits, unit] = /^(\d+)(ms|s|m|h|d)$/.exec(text) ?? [];
-  const factor = UNITS.get(unit ?? '');
-  if (factor === undefined) return text === '0' ? 0 : undefined;
-  return Number(digits) * factor;
+  // A command has no setting's name to imply the unit, so a plain number is rejected.
+  return /^(\d+[a-z]+|0)$/.test(text) ? parseQuantity(text, 'ms') : undefined;
 }
 
 /** The same of a time that is waited for: whoever says more waits for as long as anything can. */

@@ -1,0 +1,49 @@
+/** Turns the path settings of a node into absolute paths. */
+import { existsSync, realpathSync, statSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { findStrayPathText, quoteForPasting } from '../protocol/setting-text.js';
+import { type SettingName, STANDARD_OUTPUT } from '../protocol/settings.js';
+
+const STANDARD_OUTPUT_NAMES: ReadonlySet<string> = new Set([STANDARD_OUTPUT, '-', '/dev/stdout']);
+
+/** Settings that release 0.2.0 resolved against the working directory, even if they came from a file. */
+const RELEASED: ReadonlySet<SettingName> = new Set(['data', 'cert', 'key', 'ca', 'from']);
+
+/** A data directory with one of these entries holds a node. */
+const NODE_ENTRIES = ['identity.json', 'log'];
+
+export type ResolvedPath = { readonly path: string; readonly warning?: string } | { readonly mistake: string };
+
+/** `file` is the settings file that contains the path; undefined for a flag or a variable. */
+export function resolvePath(name: SettingName, path: string, file: string | undefined): ResolvedPath {
+  if (name === 'log_file' && STANDARD_OUTPUT_NAMES.has(path)) return { path: STANDARD_OUTPUT };
+  // Standard input.
+  if (name === 'from' && path === '-') return { path };
+  const fromCwd = resolve(path);
+  const stray = findStrayPathText(path);
+  if (stray !== null) {
+    if (!RELEASED.has(name) || !isInUse(name, fromCwd)) return { mistake: stray };
+    // Release 0.2.0 took the path literally. Correcting only the setting would start an empty node.
+    return { path: fromCwd, warning: `${name}: using ${JSON.stringify(fromCwd)}: ${stray}, and move the files there` };
+  }
+  // A pipe, as in `--config <(...)`, has no directory.
+  if (file === undefined || isPipe(file)) return { path: fromCwd };
+  const fromFile = resolve(dirname(file), path);
+  if (fromFile === fromCwd || !RELEASED.has(name) || !isInUse(name, fromCwd)) return { path: fromFile };
+  const [inCwd, inFile] = [fromCwd, fromFile].map((one) => `${name}: ${quoteForPasting(one)}`);
+  if (!isInUse(name, fromFile)) {
+    const reason = `${path} was found in the working directory, but a relative path counts from the file`;
+    return { path: fromCwd, warning: `${file}: ${name}: ${reason}; to start from any directory, write \`${inCwd}\`` };
+  }
+  if (realpathSync(fromFile) === realpathSync(fromCwd)) return { path: fromFile };
+  const reason = `${path} exists both in the working directory, where release 0.2.0 looked, and next to the file`;
+  return { mistake: `${reason}; write \`${inCwd}\` or \`${inFile}\`` };
+}
+
+function isInUse(name: SettingName, path: string): boolean {
+  return name === 'data' ? NODE_ENTRIES.some((entry) => existsSync(join(path, entry))) : existsSync(path);
+}
+
+function isPipe(file: string): boolean {
+  return /^\/(dev\/(stdin$|fd\/)|proc\/self\/fd\/)/.test(file) || !statSync(file).isFile();
+}

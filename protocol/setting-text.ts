@@ -1,0 +1,36 @@
+/** Detects text that only a shell would have interpreted, and prints values so that they can be pasted. */
+
+/** Removes surrounding whitespace and one pair of quotes, both of which an env file can leave in a value. */
+export function unquote(text: string): string {
+  return text.trim().replace(/^(["'])(.*)\1$/, '$2');
+}
+
+/** Why a value cannot be meant literally; null if it can. */
+export function findStrayText(text: string): string | null {
+  const shown = JSON.stringify(text);
+  if (text.includes('\r')) return `${shown} contains a carriage return; save the file with LF line endings`;
+  if (/\p{Cc}/u.test(text)) return `${shown} contains a control character; remove it`;
+  if (text !== text.trim()) return `${shown} begins or ends with a space; remove it`;
+  if (/^["'“”‘’]|["”]$/.test(text)) return `the quotes in ${text} are part of the value; remove them`;
+  return null;
+}
+
+/** Why a path cannot be meant literally; null if it can. */
+export function findStrayPathText(path: string): string | null {
+  if (path.startsWith('~')) return `the ~ in ${JSON.stringify(path)} is not expanded; write the absolute path`;
+  if (/^\$|\$\{/.test(path)) return `the variable in ${JSON.stringify(path)} is not expanded; write the absolute path`;
+  return findStrayText(path);
+}
+
+/** Quotes a text unless YAML and the shell both read it literally. An IPv6 address, for example, needs quotes. */
+export function quoteForPasting(text: string): string {
+  const isPlain = /^[\w/][\w/.,:=@+-]*$/.test(text) && !text.endsWith(':');
+  const isOtherType = /^(true|false|null)$/i.test(text) || !Number.isNaN(Number(text));
+  return isPlain && !isOtherType ? text : `'${text.replaceAll("'", "''")}'`;
+}
+
+/** The hint for a YAML syntax error in a file that has an IPv6 address without quotes; '' if it has none. */
+export function hintAtUnquotedAddress(yaml: string): string {
+  const [, address] = /^[^#"'\n]*?(\[[\da-f:.]+\]:\d+)/im.exec(yaml) ?? [];
+  return address === undefined ? '' : `; an IPv6 address needs quotes: "${address}"`;
+}

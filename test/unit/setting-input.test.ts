@@ -1,0 +1,204 @@
+/** Settings as operators write them: relative paths, env files, units, and values pasted from Concord's own output. */
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { readTold, toldText } from '../../node/config.js';
+import { formatQuantity, parseQuantity, unitOf } from '../../protocol/quantity.js';
+import { ALL_SETTINGS, flagOf, variableOf } from '../../protocol/settings.js';
+import { parseConfig } from '../../tui/cluster/config.js';
+
+const BASE = { id: 'n1', listen: '127.0.0.1:7101', data: '/nowhere/n1', peers: 'n1=127.0.0.1:7101' };
+
+function messageOf(task: () => unknown): string {
+  try {
+    task();
+  } catch (error) {
+    return (error as Error).message;
+  }
+  throw new Error('the input was accepted');
+}
+
+describe('settings input', () => {
+  const cwd = process.cwd();
+  let root: string;
+
+  beforeEach(() => {
+    root = realpathSync(mkdtempSync(join(tmpdir(), 'concord-settings-')));
+    mkdirSync(join(root, 'conf'));
+    process.chdir(root);
+  });
+  afterEach(() => {
+    process.chdir(cwd);
+    rmSync(root, { recursive: true });
+  });
+
+  /** The values of `lines` are written to the file as they are. */
+  function read(lines: object, variables = {}, flags: string[] = [], addresses: string[] = []) {
+    const text = Object.entries({ version: 1, ...BASE, ...lines }).map(([name, value]) => `${name}: ${value}\n`);
+    writeFileSync('conf/node.yaml', text.join(''));
+    return readTold(['--config', 'conf/node.yaml', ...flags], '1', { variables, addresses });
+  }
+  const readLocal = (lines: string, address = '127.0.0.1:7101', data = 'data') =>
+    parseConfig(`version: 1\ncluster: c\ndata: ${data}\nnodes:\n  n1: ${address}\n${lines}`, join(root, 'local.yaml'));
+
+  function putNode(data: string): void {
+    mkdirSync(data, { recursive: true });
+    writeFileSync(join(data, 'identity.json'), '');
+  }
+
+  describe('relative paths', () => {
+    it('count from the file that contains them', () => {
+      const paths = { data: 'd', cert: 'c', key: 'k', ca: 'a', from: 'f', log_file: 'l' };
+      const { config } = read(paths);
+      for (const [name, path] of Object.entries(paths)) expect(config).to.have.property(name, join(root, 'conf', path));
+    });
+
+    it('count from the working directory in a flag or a variable', () => {
+      const { config } = read({}, { CONCORD_NODE_LOG_FILE: 'l' }, ['--data', 'd']);
+      expect(config).to.include({ data: join(root, 'd'), log_file: join(root, 'l') });
+    });
+
+    it('do not include the names of standard input and output', () => {
+      expect(read({ log_file: 'stdout' }, {}, ['--from', '-']).config).to.include({ from: '-', log_file: 'stdout' });
+    });
+
+    it('keep using data that release 0.2.0 put in the working directory, with a warning', () => {
+      putNode('data');
+      mkdirSync('conf/data');
+      const { config, warnings } = read({ data: 'data' });
+      expect(config.data).to.equal(join(root, 'data'));
+      expect(warnings.join()).to.contain(`data: ${join(root, 'data')}`);
+    });
+
+    it('are rejected if both directories hold a node', () => {
+      putNode('data');
+      putNode('conf/data');
+      expect(() => read({ data: 'data' })).to.throw(`\`data: ${root}/data\` or \`data: ${root}/conf/data\``);
+    });
+  });
+
+  describe('text that a shell would have interpreted', () => {
+    for (const [value, cause] of [
+      ['"/srv/n1"', 'quotes'],
+      ["'/srv/n1'", 'quotes'],
+      ['/srv/n1\r', 'carriage return'],
+      ['/srv/n1 ', 'space'],
+      ['~/n1', 'not expanded'],
+      ['$HOME/n1', 'not expanded'],
+      ['/srv/n1 # the SSD', 'comment'],
+    ] as const)
+      it(`is rejected by name in the path ${JSON.stringify(value)}`, () => {
+        for (const variable of ['CONCORD_NODE_DATA', 'CONCORD_NODE_LOG_FILE'])
+          expect(() => read({}, { [variable]: value })).to.throw(new RegExp(`${variable}: .*${cause}`));
+      });
+
+    it('is rejected by name in the path of the settings file and in the cluster name', () => {
+      const around = { variables: { CONCORD_NODE_CONFIG: 'node.yaml\r' }, addresses: [] };
+      expect(() => readTold([], '1', around)).to.throw(/CONCORD_NODE_CONFIG: .*carriage return/);
+      expect(() => read({}, { CONCORD_NODE_CLUSTER: '"prod"' })).to.throw(/CONCORD_NODE_CLUSTER: .*quotes/);
+    });
+
+    it('is removed from numbers, booleans and addresses', () => {
+      const { config } = read(
+        {},
+        {
+          CONCORD_NODE_SHARDS: '"4"\r',
+          CONCORD_NODE_FAULTS: '""',
+          CONCORD_NODE_INSECURE: 'true\r',
+          CONCORD_NODE_HTTP: "'[::1]:7180'",
+        },
+      );
+      expect(config).to.include({ shards: 4, faults: false, insecure: true, http: '[::1]:7180' });
+    });
+
+    it('keeps selecting a directory in which release 0.2.0 has put a node', () => {
+      putNode('~/n1');
+      const { config, warnings } = read({ data: '~/n1' });
+      expect(config.data).to.equal(join(root, '~/n1'));
+      expect(warnings).to.have.length(1);
+    });
+
+    it("is rejected in a local cluster's data directory, unless that exists", () => {
+      expect(() => readLocal('', undefined, '~/d')).to.throw(/line 3, column 1: data: .*not expanded/);
+      mkdirSync('~/d', { recursive: true });
+      expect(readLocal('', undefined, '~/d').data).to.equal(join(root, '~/d'));
+    });
+  });
+
+  describe('units', () => {
+    it('are parsed in sizes and durations', () => {
+      const sizes = ['512Mi', '512MiB', '512 mib', '0.5Gi', '536870912'].map((text) => parseQuantity(text, 'bytes'));
+      expect(new Set(sizes)).to.deep.equal(new Set([512 << 20]));
+      expect(parseQuantity('2MB', 'bytes')).to.equal(2e6);
+      expect(['2s', '1.5m', '20ms', '20'].map((text) => parseQuantity(text, 'ms'))).to.deep.equal([2e3, 9e4, 20, 20]);
+    });
+
+    it('are rejected if they are ambiguous or of the other kind', () => {
+      for (const text of ['512M', '512m', '2s', '1,5Gi', '1.5', '-1Mi', 'Mi', ''])
+        expect(parseQuantity(text, 'bytes'), text).to.equal(undefined);
+      for (const text of ['2Mi', '1M', '1.000ms']) expect(parseQuantity(text, 'ms'), text).to.equal(undefined);
+      expect(() => read({ shards: '4Ki' })).to.throw('shards: write a whole number');
+    });
+
+    it('work in the file, in variables and in flags', () => {
+      const { config } = read({ memory_budget: '1Gi' }, { CONCORD_NODE_ELECTION_MS: '2s' }, ['--log-budget', '2GiB']);
+      expect(config).to.include({ memory_budget: 2 ** 30, election_ms: 2000, log_budget: 2 ** 31 });
+    });
+
+    it("work in a local cluster's file", () => {
+      const { settings, stop_grace_ms } = readLocal('memory_budget: 512Mi\nstop_grace_ms: 2s\n');
+      expect([settings.memory_budget, stop_grace_ms]).to.deep.equal([512 << 20, 2000]);
+    });
+  });
+
+  describe('a suggested value can be pasted', () => {
+    const boundsIn = (message: string) => [...message.matchAll(/(\d\w*) to (\d\w*)/g)].flatMap((pair) => pair.slice(1));
+    /** Settings that depend on each other, at the values that allow the whole range of the other. */
+    const widest = { heartbeat_ms: 5, election_ms: 60_000, segment_bytes: 65_536, log_budget: 2 ** 40 };
+
+    it('from the range and the default of every numeric setting', () => {
+      for (const [name, { kind, default: standard }] of ALL_SETTINGS) {
+        if (kind !== 'number') continue;
+        const bounds = boundsIn(messageOf(() => read({ [name]: -1 })));
+        expect(bounds, name).not.to.be.empty;
+        for (const value of [...bounds, formatQuantity(Number(standard), unitOf(name))])
+          read({ ...widest, [name]: value });
+        read(widest, { [variableOf(name)]: bounds.at(-1) });
+        read(widest, {}, [flagOf(name), bounds.at(-1) ?? '']);
+      }
+    });
+
+    it("from the ranges and addresses of a local cluster's file", () => {
+      for (const name of ['stop_grace_ms', 'memory_budget', 'log_budget', 'cache_flush_ms', 'cache_bytes'])
+        for (const value of boundsIn(messageOf(() => readLocal(`${name}: x`)))) readLocal(`${name}: ${value}`);
+      const [, first, second] = /such as (\S+) or (\S+)/.exec(messageOf(() => readLocal('', 'localhost:1'))) ?? [];
+      for (const address of [first, second]) readLocal('', address ?? '');
+    });
+
+    it('from the syntax error for an IPv6 address without quotes', () => {
+      const suggestion = (task: () => unknown) => /needs quotes: (\S+)/.exec(messageOf(task))?.[1] ?? '';
+      expect(read({ http: suggestion(() => read({ http: '[::1]:80' })) }).config.http).to.equal('[::1]:80');
+      readLocal(
+        '',
+        suggestion(() => readLocal('', '[::1]:7101')),
+      );
+    });
+
+    it('from the choices for advertise', () => {
+      const lines = { listen: '"[::]:7101"', peers: '', join: '127.0.0.1:7102', insecure: true };
+      const message = messageOf(() => read(lines, {}, [], ['10.0.0.1', 'fd00::1']));
+      const choices = message.split('others reach: ')[1]?.split(', ') ?? [];
+      const advertised = choices.map((advertise) => read({ ...lines, advertise }).config.advertise);
+      expect(advertised).to.deep.equal(['10.0.0.1:7101', '[fd00::1]:7101']);
+    });
+
+    it('from the output of --check', () => {
+      const peers = 'n1=[::1]:7101,n2=[::1]:7102';
+      const told = read({ listen: '"[::1]:7101"', peers, cluster: '"2024"', data: '"a: #b"' });
+      const rows = toldText(told).trimEnd().split('\n');
+      const lines = rows.map((row) => row.split(/ {2,}/)).filter(([, value]) => value !== '-');
+      expect(read(Object.fromEntries(lines)).config).to.deep.equal(told.config);
+    });
+  });
+});
