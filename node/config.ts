@@ -112,6 +112,10 @@ export function readTold(argv: readonly string[], version: string, { variables, 
     origins[name] = origin;
   }
   const config = { ...values, keeper_fd: numberIn(flags.get('keeper-fd')) } as NodeConfig;
+  // `copies` is the name that releases up to 0.2.0 have for `replicas`.
+  const replicas = origins.replicas === 'default' ? config.copies : config.replicas;
+  if (origins.copies !== 'default' && config.copies !== replicas)
+    mistakes.push(`copies: is the older name of replicas, which is ${replicas}: remove copies`);
   if (typeof config.listen === 'string' && isAddress(config.listen)) mistakes.push(...openTo(config));
   // These rules need valid settings.
   if (mistakes.length === 0) mistakes.push(...contradictions(config));
@@ -128,6 +132,8 @@ export function readTold(argv: readonly string[], version: string, { variables, 
       advertise: advertise ?? '',
       faults: config.faults || config.faults_hold_writes,
       ...wayIn(config),
+      replicas,
+      copies: replicas,
     },
     origins: origins as Record<SettingName, string>,
     strange: Object.keys(variables).filter((name) => name.startsWith(VARIABLE_PREFIX) && !known.has(name)),

@@ -4,6 +4,7 @@ import { isAddress } from '../protocol/address.js';
 import { LIMITS } from '../protocol/limits.js';
 import { type BaseUnit, describeUnits, parseQuantity, unitOf } from '../protocol/quantity.js';
 import { ownValue } from '../protocol/records.js';
+import { ZONE, ZONE_RULE } from '../protocol/replication.js';
 import { NODE_ID, NODE_ID_RULE } from '../protocol/services/cluster.js';
 import { ALL_SETTINGS, SETTINGS, type Setting } from '../protocol/settings.js';
 
@@ -101,6 +102,7 @@ function wrongText(setting: Setting, value: unknown): string | null {
   if (typeof value !== 'string' || value === '') return 'has to be text';
   if (setting.choices?.includes(value) === false) return `must be one of ${setting.choices.join(', ')}`;
   if (setting === SETTINGS.id && !NODE_ID.test(value)) return `is ${NODE_ID_RULE}`;
+  if (setting === SETTINGS.zone && !ZONE.test(value)) return `must be ${ZONE_RULE}`;
   if (setting === SETTINGS.cluster && !CLUSTER.test(value)) return 'is 1 to 64 characters, no # among them';
   return null;
 }

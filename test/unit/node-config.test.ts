@@ -78,6 +78,8 @@ describe("a node's configuration", () => {
       insecure: false,
       connections: 1024,
       shards: 32,
+      zone: '',
+      replicas: 3,
       copies: 3,
       from: '',
       replace_ms: 300_000,

@@ -5,6 +5,7 @@ import { type Document, isMap, isScalar, LineCounter, parseDocument } from 'yaml
 import * as z from 'zod';
 import { ConcordError } from '../../protocol/errors.js';
 import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/quantity.js';
+import { REPLICAS_MAX, ZONE, ZONE_RULE } from '../../protocol/replication.js';
 import { findStrayPathText, hintAtUnquotedAddress } from '../../protocol/setting-text.js';
 import { systemMessage } from '../../protocol/system-message.js';
 import { TextError, textOf } from '../../protocol/text.js';
@@ -31,6 +32,8 @@ export interface ClusterConfig {
   /** Each node answers HTTP on the port so far behind its own; null: on none. */
   readonly http_offset: number | null;
   readonly settings: NodeSettings;
+  /** The zone of each node that has one, by name. It can also name nodes that `add` starts later. */
+  readonly zones?: Readonly<Record<string, string>>;
 }
 
 /** What every node is told; null: as a node has it when it is told nothing. */
@@ -44,9 +47,13 @@ export interface NodeSettings {
   /** Keys in the cache of a node, and their bytes. */
   readonly cache_lines: number | null;
   readonly cache_bytes: number | null;
+  /** The replication factor with which a new cluster starts. Default: 3. */
+  readonly replicas?: number | undefined;
 }
 
 const NAME_ERROR = `expected a name: ${NAME_RULE}`;
+const REPLICAS_ERROR = `expected a number of replicas, 1 to ${REPLICAS_MAX}`;
+const ZONE_ERROR = `expected a zone: ${ZONE_RULE}`;
 const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
 
 const name = z.string({ error: NAME_ERROR }).regex(NAME, { error: NAME_ERROR });
@@ -89,6 +96,12 @@ const schema = z.strictObject({
   cache_bytes: quantity('bytes', 1 << 20, 2 ** 36)
     .nullable()
     .default(null),
+  replicas: whole(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
+  zones: z
+    .record(name, z.string({ error: ZONE_ERROR }).regex(ZONE, { error: ZONE_ERROR }), {
+      error: 'expected a line "name: zone" for each node that has a zone',
+    })
+    .optional(),
 });
 
 function whole(min: number, max: number, error: string) {
@@ -138,7 +151,7 @@ export function parseConfig(text: string, file: string): ClusterConfig {
     if (issue === undefined) throw new Error('a refusal without an issue');
     throw ofIssue(issue, document, file, lines);
   }
-  const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, ...settings } = result.data;
+  const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = result.data;
   // Release 0.2.0 took such a path literally, so a cluster can have its data there.
   const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
   if (stray !== null) throw mistakeAt(file, lines, placeOf(document, ['data']), 'data', stray);
@@ -149,6 +162,7 @@ export function parseConfig(text: string, file: string): ClusterConfig {
     stop_grace_ms,
     http_offset,
     settings,
+    ...(zones && { zones }),
   };
 }
 
