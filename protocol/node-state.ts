@@ -124,6 +124,31 @@ export interface MemberState {
   readonly connected: boolean;
   /** It was told to leave, and still has replicas that have to move. */
   readonly leaving: boolean;
+  /** Why the node has no link to the member. Absent while connected, before the first failure, and in release 0.2.0. */
+  readonly unreachable?: LinkFailure;
+}
+
+/** Why a node cannot connect to a member. */
+export interface LinkFailure {
+  /**
+   * `dns`: the host name does not resolve. `refused`: no process listens at the address. `timeout`: the address does
+   * not respond, or an open link went silent. `certificate`: the TLS handshake failed. `wrong_cluster`, `wrong_node`: a
+   * node of another cluster, or another member, listens at the address. `rejected`: one node rejected the other's
+   * hello for another reason. `network`: any other socket error, such as no route or a reset.
+   */
+  readonly cause:
+    | 'dns'
+    | 'refused'
+    | 'timeout'
+    | 'certificate'
+    | 'wrong_cluster'
+    | 'wrong_node'
+    | 'rejected'
+    | 'network';
+  /** The address that the node dialled. */
+  readonly address: string;
+  /** The error in one line, for example `getaddrinfo ENOTFOUND n2.example`. */
+  readonly message: string;
 }
 
 /** The last change of a line in the cache of a node. */
