@@ -661,6 +661,7 @@ export class Node {
       version: this.#options.version,
       pid: this.#options.pid,
       members: this.#redirects.members(),
+      heardSince: this.#world.scheduler.now() - this.#options.raft.election_ms,
       integrityOf: (replica) => this.integrity.statusOf(replica),
       cache: this.cache.state,
       cached: this.cache.served,

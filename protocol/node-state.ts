@@ -236,6 +236,8 @@ export interface NodeState {
   readonly started_ms: number;
   readonly leads: number;
   readonly members: readonly MemberState[];
+  /** On the leader of `c`: the members that answered a heartbeat within `election_ms`. Absent in release 0.2.0. */
+  readonly responsive?: readonly string[];
   /** How many shards the cluster has; 0 before it is known. */
   readonly shards: number;
   /** The groups of which this node has a replica. */

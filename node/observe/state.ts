@@ -33,6 +33,8 @@ export interface NodeFacts {
   readonly pid: number;
   readonly members: readonly (readonly [id: string, address: string])[];
   integrityOf(replica: Replica): Pick<GroupState, 'stopped' | 'differs'>;
+  /** A member that answered a heartbeat after this monotonic time, in ms, is responsive. */
+  readonly heardSince: number;
   /** Since its start, ms. */
   readonly started_ms: number;
   readonly cache: CacheState;
@@ -103,6 +105,8 @@ export function nodeState(
     };
   }
   const leadsC = groups.coordination.raft.leads;
+  const isResponsive = (id: string) =>
+    (groups.coordination.raft.contactAt(id) ?? Number.NEGATIVE_INFINITY) > facts.heardSince;
   return {
     node: facts.node,
     cluster: clusterName(network.members.identity.cluster),
@@ -117,6 +121,7 @@ export function nodeState(
       connected: id === facts.node || network.peers.isUp(id),
       leaving: groups.map.member(id)?.state === 'leaving',
     })),
+    responsive: leadsC ? facts.members.map(([id]) => id).filter(isResponsive) : [],
     shards: network.members.identity.shards,
     groups: states,
     sessions: groups.sessions.size,

@@ -137,7 +137,9 @@ function certificateFindings({ nodes, certificateEnds: ends }: MachineFacts, now
 /** What is wrong with a cluster. `syncs`: by node, how long one sync in a hundred took at least, s. */
 export function clusterFindings(found: Survey, syncs: ReadonlyMap<string, number>): Finding[] {
   return [
-    ...mendableOf(found).map(({ what, mend, stops }) => (stops ? error : warning)(what, mend)),
+    ...mendableOf(found).map(({ what, cause, mend, stops }) =>
+      (stops ? error : warning)(cause === undefined ? what : `${what}: ${cause}`, mend),
+    ),
     ...versionFindings(found),
     ...[...syncs]
       .filter(([, seconds]) => seconds > RARE_SYNC_SECONDS_MAX)

@@ -3,12 +3,13 @@ import { someOf } from '../names.js';
 import { spell } from '../spelling.js';
 import { faultWords } from './faults.js';
 import { integrityProblems } from './integrity.js';
+import { absenceProblem, linkProblems, quorumAdvice } from './link-problems.js';
 import type { Problem } from './problem.js';
 import { damageText, waitText } from './repairs.js';
 import { type Fragile, riskOf } from './risk.js';
 import { standingOf } from './standing.js';
-import { absentFor, replicasIn, type Survey, type Surveyed } from './survey.js';
-import { groupRows, isLeaving } from './survey-rows.js';
+import { isUp, replicasIn, type Survey, type Surveyed } from './survey.js';
+import { type GroupRow, groupRows } from './survey-rows.js';
 
 /** All problems in words. */
 export function problemsOf(found: Survey): string[] {
@@ -17,14 +18,21 @@ export function problemsOf(found: Survey): string[] {
 
 /** The worst last: what is down, out of touch, broken on order, full, led by nobody, about to stop. */
 export function mendableOf(found: Survey): Problem[] {
-  const up = new Set(found.members.filter(({ state }) => state !== null).map(({ id }) => id));
-  const stray = new Map(found.members.map(({ id }) => [id, straysOf(found, id)]));
+  const up = new Set(found.members.filter(isUp).map(({ id }) => id));
+  const rows = groupRows(found, found.groups);
+  const stray = new Map(found.members.map((member) => [member.id, straysOf(member, rows)]));
+  const ofGroups = groupProblems(found, up, stray);
+  const hasQuorum = !ofGroups.some(({ stops }) => stops);
   return [
-    ...found.members.flatMap((member) => nodeProblems(found, member, up, stray.get(member.id) ?? [])),
+    ...found.members.flatMap((member) =>
+      isUp(member)
+        ? nodeProblems(found, member, rows, stray.get(member.id) ?? [])
+        : absenceProblem(found, member, hasQuorum),
+    ),
     ...clockProblems(found),
     ...certificateProblems(found),
     ...found.groups.flatMap((group) => integrityProblems(group, replicasIn(found, group))),
-    ...groupProblems(found, up, stray),
+    ...ofGroups,
   ];
 }
 
@@ -54,37 +62,29 @@ function certificateProblems({ members }: Survey): Problem[] {
 /** What is to be done about a certificate that ends. */
 export const RENEW = 'put renewed files in place of those that cert and key name: they are read every minute';
 
-/** The groups of which a node follows no leader although there is one: it may be cut off. */
-function straysOf({ members }: Survey, id: string): string[] {
-  const groups = Object.entries(members.find((member) => member.id === id)?.state?.groups ?? {});
-  const isLed = (group: string) => members.some(({ state }) => state?.groups[group]?.role === 'leader');
-  return groups.filter(([group, { leader }]) => leader === '' && isLed(group)).map(([group]) => group);
+/**
+ * The groups in which a voter follows no leader although there is one: it may be cut off. A replica that is being
+ * added or dropped has no vote, and normally spends some time without a leader.
+ */
+function straysOf({ id, state }: Surveyed, rows: readonly GroupRow[]): string[] {
+  return rows
+    .filter(
+      ({ group, leader, replicas }) => leader !== null && replicas.includes(id) && state?.groups[group]?.leader === '',
+    )
+    .map(({ group }) => group);
 }
 
-function nodeProblems(
-  found: Survey,
-  { id, condition, reason, state }: Surveyed,
-  up: ReadonlySet<string>,
-  stray: readonly string[],
-): Problem[] {
-  if (state === null) {
-    const leaves = isLeaving(found, id) ? ', and was told to leave' : '';
-    const what = `${id} is ${condition}${reason === '' ? '' : `: ${reason}`}${leaves}`;
-    const gone = `if its machine is gone for good, \`remove ${id} --force\` and let another one join`;
-    const mend =
-      condition === 'paused' ? `\`resume ${id}\`` : `start it; the end of its node.log says why it ended; ${gone}`;
-    return [{ what, mend }];
-  }
+function nodeProblems(found: Survey, member: Surveyed, rows: readonly GroupRow[], stray: readonly string[]): Problem[] {
+  const { id, state } = member;
+  if (state === null) return [];
   const { repair, groups, space } = state;
   const waits = repair === null ? '' : waitText(repair);
-  const behind = Object.keys(groups).filter((group) => groups[group]?.installing === true);
+  // A snapshot is the normal way to fill a new replica, which has no vote yet.
+  const behind = rows
+    .filter(({ group, replicas }) => groups[group]?.installing === true && replicas.includes(id))
+    .map(({ group }) => group);
   return [
-    ...absentFor(id, state)
-      .filter((other) => up.has(other))
-      .map((other) => ({
-        what: `${id} has no connection to ${other}`,
-        mend: 'let TCP pass between the two, both ways, at the addresses that `nodes` shows',
-      })),
+    ...linkProblems(found, member),
     // That it is under repair says all.
     ...(repair === null && stray.length > 0
       ? [{ what: `${id} follows no leader of ${someOf(stray)}`, mend: 'see whether the other nodes reach it' }]
@@ -94,7 +94,7 @@ function nodeProblems(
       : [
           {
             what: `${id} ${damageText(repair)}${waits === '' ? '' : `; it ${waits}`}`,
-            mend: 'it refills by itself while the others are up: start those that are down, and test its disk',
+            mend: 'it refills by itself while the others are up: restore contact with any that are missing, and test its disk',
           },
         ]),
     ...(behind.length > 0
@@ -125,6 +125,7 @@ function groupProblems(
   const wrong = new Map<string, string[]>();
   const note = (what: string, group: string) => wrong.set(what, [...(wrong.get(what) ?? []), group]);
   const fragile: Fragile[] = [];
+  const isBeyondReach = found.members.some(({ isVouchedFor }) => isVouchedFor) && found.members.length - up.size < 2;
   for (const { group, replicas, leader } of groupRows(found, found.groups)) {
     const voters = replicas.map((id) => ({
       id,
@@ -133,6 +134,8 @@ function groupProblems(
     }));
     const { level, alive, majority, critical, repairing } = standingOf(voters, leader ?? '');
     const vote = repairing.length > 0 ? ' and have a vote' : '';
+    // Members that work but are unreachable from this client can have all replicas of a group.
+    if (voters.length === 0 && isBeyondReach) continue;
     if (voters.length === 0) note('no node that answers has a replica', group);
     else if (level === 'lost')
       note(`no majority: ${alive} of ${voters.length} are in touch${vote}, ${majority} are needed`, group);
@@ -143,7 +146,7 @@ function groupProblems(
   return [
     ...[...wrong].map(([what, groups]) => ({
       what: `${someOf(groups)}: ${what}`,
-      mend: 'start the nodes that are down, or mend the network between them: nothing acknowledged is lost',
+      mend: quorumAdvice(found),
       stops: true as const,
     })),
     ...(risk === ''

@@ -3,7 +3,7 @@
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { underWay } from './moves.js';
-import { absentFor, leaderIn, replicasIn, type Survey } from './survey.js';
+import { absentFor, isUp, leaderIdIn, leaderIn, replicasIn, type Survey } from './survey.js';
 
 /** One row of `nodes`. */
 export interface NodeRow {
@@ -88,7 +88,7 @@ export function groupRows(found: Survey, groups: readonly string[]): GroupRow[] 
       group,
       replicas: newest?.voters ?? [],
       learners: newest?.learners ?? [],
-      leader: leader?.id ?? null,
+      leader: leaderIdIn(found, group),
       term: newest?.term ?? null,
       commit: newest?.commit ?? null,
       applied: newest?.applied ?? null,
@@ -98,8 +98,8 @@ export function groupRows(found: Survey, groups: readonly string[]): GroupRow[] 
   });
 }
 
-/** {up, needed, of}: members that answer, that a majority needs, and that there are. */
+/** {up, needed, of}: members that are up, that a majority needs, and that there are. */
 export function quorumOf({ members }: Survey): { up: number; needed: number; of: number } {
   const of = members.length;
-  return { up: members.filter(({ state }) => state !== null).length, needed: Math.floor(of / 2) + 1, of };
+  return { up: members.filter(isUp).length, needed: Math.floor(of / 2) + 1, of };
 }

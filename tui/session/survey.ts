@@ -6,6 +6,7 @@ import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { LocalNode } from '../cluster/types.js';
 import { inOrder } from '../names.js';
 import type { Call } from './call.js';
+import { vouchesFor } from './vouching.js';
 
 /** A node that says nothing for so long is called down, ms: to tell its state takes it a few. */
 const SILENCE_MS_MAX = 2000;
@@ -24,6 +25,10 @@ export interface Surveyed {
   readonly address: string;
   /** `up`, `down`, or why it is silent as far as its keeper knows: `paused`, `starting`. `unknown`: its status request has thrown. */
   readonly condition: string;
+  /** It did not answer this client, but other members exchange heartbeats with it. Its condition is `unreachable`. */
+  readonly isVouchedFor?: true;
+  /** Whether its process exists. Absent unless the node runs on this machine. */
+  readonly hasProcess?: boolean;
   /** Why its process ended, where its keeper knows; else ''. */
   readonly reason: string;
   /** null when it did not answer. */
@@ -58,17 +63,51 @@ function isStarting(found: Survey): boolean {
   return !isInTouch || found.groups.some((group) => leaderIn(found, group) === undefined);
 }
 
-async function surveyNow(call: Call): Promise<Survey> {
-  const [asked, keeper, { groups }] = await Promise.all([
-    askMembers(call, async (cluster, options) => (await cluster.admin('status', null, options)).value),
-    call.keeper(),
-    call.cluster(),
-  ]);
-  const members = asked.map(({ id, address, local, answer }) => {
+/** Asks all members once, except the `skipped` ones, which count as not answering. @throws ConcordError as `askMembers` */
+export async function surveyNow(call: Call, skipped: readonly string[] = []): Promise<Survey> {
+  const found = await collectStates(call, skipped);
+  const silent = silentIn(found);
+  if (!silent.some((id) => isVouchedFor(found, id))) return found;
+  // The replies predate the timeout. A member that hung just before it was asked still looked responsive in them.
+  const later = silent.every((id) => skipped.includes(id)) ? found : await collectStates(call, silent);
+  const members = later.members.map((member) => {
+    const first = found.members.find(({ id }) => id === member.id);
+    if (first?.state === null && first.condition !== 'down') return first;
+    const isWorking = member.condition === 'down' && member.hasProcess !== false && isVouchedFor(later, member.id);
+    return isWorking ? { ...member, condition: 'unreachable', isVouchedFor: true as const } : member;
+  });
+  return { ...later, members };
+}
+
+/** The members whose state is missing from a survey. */
+export function silentIn({ members }: Survey): string[] {
+  return members.filter(({ state }) => state === null).map(({ id }) => id);
+}
+
+/** True if the member answered, or if other members report that it works. */
+export function isUp({ state, isVouchedFor }: Surveyed): boolean {
+  return state !== null || isVouchedFor === true;
+}
+
+function isVouchedFor({ members }: Survey, id: string): boolean {
+  return members.some(({ state }) => state !== null && vouchesFor(state, state.groups, id));
+}
+
+async function collectStates(call: Call, skipped: readonly string[]): Promise<Survey> {
+  const askStatus: Question = async (cluster, options) => {
+    if (skipped.includes(options.node ?? '')) throw new ConcordError('UNREACHABLE');
+    return (await cluster.admin('status', null, options)).value;
+  };
+  const [asked, keeper, cluster] = await Promise.all([askMembers(call, askStatus), call.keeper(), call.cluster()]);
+  const { groups } = cluster;
+  // A member whose removal finished during the survey is not down.
+  const current = asked.filter(({ id, local }) => local !== undefined || cluster.members.some((one) => one.id === id));
+  const members = current.map(({ id, address, local, answer }): Surveyed => {
     const state = answer instanceof ConcordError ? null : (answer as NodeState);
     if (answer instanceof ConcordError && answer.code === 'INTERNAL')
       return { id, address, condition: 'unknown', reason: answer.message, state };
-    return { id, address, condition: conditionOf(state, local), reason: local?.reason ?? '', state };
+    const process = local === undefined ? {} : { hasProcess: local.pid !== null };
+    return { id, address, condition: conditionOf(state, local), reason: local?.reason ?? '', state, ...process };
   });
   const name = members.find(({ state }) => state !== null)?.state?.cluster ?? keeper?.cluster ?? '';
   return { cluster: name, groups, members };
@@ -151,6 +190,13 @@ export function leaderIn(found: Survey, group: string): { id: string; state: Gro
   return replicasIn(found, group)
     .filter(({ state }) => state.role === 'leader')
     .sort((a, b) => b.state.term - a.state.term)[0];
+}
+
+/** The id of a group's leader, even if only its followers answered; otherwise null. */
+export function leaderIdIn(found: Survey, group: string): string | null {
+  const vouched = found.members.filter(({ isVouchedFor }) => isVouchedFor).map(({ id }) => id);
+  const followed = replicasIn(found, group).find(({ state }) => vouched.includes(state.leader));
+  return leaderIn(found, group)?.id ?? followed?.state.leader ?? null;
 }
 
 /** Members without a connection to `id`, as it says itself. */

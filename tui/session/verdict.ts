@@ -9,6 +9,7 @@ import { mendOf } from './mending.js';
 import { namesIn, riskIn, type Safety, safetyOf, spare } from './safety.js';
 import { absenceOf, counts, faultsOf, isLive, nodesInOrder } from './selectors.js';
 import type { NodeView, ScreenState } from './state.js';
+import { vouchesFor } from './vouching.js';
 
 /** What is said of the cluster. */
 export interface Verdict {
@@ -43,7 +44,13 @@ const isStarting = ({ process }: NodeView) => process?.state === 'starting';
 /** True for a node that does its part, or is about to for the first time. */
 function isThere(state: ScreenState, node: NodeView): boolean {
   const absence = absenceOf(state, node);
+  // This client's own connection does not affect the cluster.
+  if ((absence === 'down' || absence === 'connecting') && isVouchedFor(state, node.id)) return true;
   return (absence === null && !isCutOff(state, node)) || (absence === 'connecting' && node.heard === null);
+}
+
+function isVouchedFor(state: ScreenState, id: string): boolean {
+  return nodesInOrder(state).some((node) => isLive(state, node) && vouchesFor(node.told, node.groups, id));
 }
 
 /** No node can be reached from here. */

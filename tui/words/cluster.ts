@@ -4,9 +4,11 @@ import { COUNT_MAX } from '../grammar/limits.js';
 import { escapeHidden } from '../grammar/write.js';
 import { type Answer, answerOf, type Call, requireNode } from '../session/call.js';
 import { groupNamed, groupShown } from '../session/focus.js';
+import { reachabilityNotes } from '../session/link-problems.js';
 import { problemsOf } from '../session/problems.js';
 import { listSessions } from '../session/sessions.js';
-import { leaderIn, survey } from '../session/survey.js';
+import { settledSurvey } from '../session/settled-survey.js';
+import { leaderIdIn, leaderIn, type Survey, survey } from '../session/survey.js';
 import { groupRows, type NodeRow, nodeRows, quorumOf } from '../session/survey-rows.js';
 import { some } from '../spelling.js';
 import { add, remove } from './members.js';
@@ -32,7 +34,7 @@ export const CLUSTER_WORDS = {
     examples: ['status', 'status --json'],
     shown: { is: 'one line, and tables of nodes and groups', text: statusText },
     async run(_, call) {
-      const found = await survey(call);
+      const found = await settledSurvey(call);
       const result = {
         cluster: found.cluster,
         quorum: quorumOf(found),
@@ -40,7 +42,7 @@ export const CLUSTER_WORDS = {
         nodes: nodeRows(found, await groupShown(undefined, call)),
         warnings: problemsOf(found),
       };
-      return { result };
+      return { result, ...notesOn(found) };
     },
     said(result) {
       const { quorum, groups } = statusPage(result);
@@ -62,9 +64,10 @@ export const CLUSTER_WORDS = {
     examples: ['health', 'health --json'],
     shown: { is: '`healthy`, or `not healthy` and a line for each problem', text: healthText },
     async run(_, call) {
-      const problems = problemsOf(await survey(call));
+      const found = await settledSurvey(call);
+      const problems = problemsOf(found);
       const healthy = problems.length === 0;
-      return { result: { healthy, problems }, ...(healthy ? {} : { unwell: true }) };
+      return { result: { healthy, problems }, ...(healthy ? {} : { unwell: true }), ...notesOn(found) };
     },
     said: ({ healthy }) => (healthy ? 'everything is up, led and in touch' : ''),
     screen: (result) => (result.healthy ? result : { text: healthText(result) }),
@@ -227,7 +230,7 @@ export const CLUSTER_WORDS = {
     effect: 'destroys',
     returns: '{node, state, moved}',
     help: 'take a node out of the cluster for good',
-    text: 'What it has moves to the others first (moved: how many shards). Giving it up ends only the waiting: it goes on leaving. A local node is stopped then and not started again. Its name is never given to another one.',
+    text: 'What it has moves to the others first (moved: how many shards). A removal that cannot finish is rejected with the reason, before anything changes. Cancelling it ends only the waiting: the node keeps leaving. A local node is stopped then and not started again. Its name is never given to another one.',
     examples: ['remove n4 --yes', 'remove n4 --force --yes'],
     shown: 'record',
     run: ({ arguments: { node }, flags }, call) => remove(node, flags.force === true, call),
@@ -277,6 +280,11 @@ export const CLUSTER_WORDS = {
   }),
 } as const;
 
+function notesOn(found: Survey): Pick<Answer, 'notes'> {
+  const notes = reachabilityNotes(found);
+  return notes.length === 0 ? {} : { notes };
+}
+
 /** A group whose leadership was handed over. */
 interface Transferred {
   readonly group: string;
@@ -293,11 +301,11 @@ async function transfer(
 ): Promise<Answer<Transferred | Transferred[]>> {
   const cluster = await call.cluster();
   requireNode(to, cluster.members);
-  const found = await survey(call);
+  const found = await settledSurvey(call);
   const hand = async (group: string) => {
-    const leader = leaderIn(found, group);
-    if (leader === undefined) throw new ConcordError('NO_LEADER', `${group} has no leader`, { details: { group } });
-    const receipt = await cluster.admin('transfer', { group, to }, call.asking(leader.id));
+    const leader = leaderIdIn(found, group);
+    if (leader === null) throw new ConcordError('NO_LEADER', `${group} has no leader`, { details: { group } });
+    const receipt = await cluster.admin('transfer', { group, to }, call.asking(leader));
     return answerOf(receipt, receipt.value as Transferred);
   };
   if (all !== true) {

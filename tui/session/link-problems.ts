@@ -1,0 +1,129 @@
+/**
+ * Problems with members that do not answer, and with links between members. Silence does not prove that a node has
+ * stopped, so the advice to start or remove one needs evidence that its process is gone. Pure.
+ */
+import type { LinkFailure } from '../../protocol/node-state.js';
+import { listOf } from '../names.js';
+import type { Problem } from './problem.js';
+import { absentFor, isUp, type Survey, type Surveyed } from './survey.js';
+import { isLeaving } from './survey-rows.js';
+
+type Cause = LinkFailure['cause'];
+
+/** A failure, and the node that reports it. */
+type Report = LinkFailure & { readonly by: string };
+
+/** The causes that explain most come first: a node that rejects a connection is running. */
+const CAUSES: readonly Cause[] = [
+  'certificate',
+  'rejected',
+  'wrong_cluster',
+  'wrong_node',
+  'dns',
+  'refused',
+  'network',
+  'timeout',
+];
+
+/** The problem of a member that neither answers nor works. `hasQuorum`: every Raft group has one. */
+export function absenceProblem(found: Survey, member: Surveyed, hasQuorum: boolean): Problem {
+  const { id, condition, reason } = member;
+  const reports = reportsOn(found, id);
+  const [first] = reports;
+  const isInDoubt = condition === 'down' && member.hasProcess !== false && first && first.cause !== 'refused';
+  const leaves = isLeaving(found, id) ? ', and was told to leave' : '';
+  return {
+    what: `${id} is ${condition}${isInDoubt ? ' or cut off' : ''}${reason === '' ? '' : `: ${reason}`}${leaves}`,
+    mend: absenceAdvice(member, first, hasQuorum),
+    ...(first && { cause: describeReports(reports) }),
+  };
+}
+
+function absenceAdvice(
+  { id, condition, hasProcess }: Surveyed,
+  report: Report | undefined,
+  hasQuorum: boolean,
+): string {
+  if (condition === 'paused') return `\`resume ${id}\``;
+  if (condition === 'starting') return 'wait until it has read its data';
+  if (condition === 'unknown') return 'it is running but failed to report its state: read its log';
+  if (hasProcess === false) return `\`start ${id}\`; its log says why it stopped`;
+  if (report?.cause === 'refused' && hasProcess === undefined) {
+    const removal = hasQuorum ? `. Only if its data is permanently lost: \`remove ${id} --force\`` : '';
+    return `nothing accepts connections at ${report.address}: if ${id} has stopped, start it (\`sudo concord doctor\` on its machine checks that)${removal}`;
+  }
+  if (report !== undefined && !['refused', 'timeout', 'network'].includes(report.cause)) return linkAdvice(id, report);
+  if (hasProcess === true) return 'its process exists but does not answer: read its log';
+  return `${id} can still be running: check its machine and the network to it, and run \`sudo concord doctor\` there`;
+}
+
+/** The links that a member lacks to other members that are up. */
+export function linkProblems(found: Survey, { id, state }: Surveyed): Problem[] {
+  const absent = state === null ? [] : absentFor(id, state);
+  return found.members
+    .filter((other) => isUp(other) && absent.includes(other.id))
+    .map((other) => {
+      const report = reportsOn(found, other.id).find(({ by }) => by === id);
+      return {
+        what: `${id} has no connection to ${other.id}`,
+        mend: linkAdvice(other.id, report),
+        ...(report && { cause: describeReports([report]) }),
+      };
+    });
+}
+
+function linkAdvice(id: string, report: LinkFailure | undefined): string {
+  switch (report?.cause) {
+    case 'dns':
+      return `make the host name in ${report.address} resolve, or correct the address of ${id} in the settings`;
+    case 'certificate':
+      return 'check cert, key and ca on both nodes, and their clocks; replace files that have expired or have another CA: nodes reload them every minute';
+    case 'wrong_cluster':
+    case 'wrong_node':
+      return `another node than ${id} listens at ${report.address}: check the addresses and data directories in the settings`;
+    case 'rejected':
+      return 'one node rejects the other: the logs of both give the reason';
+    default:
+      return 'allow TCP between the two nodes in both directions, at the addresses that `nodes` shows';
+  }
+}
+
+/** The advice for Raft groups that have no quorum or no leader. */
+export function quorumAdvice(found: Survey): string {
+  const absent = found.members.filter((member) => !isUp(member));
+  const safe = 'no acknowledged data is lost';
+  if (absent.length === 0) return `restore the connections between the nodes, and check their disks: ${safe}`;
+  const restore = `restore contact with ${listOf(absent.map(({ id }) => id))}: ${safe}`;
+  const causes = absent.map(({ id }) => reportsOn(found, id)[0]?.cause);
+  if (causes.every((cause) => cause === 'certificate')) return restore;
+  const areStopped = absent.every(({ hasProcess }, i) => hasProcess === false || causes[i] === 'refused');
+  const partition = areStopped ? '' : ' This can be the minority side of a partition, while the other side works.';
+  return `${restore}.${partition} Only if their data is permanently lost, rebuild the cluster from the survivors with \`concord-node recover\``;
+}
+
+function reportsOn({ members }: Survey, id: string): Report[] {
+  return members
+    .flatMap(({ id: by, state }) => {
+      const failure = state?.members.find((member) => member.id === id)?.unreachable;
+      return failure === undefined ? [] : [{ ...failure, by }];
+    })
+    .sort((a, b) => CAUSES.indexOf(a.cause) - CAUSES.indexOf(b.cause));
+}
+
+/** One clause for each cause. */
+function describeReports(reports: readonly Report[]): string {
+  return reports
+    .filter((report, i) => report.cause !== reports[i - 1]?.cause)
+    .map(({ cause, address, message }) => {
+      const nodes = listOf(reports.filter((other) => other.cause === cause).map(({ by }) => by));
+      return `${nodes} cannot connect to ${address} (${cause === 'dns' ? 'DNS' : cause.replace('_', ' ')}: ${message})`;
+    })
+    .join('; ');
+}
+
+/** Notes on members that work although this client cannot reach them. */
+export function reachabilityNotes({ members }: Survey): string[] {
+  return members
+    .filter(({ isVouchedFor }) => isVouchedFor)
+    .map(({ id, address }) => `${id} works, but this client cannot reach it at ${address}: its state was not checked`);
+}
