@@ -1,0 +1,120 @@
+/** Finds the reason why the removal of a member cannot finish. Pure. */
+import type { ErrorCode } from '../../protocol/errors.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import { listOf, someOf } from '../names.js';
+import { isUp, type Survey } from '../session/survey.js';
+import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';
+
+export interface RemovalObstacle {
+  readonly code: ErrorCode;
+  readonly reason: string;
+  readonly nextStep: string;
+  /** The Raft groups that are affected. */
+  readonly groups: readonly string[];
+}
+
+/** The members that stay after a removal. */
+interface Remaining {
+  readonly all: readonly string[];
+  readonly up: readonly string[];
+  /** Up, with disk space for more data. */
+  readonly writable: readonly string[];
+}
+
+/** `c` shrinks to this many voters if it has to. */
+const COORDINATION_VOTERS_MIN = 3;
+
+/** `isKilled`: the command kills the node's process first. Returns null if the Raft groups can do without the node. */
+export function findGroupObstacle(found: Survey, node: string, isKilled: boolean): RemovalObstacle | null {
+  const remaining = remainingAfter(found, node);
+  if (remaining.all.length === 0)
+    return { code: 'LAST_MEMBER', reason: 'no other member would remain', nextStep: 'Add a node first', groups: [] };
+  const rows = groupRows(found, found.groups);
+  const up = found.members.filter(isUp).map(({ id }) => id);
+  const down = found.members.filter((member) => !isUp(member)).map(({ id }) => id);
+  // The voters of a group are unknown if all of them are among the nodes that did not answer.
+  const lost = idsOf(rows, (voters) => (voters.length === 0 ? down.length > 1 : !hasMajority(voters, up)));
+  if (lost.length > 0)
+    return {
+      code: 'NO_LEADER',
+      reason: `no quorum in ${someOf(lost)} without ${listOf(down)}, and a Raft group needs one to change its members`,
+      nextStep: `Bring back ${listOf(down)}. If their data is permanently lost, rebuild the cluster with \`concord-node recover\``,
+      groups: lost,
+    };
+
+  const hosted = rows.filter(({ replicas }) => replicas.includes(node));
+  const survivors = up.filter((id) => id !== node);
+  const stopped = isKilled ? idsOf(hosted, (voters) => !hasMajority(voters, survivors)) : [];
+  if (stopped.length > 0)
+    return {
+      code: 'NO_LEADER',
+      reason: `--force kills ${node}, which would leave ${someOf(stopped)} without a quorum`,
+      nextStep: 'Remove it without --force',
+      groups: stopped,
+    };
+
+  const stuck = hosted.filter((row) => !canMove(row, remaining)).map(({ group }) => group);
+  if (stuck.length === 0) return null;
+  const reason = `too few nodes can take over its replicas of ${someOf(stuck)}: ${describeUnusable(remaining)}`;
+  return { code: 'TOO_FEW_COPIES', reason, nextStep: nextStepFor(remaining), groups: stuck };
+}
+
+function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: Remaining): boolean {
+  const size = Math.min(group === COORDINATION ? COORDINATION_VOTERS_MIN : voters.length, all.length);
+  // A voter can stay while it is down, but a new voter must catch up first.
+  const candidates = all.filter((id) => voters.includes(id) || writable.includes(id));
+  return candidates.length >= size && up.length > size / 2;
+}
+
+/** False if enough of the remaining members can fetch any file, so that the files need not be listed. */
+export function canFilesBlock(found: Survey, node: string): boolean {
+  const { all, writable } = remainingAfter(found, node);
+  // The cluster does not wait for the files of a member that is down.
+  return found.members.some((member) => member.id === node && isUp(member)) && writable.length < copiesNeeded(all);
+}
+
+/** `on`: the members that have the file. Returns null if enough other members have the file or can fetch it. */
+export function findFileObstacle(
+  found: Survey,
+  node: string,
+  { path, on }: { readonly path: string; readonly on: readonly string[] },
+): RemovalObstacle | null {
+  const remaining = remainingAfter(found, node);
+  const needed = copiesNeeded(remaining.all);
+  const possible = remaining.all.filter((id) => on.includes(id) || remaining.writable.includes(id));
+  if (!on.includes(node) || possible.length >= needed) return null;
+  const reason = `it has one of the last copies of the file ${path}, which ${needed} other nodes must have first: ${describeUnusable(remaining)}`;
+  return { code: 'TOO_FEW_COPIES', reason, nextStep: nextStepFor(remaining), groups: [] };
+}
+
+/** The rule of node/placement/last-copies.ts. */
+function copiesNeeded(members: readonly string[]): number {
+  return Math.floor(members.length / 2) + 1;
+}
+
+function remainingAfter(found: Survey, node: string): Remaining {
+  const all = found.members.filter(({ id }) => id !== node && !isLeaving(found, id));
+  const up = all.filter(isUp);
+  const writable = up.filter(({ state }) => state?.space !== 'full');
+  return { all: all.map(({ id }) => id), up: up.map(({ id }) => id), writable: writable.map(({ id }) => id) };
+}
+
+function describeUnusable({ all, up, writable }: Remaining): string {
+  const down = all.filter((id) => !up.includes(id)).map((id) => `${id} is down`);
+  const full = up.filter((id) => !writable.includes(id)).map((id) => `the disk of ${id} is full`);
+  return listOf([...down, ...full]);
+}
+
+function nextStepFor({ all, up }: Remaining): string {
+  const down = all.filter((id) => !up.includes(id));
+  if (down.length === 0) return 'Free disk space, or add a node';
+  return `Bring back ${listOf(down)}, or add a node. If a node is permanently lost, remove that node first, with --force`;
+}
+
+function hasMajority(voters: readonly string[], up: readonly string[]): boolean {
+  return voters.filter((id) => up.includes(id)).length > voters.length / 2;
+}
+
+function idsOf(rows: readonly GroupRow[], matches: (voters: readonly string[]) => boolean): string[] {
+  return rows.filter(({ replicas }) => matches(replicas)).map(({ group }) => group);
+}

@@ -1,0 +1,175 @@
+/** The steps of `remove` that can fail: checking that a member can leave, marking it, and waiting until it has left. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { listMembers } from '../../protocol/client/listings.js';
+import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
+import type { ResultOf } from '../../protocol/operations.js';
+import { listOf } from '../names.js';
+import type { Call } from '../session/call.js';
+import { askMembers, replicasIn, type Survey, surveyNow } from '../session/survey.js';
+import { isLeaving } from '../session/survey-rows.js';
+import { canFilesBlock, findFileObstacle, findGroupObstacle, type RemovalObstacle } from './removal-obstacles.js';
+
+export interface RemovalTiming {
+  /** Interval between reads of the cluster map. */
+  readonly poll_ms: number;
+  /** Interval between surveys, which find obstacles and progress within a shard. */
+  readonly survey_ms: number;
+  /** Time without progress after which an obstacle ends the wait. It outlasts the restart of a node. */
+  readonly blocked_ms: number;
+  /** Time without progress after which the wait ends although no obstacle is known. */
+  readonly stalled_ms: number;
+}
+
+const TIMING: RemovalTiming = { poll_ms: 200, survey_ms: 2000, blocked_ms: 10_000, stalled_ms: 60_000 };
+
+/** Changes nothing. @throws ConcordError if the removal could not finish */
+export async function requireRemovable(node: string, isForced: boolean, call: Call): Promise<void> {
+  const found = await surveyNow(call, isForced ? [node] : []).catch((error: unknown) => {
+    // The node that was skipped can be the only one that answers.
+    if (!isForced || !(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
+    return surveyNow(call);
+  });
+  const member = found.members.find(({ id }) => id === node);
+  // The caller handles a name that is not a member.
+  if (member === undefined || !isMember(found, node)) return;
+  const isKilled = isForced && member.hasProcess === true;
+  const obstacle =
+    findGroupObstacle(found, node, isKilled) ?? (isKilled ? null : await findBlockingFile(found, node, call));
+  if (obstacle === null) return;
+  const { code, reason, nextStep, groups } = obstacle;
+  const leaving = isLeaving(found, node);
+  const state = leaving ? `${node} was already marked as leaving, and still is` : `${node} is not marked as leaving`;
+  throw new ConcordError(code, `cannot remove ${node}: ${reason}. Nothing was changed: ${state}. ${nextStep}`, {
+    details: { node, leaving, groups },
+  });
+}
+
+function isMember({ members }: Survey, node: string): boolean {
+  return members.some(({ state }) => state?.members.some(({ id }) => id === node));
+}
+
+/** Runs a step that needs `c` before the member is marked. @throws ConcordError that says whether it was marked */
+export async function explainFailure<T>(node: string, step: Promise<T>): Promise<T> {
+  try {
+    return await step;
+  } catch (error) {
+    const codes = ['NO_LEADER', 'DEADLINE', 'TIMEOUT', 'UNREACHABLE'];
+    if (!(error instanceof ConcordError) || !codes.includes(error.code)) throw error;
+    const { code, message, definite, details } = error;
+    const state = definite ? `This command did not mark ${node}` : `${node} may or may not be marked`;
+    const text = `cannot remove ${node}: ${message}. ${state} as leaving. Run \`concord doctor\`, then retry`;
+    throw new ConcordError(code, text, { definite, details });
+  }
+}
+
+/**
+ * Waits until a leaving member is removed, for as long as data moves. `shards`: the number that it had. Returns the
+ * number of shards that moved. @throws ConcordError TIMEOUT
+ */
+export async function awaitRemoval(node: string, shards: number, call: Call, timing = TIMING): Promise<number> {
+  const cluster = await call.cluster();
+  const startedAt = performance.now();
+  let total = shards;
+  let left = shards;
+  let progressAt = startedAt;
+  let surveyedAt = startedAt;
+  let observed: Observation | null = null;
+  for (;;) {
+    // While the leader of `c` leaves, the map can be unavailable for a moment.
+    const now = await orNull(countShards(node, cluster, call));
+    if (now === 'removed') return total;
+    if (now !== null && now !== left) [left, progressAt] = [now, performance.now()];
+    // A new node can have been assigned more shards before it was marked.
+    total = Math.max(total, left);
+    if (performance.now() - surveyedAt >= timing.survey_ms) {
+      const next: Observation | null = await orNull(observe(node, left === 0, call));
+      surveyedAt = performance.now();
+      if (next?.isTransferring || (next && observed && next.position !== observed.position)) progressAt = surveyedAt;
+      observed = next ?? observed;
+    }
+    const moved = left > 0 ? `${total - left} of ${total} shards have moved` : 'others are getting files that it has';
+    const status = moved + describeDown(cluster, node);
+    call.tell(`${node} leaves: ${status}`);
+
+    const idle_ms = performance.now() - progressAt;
+    const obstacle = observed?.obstacle ?? null;
+    if (obstacle !== null && idle_ms > timing.blocked_ms) throw stillLeaving(node, obstacle.reason, obstacle.nextStep);
+    if (idle_ms > timing.stalled_ms)
+      throw stillLeaving(node, `no progress for ${timing.stalled_ms / 1000} s (${status})`, INSPECT);
+    if (performance.now() - startedAt > (call.allowed_ms ?? Number.POSITIVE_INFINITY))
+      throw stillLeaving(node, status, 'To wait longer, run the command again');
+    await call.untilAborted(sleep(timing.poll_ms), false);
+  }
+}
+
+const INSPECT = 'Run `concord doctor`; `groups` shows the shards that are moving, and `verify` finds damaged files';
+
+function stillLeaving(node: string, reason: string, nextStep: string): ConcordError {
+  const state = 'It stays marked as leaving, and the cluster finishes the removal when it can';
+  return new ConcordError('TIMEOUT', `${node} is still leaving: ${reason}. ${state}. ${nextStep}`, {
+    details: { node, leaving: true },
+  });
+}
+
+async function countShards(node: string, cluster: Cluster, call: Call): Promise<number | 'removed'> {
+  const options = call.asking(undefined);
+  const [members, map] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
+  if (members.rows.some(([id, , , state]) => id === node && state === 'removed')) return 'removed';
+  return (map.value as ResultOf<'shard.map'>).filter(([, replicas]) => replicas.includes(node)).length;
+}
+
+interface Observation {
+  readonly obstacle: RemovalObstacle | null;
+  /** A snapshot is being transferred. Nodes do not report how much of it has arrived. */
+  readonly isTransferring: boolean;
+  /** Changes when a new replica receives entries, a group changes its voters, or a node fetches file data. */
+  readonly position: string;
+}
+
+async function observe(node: string, isWaitingForFiles: boolean, call: Call): Promise<Observation> {
+  const found = await surveyNow(call);
+  const obstacle = findGroupObstacle(found, node, false) ?? (await findBlockingFile(found, node, call));
+  const replicas = found.groups.flatMap((group) => replicasIn(found, group));
+  const positions = replicas.flatMap(({ state: { role, voters, aim, match } }) =>
+    role === 'leader' ? [[voters, aim?.filter((id) => !voters.includes(id)).map((id) => match[id])]] : [],
+  );
+  // Nodes also fetch the files that clients upload, which does not help a blocked removal.
+  const fetched = isWaitingForFiles && obstacle === null ? await fetchedBytes(call) : [];
+  const isTransferring = replicas.some(({ state }) => state.installing);
+  return { obstacle, isTransferring, position: JSON.stringify([positions, fetched]) };
+}
+
+async function fetchedBytes(call: Call): Promise<unknown[]> {
+  const argument = { pattern: 'file_fetched_bytes_total', from: 0 };
+  const asked = await askMembers(
+    call,
+    async (cluster, options) => (await cluster.admin('metrics', argument, options)).value,
+  );
+  return asked.map(({ answer }) => (answer instanceof ConcordError ? null : answer));
+}
+
+async function findBlockingFile(found: Survey, node: string, call: Call): Promise<RemovalObstacle | null> {
+  if (!canFilesBlock(found, node)) return null;
+  for await (const file of (await call.cluster()).files.list('', call.asking(undefined))) {
+    const obstacle = findFileObstacle(found, node, file);
+    if (obstacle !== null) return obstacle;
+  }
+  return null;
+}
+
+function describeDown(cluster: Cluster, node: string): string {
+  const down = cluster.members.filter(({ id, connected }) => id !== node && !connected).map(({ id }) => id);
+  return down.length === 0 ? '' : `, and ${listOf(down)} ${down.length === 1 ? 'is' : 'are'} down`;
+}
+
+/** @throws ConcordError CANCELLED, indefinite because the member keeps leaving */
+async function orNull<T>(attempt: Promise<T>): Promise<T | null> {
+  try {
+    return await attempt;
+  } catch (error) {
+    if (!(error instanceof ConcordError)) throw error;
+    if (error.code === 'CANCELLED') throw new ConcordError(error.code, error.message, { definite: false });
+    return null;
+  }
+}
