@@ -1,14 +1,13 @@
 /** Adds local nodes to the cluster, and removes nodes from it. */
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import { isAddress } from '../../protocol/address.js';
 import { listMembers } from '../../protocol/client/listings.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
-import { listOf } from '../names.js';
 import type { Call } from '../session/call.js';
 import { AUTO } from '../session/view.js';
+import { awaitRemoval, explainFailure, requireRemovable } from './removal.js';
 
 /** Starts a node, and answers when it is a member. `wanted`: its name or its address; '' for the next free ones. */
 export async function add(wanted: string, call: Call) {
@@ -29,14 +28,15 @@ export async function add(wanted: string, call: Call) {
 export async function remove(node: string, force: boolean, call: Call) {
   const [keeper, cluster] = [await call.keeper(), await call.cluster()];
   const local = keeper?.nodes.find(({ id }) => id === node);
-  const before = await mapOf(cluster, call);
+  await requireRemovable(node, force, call);
+  const before = await explainFailure(node, mapOf(cluster, call));
   const state = before.members.get(node);
   let moved = before.replicas(node);
   if (state !== undefined && state !== 'removed') {
     if (!force) await refuseSilent(node, cluster, call);
     else if (keeper !== null && local?.pid != null) await call.untilAborted(keeper.order('kill', node), false);
-    await cluster.command('member.leave', [node], call.asking(undefined));
-    moved = await parted(node, moved, call.allowed_ms, cluster, call);
+    await explainFailure(node, cluster.command('member.leave', [node], call.asking(undefined)));
+    moved = await awaitRemoval(node, moved, call);
   } else if (local === undefined) {
     // There is no such member: the cluster answers with the right error.
     await cluster.command('member.leave', [node], call.asking(undefined));
@@ -103,49 +103,5 @@ async function refuseSilent(node: string, cluster: Cluster, call: Call): Promise
     if (!(error instanceof ConcordError) || error.code === 'CANCELLED') throw error;
     const message = `${node} does not answer, and cannot hand over what it has; if it is lost, say --force`;
     throw new ConcordError('NOT_RUNNING', message, { details: { node } });
-  }
-}
-
-/** Names other nodes that are down: there may be too few left to take over. '' when none is. */
-function downText(cluster: Cluster, node: string): string {
-  const down = cluster.members.filter(({ id, connected }) => id !== node && !connected).map(({ id }) => id);
-  return down.length === 0 ? '' : `, and ${listOf(down)} ${down.length === 1 ? 'is' : 'are'} down`;
-}
-
-/** Time between two looks at what is left to move, ms. */
-const LOOK_MS = 200;
-/** The command gives up when no shard has moved for this long, ms. A large shard takes minutes. */
-const STILL_MS_MAX = 300_000;
-
-/** Resolves when the node is no member any more, with how many shards have moved. @throws ConcordError TIMEOUT when nothing moves, or after `timeout_ms` */
-async function parted(
-  node: string,
-  shards: number,
-  timeout_ms: number | undefined,
-  cluster: Cluster,
-  call: Call,
-): Promise<number> {
-  const began = performance.now();
-  let all = shards;
-  let moved = { left: shards, at: began };
-  for (;;) {
-    // While the leader of `c` leaves, there may be nobody to answer for a moment.
-    const now = await mapOf(cluster, call).catch((error: unknown) => {
-      if (error instanceof ConcordError && error.code !== 'CANCELLED') return null;
-      throw error;
-    });
-    if (now?.members.get(node) === 'removed') return all;
-    const left = now?.replicas(node) ?? moved.left;
-    // A new node may have been given shards until it was told to leave.
-    all = Math.max(all, left);
-    if (left !== moved.left) moved = { left, at: performance.now() };
-    const rest =
-      (left > 0 ? `${all - left} of ${all} shards have moved` : 'others are getting files that it has') +
-      downText(cluster, node);
-    call.tell(`${node} leaves: ${rest}`);
-    const late =
-      performance.now() > Math.min(moved.at + STILL_MS_MAX, began + (timeout_ms ?? Number.POSITIVE_INFINITY));
-    if (late) throw new ConcordError('TIMEOUT', `${node} is still leaving, ${rest}: see \`groups\` and \`ls\``);
-    await call.untilAborted(sleep(LOOK_MS), false);
   }
 }
