@@ -130,7 +130,7 @@ export class MapKeeper {
     return new Set(waiting.map(({ id }) => id));
   }
 
-  /** Members that have not answered for long. A link says little, because the link to a hanging process stays up. */
+  /** Members that have not answered for long. A link says little: a member can keep it up and still not follow `c`. */
   #lost(members: readonly Member[], now: number): ReadonlySet<string> {
     const lost = new Set<string>();
     for (const { id } of members) {

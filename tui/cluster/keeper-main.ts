@@ -77,10 +77,17 @@ async function plan(folder: string, socket: string): Promise<KeeperPlan> {
   }
   // Loaded only when there is something to read: yaml and zod take longer than everything else here.
   const { readConfig } = await import('./config.js');
-  const { cluster, nodes, stop_grace_ms, http_offset, settings } = readConfig(config);
-  if (!temp) return { cluster, nodes, stop_grace_ms, http_offset, settings, ...rest };
+  const { cluster, nodes, stop_grace_ms, http_offset, settings, zones = {} } = readConfig(config);
+  if (!temp) return { cluster, nodes, stop_grace_ms, http_offset, settings, zones, ...rest };
   const ids = nodes.map(({ id }) => id);
-  return { ...(await tempCluster(folder, ids)), stop_grace_ms, http_offset: TEMP.http_offset, settings, ...rest };
+  return {
+    ...(await tempCluster(folder, ids)),
+    stop_grace_ms,
+    http_offset: TEMP.http_offset,
+    settings,
+    zones,
+    ...rest,
+  };
 }
 
 /** Its name is as unique as its folder: no node or client ever takes it for another cluster that had the same ports before. */

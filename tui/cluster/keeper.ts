@@ -2,6 +2,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
+import { ownValue } from '../../protocol/records.js';
 import { NAME, NAME_RULE } from '../names.js';
 import type { ClusterConfig } from './config.js';
 import { type KnownNode, KnownNodes } from './known-nodes.js';
@@ -132,7 +133,8 @@ export class NodeKeeper {
         (['--join', others.join(',') || address] as const);
     const http = httpAddress(address, http_offset);
     const plan = { id, address, http, data: join(folder, id), cluster, way, program, faults, settings, grace_ms };
-    const process = new NodeProcess(plan, this.#known, () => this.#changed());
+    const zone = ownValue(this.#plan.zones ?? {}, id) ?? '';
+    const process = new NodeProcess({ ...plan, zone }, this.#known, () => this.#changed());
     this.#nodes.set(id, process);
     return process;
   }

@@ -115,7 +115,7 @@ export class KnownNodes {
 /** Text logs and the pid are no data: they may be all that is left after somebody cleaned up. */
 function holdsData(folder: string): boolean {
   try {
-    return readdirSync(folder).some((name) => !name.endsWith('.log') && name !== KEEPER_FILES.pid);
+    return readdirSync(folder).some((name) => !/\.log(\.old)?$/.test(name) && name !== KEEPER_FILES.pid);
   } catch {
     return false;
   }

@@ -38,6 +38,8 @@ export interface NodePlan {
   readonly program: string;
   readonly faults: FaultsTaken;
   readonly settings: NodeSettings;
+  /** Default, also for '': none. */
+  readonly zone?: string;
   /** Time to stop by itself before it is killed, ms. */
   readonly grace_ms: number;
 }
@@ -193,12 +195,13 @@ export class NodeProcess {
   }
 
   #spawn(run: Run): void {
-    const { id, address, http, data, cluster, way, program, faults, settings } = this.#plan;
+    const { id, address, http, data, cluster, way, program, faults, settings, zone = '' } = this.#plan;
     makeFolder(data);
     const logFile = join(data, KEEPER_FILES.log);
     const { fd: log, size: before } = openLog(logFile);
     const words = ['--id', id, '--listen', address, '--data', data, '--cluster', cluster, ...way];
     if (http !== null) words.push('--http', http);
+    if (zone !== '') words.push('--zone', zone);
     words.push(...settingFlags(settings), ...FAULT_FLAGS[faults]);
     // Detached: a session of its own, which no key pressed in a terminal reaches. Descriptor 3 tells us that it is ready; its end
     // tells the node that its keeper is gone.
@@ -297,7 +300,7 @@ export class NodeProcess {
 
 /** `memory_budget` as `--memory-budget`, and so on. */
 function settingFlags(settings: NodeSettings): string[] {
-  const told = Object.entries(settings).filter(([, value]) => value !== null);
+  const told = Object.entries(settings).filter(([, value]) => value !== null && value !== undefined);
   return told.flatMap(([name, value]) => [`--${name.replaceAll('_', '-')}`, `${value}`]);
 }
 

@@ -230,7 +230,9 @@ const EFFECTS: readonly Effect[] = ['none', 'reads', 'changes', 'destroys'];
 
 /** The worst effect of the word and the choices made. */
 function worst(word: Word, args: Readonly<Record<string, unknown>>): Effect {
-  const chosen = word.arguments.map((one) => one.choices?.[String(args[one.name])]?.effect ?? 'none');
+  const chosen = word.arguments.map(({ name, choices, effect = 'none' }) =>
+    args[name] === undefined ? 'none' : (choices?.[String(args[name])]?.effect ?? effect),
+  );
   return chosen.reduce((a, b) => (EFFECTS.indexOf(b) > EFFECTS.indexOf(a) ? b : a), word.effect);
 }
 

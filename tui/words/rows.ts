@@ -10,6 +10,7 @@ import { KEY_WORDS } from './keys.js';
 import { LOCK_WORDS } from './locks.js';
 import { NODE_WORDS } from './nodes.js';
 import { QUEUE_WORDS } from './queues.js';
+import { REPLICAS_WORDS } from './replicas.js';
 import { SCHEDULE_WORDS } from './schedules.js';
 import { SEMAPHORE_WORDS } from './semaphores.js';
 import { TERMINAL_WORDS } from './terminal.js';
@@ -28,6 +29,7 @@ export const WORDS = {
   ...FILE_WORDS,
   ...FILE_CARE_WORDS,
   ...CLUSTER_WORDS,
+  ...REPLICAS_WORDS,
   ...INTEGRITY_WORDS,
   ...TRACE_WORDS,
   ...USER_WORDS,

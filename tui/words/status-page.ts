@@ -50,3 +50,8 @@ function groupsPage<S extends StatusResult>(result: S): StatusPage<S> {
   const odd = groups.filter(({ leader, doing }) => leader === null || doing !== null);
   return { ...result, groups: `${groups.length}, led by ${led.join(', ')}`, ...(odd.length > 0 ? { odd } : {}) };
 }
+
+/** Leaves out the column `zone` if no node has one. */
+export function zonesIfAny<R extends { readonly zone: string | null }>(rows: readonly R[]): readonly Omit<R, 'zone'>[] {
+  return rows.some(({ zone }) => zone !== null) ? rows : rows.map(({ zone: _, ...rest }) => rest);
+}

@@ -1,0 +1,101 @@
+/** The command that shows and changes the replication factor. */
+import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
+import { REPLICAS_MAX } from '../../protocol/replication.js';
+import type { Call } from '../session/call.js';
+import { clusterMapIn } from '../session/cluster-map.js';
+import { survey } from '../session/survey.js';
+import { placedShards, stayingIn, type Tolerance, toleranceOf } from '../session/tolerance.js';
+import { some } from '../spelling.js';
+import { row } from './row.js';
+import { type PlacedNode, toleranceLines } from './tolerance-text.js';
+
+interface ReplicasResult {
+  readonly replicas: number;
+  /** The factor before this command changed it; null if the command only shows it. */
+  readonly previous: number | null;
+  readonly shards: number;
+  /** Shards that have the wanted number of replicas and are not moving. */
+  readonly placed: number;
+  /** The members that are not leaving. */
+  readonly nodes: readonly PlacedNode[];
+  readonly tolerance: Tolerance;
+}
+
+export const REPLICAS_WORDS = {
+  replicas: row({
+    section: 'cluster',
+    otherNames: ['replication'],
+    arguments: [
+      { name: 'n', kind: 'count', help: `the new factor, 1 to ${REPLICAS_MAX}`, optional: true, effect: 'changes' },
+    ],
+    flags: [],
+    effect: 'reads',
+    returns: '{replicas, previous, shards, placed, nodes, tolerance}',
+    help: 'show or change the replication factor',
+    text: '3 replicas survive one node failure, 5 survive two. With fewer nodes than replicas, each shard is on every node and grows as nodes join. A change returns at once and the shards move in the background; it is complete when placed equals shards. tolerance is as in `status`.',
+    examples: ['replicas', 'replicas 5'],
+    shown: {
+      is: 'the factor, the progress of a change, and the failures that the cluster survives',
+      text: replicasText,
+    },
+    async run({ arguments: { n } }, call) {
+      const previous = n === undefined ? null : await setReplicas(n, call);
+      const found = await survey(call);
+      const map = clusterMapIn(found);
+      const replicas = n ?? map.replicas;
+      if (replicas === null) throw unsupported('no node reports the replication factor');
+      const nodes = stayingIn(found).map((id) => ({ id, zone: map.zoneOf(id) || null }));
+      const result: ReplicasResult = {
+        replicas,
+        previous,
+        shards: found.groups.length - 1,
+        placed: placedShards(found, replicas),
+        nodes,
+        tolerance: { ...toleranceOf(found), replicas },
+      };
+      return { result, ...(n === undefined ? {} : { notes: warningsFor(n) }) };
+    },
+    screen: (result) => ({ text: replicasText(result) }),
+  }),
+} as const;
+
+/** Returns the previous factor. */
+async function setReplicas(replicas: number, call: Call): Promise<number> {
+  if (replicas > REPLICAS_MAX)
+    throw new ConcordError('USAGE', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
+  const cluster = await call.cluster();
+  try {
+    return Number((await cluster.command('shard.replicas', [replicas], call.asking(undefined))).value);
+  } catch (error) {
+    throw isUnknownCommand(error) ? unsupported('cannot change the replication factor') : error;
+  }
+}
+
+function unsupported(what: string): ConcordError {
+  return new ConcordError('UNKNOWN_COMMAND', `${what}: all nodes must be running release 0.3.0 or later`);
+}
+
+function warningsFor(replicas: number): string[] {
+  if (replicas === 1) return ['with 1 replica, the loss of any node loses data; `replicas 3` undoes this'];
+  if (replicas % 2 === 1) return [];
+  return [`${replicas} replicas survive no more failures than ${replicas - 1}: prefer an odd number`];
+}
+
+function replicasText({ replicas, previous, shards, placed, nodes, tolerance }: ReplicasResult): string {
+  const change = previous === null || previous === replicas ? '' : ` (was ${previous})`;
+  const wanted = Math.min(replicas, nodes.length);
+  const progress = `${placed} of ${some(shards, 'shard')} on ${some(wanted, 'node')}`;
+  const next =
+    placed < shards
+      ? '; the others move in the background: follow with `concord replicas` or `concord groups`'
+      : wanted < replicas
+        ? '; shards get more replicas as nodes join'
+        : '';
+  // While shards lose replicas, the present tolerance would promise what is about to end.
+  const isShrinking = 2 * tolerance.node_failures + 1 > wanted;
+  return [
+    `replication factor ${replicas}${change}`,
+    `${progress}${next}`,
+    ...(isShrinking ? [] : toleranceLines(tolerance, nodes)),
+  ].join('\n');
+}
