@@ -4,6 +4,8 @@ import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { parse } from 'yaml';
 import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
+import { readMemberAddresses, usableAddresses } from '../protocol/member-addresses.js';
+import { hintAtUnquotedAddress } from '../protocol/setting-text.js';
 import { systemMessage } from '../protocol/system-message.js';
 import { TextError, textOf } from '../protocol/text.js';
 import { ownHome } from './cluster/own-user.js';
@@ -31,7 +33,7 @@ export function namedCluster(name: string, file: string): NamedCluster {
     const isRight = Array.isArray(list) && list.length > 0 && list.every((one) => isAddress(String(one)));
     const hasFile = secret_file === undefined || (typeof secret_file === 'string' && secret_file !== '');
     if (isRight && hasFile && Object.keys(more).length === 0)
-      return { addresses: list, secretFile: secret_file === undefined ? null : resolve(dirname(file), secret_file) };
+      return { addresses: list, secretFile: secret_file === undefined ? null : secretPath(secret_file, file) };
     const wanted = 'host:port,host:port or a list of them, or these as nodes: beside a secret_file:';
     throw new ConcordError('BAD_CONFIG', `${file}: ${name} has to be ${wanted}`);
   }
@@ -39,6 +41,17 @@ export function namedCluster(name: string, file: string): NamedCluster {
   const advice =
     meant === undefined ? `write "${name}: host:port,..." there, or give addresses` : `did you mean ${meant}?`;
   throw new ConcordError('USAGE', `${JSON.stringify(name)} is no host:port and no cluster of ${file}; ${advice}`);
+}
+
+/** Adds the other members if `addresses` names a member of the cluster that this machine's node belongs to. */
+export function withKnownMembers(addresses: readonly string[], members = readMemberAddresses()): readonly string[] {
+  return addresses.some((address) => members.includes(address))
+    ? usableAddresses([...addresses, ...members])
+    : addresses;
+}
+
+function secretPath(path: string, file: string): string {
+  return path.startsWith('~/') ? join(ownHome(), path.slice(2)) : resolve(dirname(file), path);
 }
 
 function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
@@ -59,7 +72,10 @@ function clustersIn(file: string): Readonly<Record<string, unknown>> {
   try {
     value = parse(text) ?? {};
   } catch (error) {
-    throw new ConcordError('BAD_CONFIG', `${file}: ${(error as Error).message}`);
+    throw new ConcordError(
+      'BAD_CONFIG',
+      `${file}: ${(error as Error).message.trimEnd()}${hintAtUnquotedAddress(text)}`,
+    );
   }
   if (isMap(value)) return value;
   throw new ConcordError('BAD_CONFIG', `${file}: expected lines such as "prod: host:port,host:port"`);

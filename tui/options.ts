@@ -11,6 +11,8 @@ export interface ShellOptions {
   readonly connect: readonly string[];
   /** How it is shown there who asks. */
   readonly login: Login;
+  /** Present if `connect` and `login` come from the settings of this machine's node. */
+  readonly isOwnNode?: true;
   /** A file with a secret; null for what else says one. */
   readonly secretFile: string | null;
   readonly cluster: string;
@@ -101,7 +103,8 @@ export async function withAddresses(options: ShellOptions, usual: boolean): Prom
   const isUnsaid = usual && connect.length === 0 && !temp && config === null && data === null;
   if (!isUnsaid || told === '') {
     const own = isUnsaid ? await ownNode() : null;
-    return { ...options, ...(own ?? (await resolved(connect, options))) };
+    if (own !== null) return { ...options, ...own, isOwnNode: true };
+    return { ...options, ...(await resolved(connect, options)) };
   }
   try {
     return { ...options, ...(await resolved(addresses(told), options)) };
@@ -119,16 +122,16 @@ async function resolved(
   const [name = ''] = connect;
   const login = (file: string | null): Login => (file === null ? { by: 'variable' } : { by: 'secret', file });
   if (!NAME.test(name)) return { connect, login: login(secretFile) };
-  const { clustersFile, namedCluster } = await import('./named-clusters.js');
+  const { clustersFile, namedCluster, withKnownMembers } = await import('./named-clusters.js');
   const named = namedCluster(name, clustersFile());
-  return { connect: named.addresses, login: login(secretFile ?? named.secretFile) };
+  return { connect: withKnownMembers(named.addresses), login: login(secretFile ?? named.secretFile) };
 }
 
 /** The node of this machine, for whoever may read what it is known by. Where there is none, nothing is said of a local cluster. */
 async function ownNode(): Promise<Pick<ShellOptions, 'connect' | 'login'> | null> {
-  const { nodeFile, readNodeFile } = await import('./own-node.js');
-  const file = nodeFile();
-  return file === null ? null : readNodeFile(file);
+  const { findOwnNode, ownConnection } = await import('./own-node.js');
+  const node = findOwnNode();
+  return node === null ? null : ownConnection(node);
 }
 
 /** The name of a cluster has neither a port nor a comma. */

@@ -1,39 +1,133 @@
-/** The node that `concord-node setup` has made of this machine. Whoever may read its key may do everything that it may: root makes the first operator so. */
+/**
+ * The node of this machine, from the file that `concord-node setup` wrote or from `CONCORD_NODE_*` variables. A user
+ * who can read its key has all of its permissions: that is how root creates the first operator.
+ */
 import { accessSync, constants, readFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { parse } from 'yaml';
-import { isAddress } from '../protocol/address.js';
+import { formatAddress, isAddress, parseAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
-import { NODE_FILE } from '../protocol/settings.js';
+import { MEMBER_ADDRESSES_FILE, readMemberAddresses, usableAddresses } from '../protocol/member-addresses.js';
+import { parseQuantity } from '../protocol/quantity.js';
+import { unquote } from '../protocol/setting-text.js';
+import { NODE_FILE, SETTINGS, variableOf } from '../protocol/settings.js';
 import { textOf } from '../protocol/text.js';
+import type { CertificatePaths } from '../protocol/tls/certificate-files.js';
 import type { Login } from './session/login.js';
 
-/** Its file; null where there is none, or none for this user. */
-export function nodeFile(path = NODE_FILE): string | null {
+type Variables = Readonly<Record<string, string | undefined>>;
+
+/** The settings of a node that the CLI needs. They are not validated: `concord-node --check` does that. */
+export interface OwnNode {
+  /** The settings file; '' if the node is configured by variables alone. */
+  readonly file: string;
+  /** The environment of this process names the node. */
+  readonly isFromVariables: boolean;
+  readonly id: string;
+  readonly listen: string;
+  /** Where this machine reaches the node. */
+  readonly address: string;
+  /** The addresses in `peers` and `join`. */
+  readonly seeds: readonly string[];
+  readonly http: string;
+  readonly data: string;
+  /** The setting `log_file`, if it names a file; otherwise ''. */
+  readonly logFile: string;
+  readonly files: CertificatePaths;
+  readonly numbers: { readonly memory_budget: number; readonly log_budget: number; readonly connections: number };
+}
+
+export function isReadable(path: string): boolean {
   try {
     accessSync(path, constants.R_OK);
-    return path;
+    return true;
   } catch {
-    return null;
+    return false;
   }
 }
 
-/** The settings in the file of a node, as they are written there. @throws ConcordError BAD_CONFIG */
-export function settingsIn(file: string): Readonly<Record<string, unknown>> {
+/** Returns null if this machine has no node whose settings this user can read. @throws ConcordError BAD_CONFIG */
+export function findOwnNode(variables: Variables = process.env): OwnNode | null {
+  const named = variables[variableOf('config')] ?? '';
+  const hasVariables = named !== '' || Boolean(variables[variableOf('listen')]);
+  const file = named !== '' ? resolve(named) : isReadable(NODE_FILE) ? NODE_FILE : '';
+  // An unreadable file that was named must be an error. Otherwise the command would start a local cluster.
+  return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromVariables: hasVariables };
+}
+
+/** Variables override the file, as they do for the node. @throws ConcordError BAD_CONFIG */
+export function readOwnNode(file: string, variables: Variables = process.env): OwnNode {
+  const stored = file === '' ? {} : readSettings(file);
+  const variable = (name: string) => unquote(variables[variableOf(name)] ?? '');
+  const value = (name: string): unknown => variable(name) || (stored[name] ?? '');
+  const text = (name: string) => String(value(name));
+  const path = (name: string) => (text(name) === '' ? '' : resolve(variable(name) ? '.' : dirname(file), text(name)));
+  const number = (name: keyof OwnNode['numbers']) => parseQuantity(text(name), 'bytes') ?? SETTINGS[name].default;
+  const peers = parsePeers(value('peers'));
+  const [id, listen] = [text('id'), text('listen')];
+  return {
+    file,
+    isFromVariables: false,
+    id,
+    listen,
+    address: text('advertise') || localAddress(listen),
+    seeds: [...peers, ...text('join').split(',')].map((address) => address.trim()),
+    http: text('http'),
+    data: path('data'),
+    logFile: text('log_file') === 'stdout' ? '' : path('log_file'),
+    files: { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') },
+    numbers: {
+      memory_budget: number('memory_budget'),
+      log_budget: number('log_budget'),
+      connections: number('connections'),
+    },
+  };
+}
+
+/** The addresses and the login for the node's cluster. Returns null if this user cannot log in as the node. */
+export function ownConnection(node: OwnNode): { readonly connect: readonly string[]; readonly login: Login } | null {
+  const connect = clusterAddresses(node);
+  if (connect.length === 0) return null;
+  // Without a certificate, the settings file alone does not replace the local cluster.
+  if (node.files.cert === '') return node.isFromVariables ? { connect, login: { by: 'variable' } } : null;
+  return isReadable(node.files.key) ? { connect, login: { by: 'node', ...node.files } } : null;
+}
+
+/** The node's address, then every other member's that is known here, because the node itself can be down. */
+export function clusterAddresses({ address, seeds, data, files }: OwnNode): string[] {
+  const isFromSetup = dirname(files.cert) === dirname(MEMBER_ADDRESSES_FILE);
+  const recorded = [...storedAddresses(data), ...(isFromSetup ? readMemberAddresses() : [])];
+  return usableAddresses([address, ...recorded, ...seeds]);
+}
+
+/** The addresses in the node's identity file (node/storage/identity.ts); none if it is lost or damaged. */
+function storedAddresses(data: string): unknown[] {
+  try {
+    return data === '' ? [] : Object.values(JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8')).addresses);
+  } catch {
+    return [];
+  }
+}
+
+/** The addresses in a YAML map, or in the text `n1=host:port,n2=host:port`. */
+function parsePeers(peers: unknown): string[] {
+  if (typeof peers === 'object' && peers !== null) return Object.values(peers).map(String);
+  return String(peers)
+    .split(',')
+    .map((peer) => peer.slice(peer.indexOf('=') + 1));
+}
+
+function localAddress(listen: string): string {
+  if (!isAddress(listen)) return listen;
+  const { host, port } = parseAddress(listen);
+  return formatAddress(host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host, port);
+}
+
+/** @throws ConcordError BAD_CONFIG */
+function readSettings(file: string): Readonly<Record<string, unknown>> {
   try {
     return parse(textOf(readFileSync(file))) ?? {};
   } catch (error) {
     throw new ConcordError('BAD_CONFIG', `${file}: ${(error as Error).message}`);
   }
-}
-
-/** The address of the node, and its certificate as login. Null when it has no certificate, or none that this user may read. @throws ConcordError BAD_CONFIG */
-export function readNodeFile(file: string): { readonly connect: readonly string[]; readonly login: Login } | null {
-  const settings = settingsIn(file);
-  const text = (name: string) => (typeof settings[name] === 'string' ? String(settings[name]) : '');
-  const path = (name: string) => resolve(dirname(file), text(name));
-  const address = text('advertise') || text('listen');
-  if (!isAddress(address) || text('cert') === '' || nodeFile(path('key')) === null) return null;
-  const files = { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') };
-  return { connect: [address], login: { by: 'node', ...files } };
 }

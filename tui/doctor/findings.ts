@@ -70,8 +70,10 @@ export function machineFindings(facts: MachineFacts, now: number): Finding[] {
   const { file, unfit, nodes, disk, clockKept } = facts;
   return [
     ...(unfit === '' ? [] : [error(unfit, `mend ${file}: until then no node starts with it`)]),
-    ...nodes.flatMap(({ ports }) =>
-      ports.map((why) => error(why, `stop what has it, or name another address in ${file}`)),
+    ...nodes.flatMap(({ id, ports }) =>
+      ports.map((why) =>
+        error(why, `unless that program is ${id} itself, free the port or set another address in ${file}`),
+      ),
     ),
     ...(disk === null ? [] : diskFindings(disk, facts.settings.log_budget * Math.max(1, nodes.length))),
     ...memoryFindings(facts),

@@ -2,15 +2,16 @@
 import { execFile } from 'node:child_process';
 import { closeSync, existsSync, fdatasyncSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import { totalmem } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { SETTINGS, variableOf } from '../../protocol/settings.js';
+import { isFolderLocked } from '../../protocol/folder-lock.js';
+import { SETTINGS } from '../../protocol/settings.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
 import { readConfig } from '../cluster/config.js';
 import { configFile, dataFolder } from '../cluster/locate.js';
 import { httpAddress, refuseTakenPort } from '../cluster/ports.js';
-import { settingsIn } from '../own-node.js';
+import { readOwnNode } from '../own-node.js';
 import { procText } from '../proc-text.js';
 import type { DiskFacts, MachineFacts, NodeFacts } from './findings.js';
 
@@ -29,44 +30,11 @@ const MEMORY: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 /** The processes of the nodes that answer, by id. */
 export type Running = ReadonlyMap<string, number>;
 
-/** What a node is told, as far as it matters here: variables count before the file. */
-export interface OwnSettings {
-  readonly id: string;
-  readonly listen: string;
-  /** Where others reach it. */
-  readonly address: string;
-  readonly http: string;
-  readonly data: string;
-  readonly files: CertificatePaths;
-  readonly numbers: MachineFacts['settings'];
-}
-
-/** Whether they are good is for the node to say. @throws ConcordError BAD_CONFIG */
-export function ownSettings(file: string): OwnSettings {
-  const stored = settingsIn(file);
-  const text = (name: string) => process.env[variableOf(name)] || String(stored[name] ?? '');
-  const path = (name: string) => (text(name) === '' ? '' : resolve(dirname(file), text(name)));
-  const number = (name: 'memory_budget' | 'log_budget' | 'connections') => Number(text(name)) || SETTINGS[name].default;
-  return {
-    id: text('id'),
-    listen: text('listen'),
-    address: text('advertise') || text('listen'),
-    http: text('http'),
-    data: path('data'),
-    files: { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') },
-    numbers: {
-      memory_budget: number('memory_budget'),
-      log_budget: number('log_budget'),
-      connections: number('connections'),
-    },
-  };
-}
-
-/** The machine of a node that `concord-node setup` has made, or that has the same file. */
+/** The machine of a node that `concord-node setup` has made, or that has the same file. `file` is '' if variables configure it. */
 export async function ownMachine(file: string, running: Running): Promise<MachineFacts> {
-  const settings = ownSettings(file);
+  const settings = readOwnNode(file);
   const { id, listen, http } = settings;
-  const unfit = await run(process.execPath, [NODE_PROGRAM, '--check', '--config', file], {
+  const unfit = await run(process.execPath, [NODE_PROGRAM, '--check', ...(file === '' ? [] : ['--config', file])], {
     timeout: ANSWER_MS_MAX,
   }).then(
     () => '',
@@ -77,10 +45,10 @@ export async function ownMachine(file: string, running: Running): Promise<Machin
   );
   return {
     ...(await surroundings(settings.data)),
-    file,
+    file: file || 'the CONCORD_NODE_* variables',
     unfit,
     // Where it would listen is only known of settings that are good.
-    nodes: [await nodeFacts(id, unfit === '' ? [listen, http] : [], running)],
+    nodes: [await nodeFacts(id, settings.data, unfit === '' ? [listen, http] : [], running)],
     settings: settings.numbers,
     certificateEnds: endOf(settings.files),
   };
@@ -93,12 +61,15 @@ export async function localMachine(
 ): Promise<MachineFacts> {
   const file = configFile(config);
   const { nodes, settings, http_offset } = readConfig(file);
+  const folder = await dataFolder(file, data);
   return {
-    ...(await surroundings(await dataFolder(file, data))),
+    ...(await surroundings(folder)),
     file,
     unfit: '',
     nodes: await Promise.all(
-      nodes.map(({ id, address }) => nodeFacts(id, [address, httpAddress(address, http_offset) ?? ''], running)),
+      nodes.map(({ id, address }) =>
+        nodeFacts(id, join(folder, id), [address, httpAddress(address, http_offset) ?? ''], running),
+      ),
     ),
     settings: {
       memory_budget: settings.memory_budget ?? SETTINGS.memory_budget.default,
@@ -115,9 +86,16 @@ async function surroundings(data: string): Promise<Pick<MachineFacts, 'disk' | '
   return { disk: diskOf(data), memory: Math.min(totalmem(), limit), clockKept: await isClockKept() };
 }
 
-async function nodeFacts(id: string, addresses: readonly string[], running: Running): Promise<NodeFacts> {
+/** True if a node's process holds the lock of this data directory, even if the process hangs. */
+export function hasProcess(data: string): Promise<boolean> {
+  return isFolderLocked(data, 'node').catch(() => false);
+}
+
+async function nodeFacts(id: string, data: string, addresses: readonly string[], running: Running): Promise<NodeFacts> {
   const pid = running.get(id);
   if (pid !== undefined) return { id, answers: true, ports: [], files: filesOf(pid) };
+  // The owner of the ports is then the node itself.
+  if (await hasProcess(data)) return { id, answers: false, ports: [], files: null };
   const tries = addresses.filter((address) => address !== '').map((address) => refuseTakenPort(id, address));
   const ports = (await Promise.allSettled(tries)).flatMap((tried) =>
     tried.status === 'rejected' ? [(tried.reason as Error).message] : [],
@@ -179,7 +157,7 @@ async function isClockKept(): Promise<boolean | null> {
 }
 
 /** When a certificate ends; null without one that is good, of which the node itself says what is wrong. */
-function endOf(files: OwnSettings['files']): number | null {
+function endOf(files: CertificatePaths): number | null {
   try {
     return readCredentials(files).ends_at;
   } catch {

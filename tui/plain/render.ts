@@ -7,10 +7,10 @@ import { record, rowsText, type TableRow } from '../words/table.js';
 
 /** The reply as one JSON object on one line, its keys in a fixed order, bytes as {"$bytes": base64}. */
 export function renderJson(reply: Reply): string {
-  const { command, ok, error, node, group, term, index, ms, found, trace } = reply;
+  const { command, ok, error, node, group, term, index, ms, found, unavailable, trace } = reply;
   const result = trace === undefined ? reply.result : { reply: reply.result, spans: trace.spans };
   const all = { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms };
-  return JSON.stringify(found === undefined ? all : { ...all, found });
+  return JSON.stringify({ ...all, found, unavailable });
 }
 
 /**

@@ -61,6 +61,12 @@ export interface Streams {
   } | null;
 }
 
+/** The Raft groups and nodes whose part of a result is missing. */
+export interface Unavailable {
+  readonly groups: readonly string[];
+  readonly nodes: readonly string[];
+}
+
 /** What a command answers: its result, and facts of the receipt for the reply. */
 export interface Answer<R = unknown> {
   readonly result: R;
@@ -71,6 +77,7 @@ export interface Answer<R = unknown> {
   readonly ms?: number;
   readonly found?: false;
   readonly unwell?: true;
+  readonly unavailable?: Unavailable;
   readonly notes?: readonly string[];
 }
 

@@ -102,7 +102,7 @@ function refusal(command: ParsedCommand, context: Context): ConcordError | null 
 
 /** The reply to a line with this answer, which came `elapsed_ms` after the start. */
 export function succeeded(line: string, answer: Answer, elapsed_ms: number | null): Reply {
-  const { result, node, group, term, index, ms, found, unwell, notes } = answer;
+  const { result, node, group, term, index, ms, found, unwell, unavailable, notes } = answer;
   const reply: Reply = {
     command: line,
     ok: true,
@@ -118,6 +118,7 @@ export function succeeded(line: string, answer: Answer, elapsed_ms: number | nul
     ...reply,
     ...(found === undefined ? {} : { found }),
     ...(unwell === undefined ? {} : { unwell }),
+    ...(unavailable === undefined ? {} : { unavailable }),
     ...(notes === undefined ? {} : { notes }),
   };
 }

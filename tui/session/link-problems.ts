@@ -34,7 +34,7 @@ export function absenceProblem(found: Survey, member: Surveyed, hasQuorum: boole
   const leaves = isLeaving(found, id) ? ', and was told to leave' : '';
   return {
     what: `${id} is ${condition}${isInDoubt ? ' or cut off' : ''}${reason === '' ? '' : `: ${reason}`}${leaves}`,
-    mend: absenceAdvice(member, first, hasQuorum),
+    mend: member.advice ?? absenceAdvice(member, first, hasQuorum),
     ...(first && { cause: describeReports(reports) }),
   };
 }

@@ -29,6 +29,8 @@ export interface Surveyed {
   readonly isVouchedFor?: true;
   /** Whether its process exists. Absent unless the node runs on this machine. */
   readonly hasProcess?: boolean;
+  /** Replaces the generic advice about a member that does not answer. */
+  readonly advice?: string;
   /** Why its process ended, where its keeper knows; else ''. */
   readonly reason: string;
   /** null when it did not answer. */

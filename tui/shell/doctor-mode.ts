@@ -5,17 +5,20 @@ import { NODE_FILE } from '../../protocol/settings.js';
 import { findKeeper } from '../cluster/attach.js';
 import { type AuthorityReport, authorityReport } from '../doctor/authorities.js';
 import { clusterFindings, error, type Finding, type MachineFacts, machineFindings } from '../doctor/findings.js';
-import { localMachine, ownMachine, ownSettings, type Running } from '../doctor/machine.js';
+import { hasProcess, localMachine, ownMachine, type Running } from '../doctor/machine.js';
+import { membershipFindings, type OwnProcess, unreachableFinding, withOwnProcess } from '../doctor/own-process.js';
 import { escapeHidden } from '../grammar/write.js';
 import type { ShellOptions } from '../options.js';
-import { nodeFile } from '../own-node.js';
+import { clusterAddresses, findOwnNode, isReadable } from '../own-node.js';
 import { EXIT } from '../plain/exit-code.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { Call } from '../session/call.js';
 import { cliHint } from '../session/hints.js';
+import { reachabilityNotes } from '../session/link-problems.js';
 import { surveyAuthorities } from '../session/roots.js';
-import { type Survey, survey } from '../session/survey.js';
+import { settledSurvey } from '../session/settled-survey.js';
+import type { Survey } from '../session/survey.js';
 import { metricsOf } from '../words/metrics.js';
 import { answered } from './answered.js';
 
@@ -43,19 +46,20 @@ function codeOf({ healthy, findings }: Diagnosis): number {
 
 /** @throws ConcordError when there is nothing to look at */
 async function diagnose(options: ShellOptions): Promise<Diagnosis> {
-  const { connect, login, temp, config, data } = options;
+  const { connect, temp, config, data } = options;
   if (temp) throw new ConcordError('USAGE', 'doctor is not for a temporary cluster, which is new each time');
-  const isOwn = login.by === 'node' || (connect.length === 0 && config === null && data === null);
-  const file = isOwn ? nodeFile() : null;
-  const key = file === null ? '' : ownSettings(file).files.key;
-  if (isOwn && existsSync(NODE_FILE) && (file === null || (existsSync(key) && nodeFile(key) === null)))
+  const isOwn = options.isOwnNode === true || (connect.length === 0 && config === null && data === null);
+  const node = isOwn ? findOwnNode() : null;
+  const isClosed = node === null ? existsSync(NODE_FILE) : existsSync(node.files.key) && !isReadable(node.files.key);
+  if (isOwn && isClosed)
     throw new ConcordError('USAGE', 'the node of this machine is closed to this user: sudo concord doctor');
 
-  if (file !== null) {
-    const { address, data: folder } = ownSettings(file);
-    const start = `start its node, sudo systemctl start concord-node; the end of ${folder}/node.log says why it ended`;
-    const asked = await askCluster(connect.length > 0 ? options : { ...options, connect: [address] }, start);
-    return diagnosis(asked, await ownMachine(file, asked.running));
+  if (node !== null) {
+    const own = { node, isRunning: await hasProcess(node.data) };
+    const addresses = connect.length > 0 ? connect : clusterAddresses(node);
+    // Without addresses, a terminal would start the local cluster.
+    const asked = addresses.length === 0 ? NOT_ASKED : await askCluster({ ...options, connect: addresses }, own);
+    return diagnosis(asked, await ownMachine(node.file, asked.running));
   }
   if (connect.length > 0) return diagnosis(await askCluster(options), null);
   // One that does not run is not started: that it does not may be the question.
@@ -76,8 +80,13 @@ interface Asked {
   readonly running: Running;
 }
 
-/** `start`: what to do when nobody answers. */
-async function askCluster(options: ShellOptions, start?: string): Promise<Asked> {
+const NOT_ASKED: Asked = {
+  findings: [],
+  notes: ['the cluster was not checked: the settings have no valid address'],
+  running: new Map(),
+};
+
+async function askCluster(options: ShellOptions, own: OwnProcess | null = null): Promise<Asked> {
   const terminal = terminalOf(options);
   try {
     const call = new Call(
@@ -86,17 +95,26 @@ async function askCluster(options: ShellOptions, start?: string): Promise<Asked>
       new AbortController().signal,
       () => ({}),
     );
-    const found = await survey(call);
-    const { findings, notes } = await checkAuthorities(call);
+    // Each of these waits for the nodes that do not answer.
+    const [found, { findings, notes }, syncs] = await Promise.all([
+      settledSurvey(call),
+      checkAuthorities(call),
+      syncsOf(call),
+    ]);
     return {
-      findings: [...clusterFindings(found, await syncsOf(call)), ...findings],
-      notes,
+      findings: [
+        ...clusterFindings(own === null ? found : withOwnProcess(found, own), syncs),
+        ...(own === null ? [] : membershipFindings(found, own)),
+        ...findings,
+      ],
+      notes: [...reachabilityNotes(found), ...notes],
       running: runningIn(found),
     };
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
-    const mend = (thrown.code === 'UNREACHABLE' ? start : undefined) ?? cliHint(thrown);
-    return { findings: [error(thrown.message, mend)], running: new Map() };
+    const { code, message } = thrown;
+    const finding = code === 'UNREACHABLE' ? unreachableFinding(message, own) : error(message, cliHint(thrown));
+    return { findings: [finding], running: new Map() };
   } finally {
     await terminal.leave();
   }

@@ -158,9 +158,7 @@ class Members {
           await sleep(AGAIN_MS);
           continue;
         }
-        const advice = isAway
-          ? `start it, or if it is gone for good \`remove ${node} --force\`; then`
-          : 'mend that, then';
+        const advice = isAway ? `every member must be reachable: see \`concord doctor\`, then` : 'mend that, then';
         throw new ConcordError(error.code, `${node}: ${error.message}; ${advice} run this again, and it goes on`, {
           definite: false,
         });

@@ -7,6 +7,7 @@ import { listOf } from '../names.js';
 import { answerOf, receipted } from '../session/call.js';
 import { clientsBySession } from '../session/sessions.js';
 import { type Asked, askMembers, type Question } from '../session/survey.js';
+import { PARTIAL_HELP, withSilentNodes } from './partial.js';
 import { row } from './row.js';
 
 const key = { name: 'key', kind: 'key', help: 'the name of a value' } as const;
@@ -175,6 +176,7 @@ export const CACHE_WORDS = {
     returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
     help: 'which node has which keys, and how',
     text: `${STATES} Where a node has more than ${LINES_MAX}, only the first by name are told.`,
+    unwell: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
     shown: 'rows',
     async run({ arguments: { state } }, call) {
@@ -183,7 +185,7 @@ export const CACHE_WORDS = {
         telling('lines', { limit: LINES_MAX, ...(state === undefined ? {} : { state }) }),
       );
       const cluster = await call.cluster();
-      return { result: linesOf(asked, cluster.groups.length - 1) };
+      return withSilentNodes({ result: linesOf(asked, cluster.groups.length - 1) }, asked);
     },
   }),
   line: row({
@@ -248,6 +250,7 @@ export const CACHE_WORDS = {
     returns: '[{node, hits, misses, invalidations, lines, dirty, backup}]',
     help: 'how the caches of the nodes do',
     text: 'dirty: keys whose newest value is not in the log yet. backup: the node that has them in memory too. Settings last until the node ends.',
+    unwell: PARTIAL_HELP,
     examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
     shown: 'rows',
     async run({ arguments: { action, value } }, call) {
@@ -258,9 +261,8 @@ export const CACHE_WORDS = {
         return answerOf(receipt, [countsOf(receipt.node, receipt.value)]);
       }
       const asked = await askMembers(call, telling('cache', order));
-      return {
-        result: asked.flatMap(({ id, answer }) => (answer instanceof ConcordError ? [] : [countsOf(id, answer)])),
-      };
+      const result = asked.flatMap(({ id, answer }) => (answer instanceof ConcordError ? [] : [countsOf(id, answer)]));
+      return withSilentNodes({ result }, asked);
     },
   }),
 } as const;

@@ -1,5 +1,6 @@
 /** Commands for software faults: comparing replicas, and skipping an entry that stops them. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isUnavailable } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ComparisonResult } from '../../protocol/node-state.js';
 import { listOf } from '../names.js';
@@ -7,6 +8,7 @@ import { type Answer, answerOf, type Call } from '../session/call.js';
 import { groupNamed } from '../session/focus.js';
 import { replicasIn, survey } from '../session/survey.js';
 import { some } from '../spelling.js';
+import { markPartial } from './partial.js';
 import { row } from './row.js';
 import { table } from './table.js';
 
@@ -26,14 +28,27 @@ export const INTEGRITY_WORDS = {
     returns: '[{group, result, index, compared, absent, differ, tables}]',
     help: 'check that the replicas of each Raft group are equal',
     text: 'result is equal, differs, or unknown if fewer than two replicas took part. absent: replicas that were down, stopped or busy. differ: replicas that disagree with the majority, or all if there is none. A follower that differs twice is rebuilt automatically; `health` shows what remains.',
-    unwell: 'replicas differ',
+    unwell: 'replicas differ, or a Raft group is unavailable',
     examples: ['compare', 'compare s0'],
     shown: { is: 'a table of the groups that need attention, and a summary', text: comparisonText },
     async run({ arguments: { group } }, call) {
       const groups = group === undefined ? (await call.cluster()).groups : [await groupNamed(group, call)];
       const result: Compared[] = [];
-      for (const one of groups) result.push(await compare(one, call));
-      return { result, ...(result.some((one) => one.result === 'differs') && { unwell: true }) };
+      const missing: string[] = [];
+      for (const one of groups) {
+        try {
+          // After one group has used up the timeout, other elections have had their time too.
+          result.push(await compare(one, missing.length === 0 ? call.timeout_ms : 0, call));
+        } catch (error) {
+          if (!isUnavailable(error) || missing.push(one) === groups.length) throw error;
+          result.push({ group: one, result: 'unknown', index: 0, compared: [], absent: [], differ: [], tables: [] });
+        }
+      }
+      const answer: Answer<Compared[]> = {
+        result,
+        ...(result.some((one) => one.result === 'differs') && { unwell: true }),
+      };
+      return markPartial(answer, { groups: missing, nodes: [] });
     },
     said: (result) => (result.every(isClean) ? comparisonText(result) : ''),
     screen: (result) => (result.every(isClean) ? result : { text: comparisonText(result) }),
@@ -63,12 +78,17 @@ interface Compared extends Pick<ComparisonResult, 'index' | 'compared' | 'absent
   readonly differ: readonly string[];
 }
 
-async function compare(group: string, call: Call): Promise<Compared> {
+/** `wait_ms`: how long to wait for a reachable leader. */
+async function compare(group: string, wait_ms: number, call: Call): Promise<Compared> {
   const cluster = await call.cluster();
-  const giveUpAt = performance.now() + call.timeout_ms;
+  const giveUpAt = performance.now() + wait_ms;
   for (;;) {
-    const options = call.asking(cluster.leaderOf(group) || undefined, call.allowed_ms === undefined ? COMPARE_MS : 0);
+    const leader = cluster.leaderOf(group);
+    const options = call.asking(leader, call.allowed_ms === undefined ? COMPARE_MS : 0);
     try {
+      // Otherwise the request would wait for a leader during the whole time limit of the comparison.
+      if (!cluster.members.some(({ id, connected }) => id === leader && connected))
+        throw new ConcordError('NO_LEADER', `${group} has no reachable leader`, { details: { group } });
       const { value } = await cluster.admin('compare', { group }, options);
       const { index, compared, absent, nodes: differ, tables } = value as ComparisonResult;
       const result = differ.length > 0 ? 'differs' : compared.length > 1 ? 'equal' : 'unknown';

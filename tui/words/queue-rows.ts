@@ -1,4 +1,6 @@
 /** Queues as rows: what is in them, and their settings. */
+
+import { isUnavailable } from '../../protocol/client/listings.js';
 import type { CallOptions, Cluster, QueueSettings } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION } from '../../protocol/groups.js';
@@ -7,6 +9,7 @@ import { QUEUE_DEFAULTS } from '../../protocol/services/queues.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { durationOf } from '../grammar/value.js';
 import { type Answer, type Call, withReceipt } from '../session/call.js';
+import { ShardListing } from './partial.js';
 import { deleteSchedules } from './schedules.js';
 
 type Listed = ResultOf<'queue.list'>[number];
@@ -19,8 +22,17 @@ const PAGE = 1000;
 export async function queueRows(glob: string, call: Call): Promise<Answer<QueueRow[]>> {
   const cluster = await call.cluster();
   const shards = cluster.groups.filter((group) => group !== COORDINATION);
-  const rows = await Promise.all(shards.map((group) => rowsIn(group, glob, cluster, call.asking(call.node))));
-  return { result: rows.flat().sort((a, b) => (a.queue < b.queue ? -1 : 1)) };
+  const listing = new ShardListing(cluster, call);
+  const rows = await Promise.all(
+    shards.map((group) =>
+      rowsIn(group, glob, cluster, listing.options).catch((error: unknown) => {
+        if (!isUnavailable(error)) throw error;
+        listing.onUnavailable(group, error);
+        return [];
+      }),
+    ),
+  );
+  return listing.finish({ result: rows.flat().sort((a, b) => (a.queue < b.queue ? -1 : 1)) });
 }
 
 async function rowsIn(group: string, glob: string, cluster: Cluster, options: CallOptions) {

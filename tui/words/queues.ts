@@ -11,6 +11,7 @@ import { answerOf } from '../session/call.js';
 import { some, spell } from '../spelling.js';
 import { bytesOfFile, tooBig } from './file.js';
 import { acknowledge, changed, changeMessage, consumed, deadIn, looked } from './messages.js';
+import { PARTIAL_HELP } from './partial.js';
 import { changeQueue, queueRows } from './queue-rows.js';
 import { row } from './row.js';
 
@@ -345,6 +346,7 @@ export const QUEUE_WORDS = {
     returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
     help: 'all queues, and what is in them',
     text: 'blocked: messages that wait behind their message group. oldest: how long the first that is ready has been waiting. workers: clients that have messages, or wait for some.',
+    unwell: PARTIAL_HELP,
     examples: ['queues', 'queues mail*'],
     shown: 'rows',
     run: ({ arguments: { glob = '*' } }, call) => queueRows(glob, call),

@@ -4,6 +4,7 @@ import { COORDINATION, groupsOf } from '../../groups.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { CACHE } from '../../services/cache.js';
+import { isUnavailable } from '../listings.js';
 import { invalid, optionsOf, shown } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
@@ -21,20 +22,39 @@ export async function* keysIn(
   given: KeysOptions | undefined,
   has: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
 ): AsyncGenerator<string, void, undefined> {
-  const { after = '', ...options } = optionsOf(CACHE_OPTIONS.keys.check(given));
+  const { after = '', onUnavailable, ...options } = optionsOf(CACHE_OPTIONS.keys.check(given));
   for (const text of [prefix, after])
     if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
       invalid(`keys are listed by the text that they begin with, not ${shown(text)}`);
+  if (onUnavailable !== undefined && typeof onUnavailable !== 'function')
+    invalid(`\`onUnavailable\` must be a function, got ${shown(onUnavailable)}`);
   connection.check(options);
+  const incomplete = new Set<string>();
+  /** Returns undefined if the shard is unavailable and the caller accepts that. */
+  async function tolerate<T>(group: string, attempt: Promise<T>): Promise<T | undefined> {
+    try {
+      return await attempt;
+    } catch (error) {
+      if (onUnavailable === undefined || !isUnavailable(error)) throw error;
+      if (!incomplete.has(group)) onUnavailable(group, error);
+      incomplete.add(group);
+      return undefined;
+    }
+  }
   async function* keysOf(group: string): AsyncGenerator<string, void, undefined> {
     for (let last = after; ; ) {
       const argument: ArgumentOf<'line.keys'> = [prefix, last, PAGE];
-      const page = await connection.askAt({ group, name: '' }, 'line.keys', argument, options, valueIn<Listed>);
+      const page =
+        (await tolerate(
+          group,
+          connection.askAt({ group, name: '' }, 'line.keys', argument, options, valueIn<Listed>),
+        )) ?? [];
       const end = page.at(-1);
       if (end === undefined) return;
       const unsure = page.flatMap(([key, isThere]) => (isThere === null ? [key] : []));
-      const there = unsure.length === 0 ? new Set() : await has(unsure);
-      for (const [key, isThere] of page) if (isThere === true || there.has(key)) yield key;
+      // Only the owner of a key knows whether it has a value. If the owner is down, each page would time out again.
+      const there = unsure.length === 0 || incomplete.has(group) ? undefined : await tolerate(group, has(unsure));
+      for (const [key, isThere] of page) if (isThere === true || there?.has(key)) yield key;
       [last] = end;
     }
   }

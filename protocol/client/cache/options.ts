@@ -5,7 +5,7 @@ import type { KeysOptions, NearCacheOptions, WriteOptions } from './types.js';
 const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = { expire_ms: true, durability: true, ...CALL_KEYS };
 const SET_KEYS: KeysOf<WriteOptions> = { ifVersion: true, ...UPDATE_KEYS };
 const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms'>> = { ifVersion: true, durability: true, ...CALL_KEYS };
-const LIST_KEYS: KeysOf<KeysOptions> = { after: true, ...CALL_KEYS };
+const LIST_KEYS: KeysOf<KeysOptions> = { after: true, onUnavailable: true, ...CALL_KEYS };
 const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
 
 const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration', 'expiresIn', 'expireAt', 'maxAge'];

@@ -1,4 +1,5 @@
 /** What a program sees of the cache. */
+import type { ConcordError } from '../../errors.js';
 import type { LineState } from '../../services/cache.js';
 import type { CallOptions } from '../session/types.js';
 
@@ -25,6 +26,11 @@ export interface WriteOptions extends CallOptions {
 export interface KeysOptions extends CallOptions {
   /** Only those behind this key: the last one of a page, to go on from there. */
   readonly after?: string;
+  /**
+   * Allows a partial listing. If a shard cannot list all of its keys within `timeout_ms`, this function is called once
+   * with the shard's name, and the listing continues. Default: the listing throws the error.
+   */
+  readonly onUnavailable?: (shard: string, error: ConcordError) => void;
 }
 
 /** A key as a cache has it. */

@@ -1,0 +1,50 @@
+/** Keeps the file of member addresses up to date: see protocol/member-addresses.ts. */
+import { chmod, rename, writeFile } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
+
+/** The log events after which the members or their addresses can differ. */
+const EVENTS: ReadonlySet<string> = new Set(['member', 'peer up', 'peer down']);
+/** Events come in bursts, and some precede the change that they announce. */
+const DELAY_MS = 200;
+
+export class MemberAddressWriter {
+  readonly #file: string;
+  readonly #isEnabled: boolean;
+  readonly #addresses: () => readonly string[];
+  #written = '';
+  #timer: NodeJS.Timeout | undefined;
+  #queue = Promise.resolve();
+
+  /** Writes nothing unless the node's certificate is in the directory of `file`, as after `concord-node setup`. */
+  constructor(cert: string, addresses: () => readonly string[], file = MEMBER_ADDRESSES_FILE) {
+    this.#file = file;
+    this.#isEnabled = dirname(cert) === dirname(file);
+    this.#addresses = addresses;
+  }
+
+  onEvent(event: string): void {
+    if (!this.#isEnabled || !EVENTS.has(event)) return;
+    this.#timer ??= setTimeout(() => {
+      this.#timer = undefined;
+      this.#queue = this.#queue.then(() => this.write());
+    }, DELAY_MS).unref();
+  }
+
+  /** Never rejects: the node does not need the file, and the next event retries. */
+  async write(): Promise<void> {
+    try {
+      const addresses = this.#addresses();
+      const text = addresses.map((address) => `${address}\n`).join('');
+      // A node that has lost its data knows only itself, and must not erase the others.
+      if (addresses.length < 2 || text === this.#written) return;
+      const draft = `${this.#file}.draft`;
+      await writeFile(draft, text);
+      await chmod(draft, 0o644);
+      await rename(draft, this.#file);
+      this.#written = text;
+    } catch {
+      this.#written = '';
+    }
+  }
+}

@@ -1,0 +1,30 @@
+/**
+ * The file in which a node that `concord-node setup` installed lists the addresses of all members, one per line. With
+ * it, the CLI on that machine finds the cluster while the node is down. It is outside the data directory, so that it
+ * survives the loss of that directory and users other than root can read it.
+ */
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { isAddress } from './address.js';
+import { LIMITS } from './limits.js';
+import { NODE_FILE } from './settings.js';
+
+/** Apart from its data, the service can write only to this directory. */
+export const MEMBER_ADDRESSES_FILE = join(dirname(NODE_FILE), 'certificates', 'members.txt');
+
+/** Returns no addresses if the file is missing or unreadable. */
+export function readMemberAddresses(file = MEMBER_ADDRESSES_FILE): string[] {
+  try {
+    return usableAddresses(readFileSync(file, 'utf8').split('\n'));
+  } catch {
+    return [];
+  }
+}
+
+/** The valid addresses among `candidates`, without duplicates, and at most as many as `connect` accepts. */
+export function usableAddresses(candidates: readonly unknown[]): string[] {
+  const valid = candidates.filter(
+    (one): one is string => typeof one === 'string' && one.length <= LIMITS.address_length_max && isAddress(one),
+  );
+  return [...new Set(valid)].slice(0, LIMITS.members_max);
+}

@@ -1,0 +1,51 @@
+/** Listings that span shards or nodes return the part that is available, and name the rest. */
+import type { CallOptions, Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { inOrder } from '../names.js';
+import type { Answer, Call, Unavailable } from '../session/call.js';
+import type { Asked } from '../session/survey.js';
+
+/** Longer than an election, so that a listing during a failover is still complete. */
+const LEADERLESS_MS = 3000;
+
+/** Completes the sentence about the exit code in a command's help. */
+export const PARTIAL_HELP = 'the result is partial. JSON then has "unavailable": {groups, nodes}';
+
+/** Collects the shards that one listing could not read. */
+export class ShardListing {
+  readonly options: CallOptions;
+  readonly #shards: number;
+  readonly #errors = new Map<string, ConcordError>();
+
+  constructor(cluster: Cluster, call: Call) {
+    const shards = cluster.groups.slice(1);
+    const isDegraded = call.allowed_ms === undefined && shards.some((shard) => cluster.leaderOf(shard) === '');
+    const timeout = isDegraded ? { timeout_ms: Math.min(call.timeout_ms, LEADERLESS_MS) } : {};
+    this.options = { ...call.asking(call.node), ...timeout };
+    this.#shards = shards.length;
+  }
+
+  readonly onUnavailable = (shard: string, error: ConcordError): void => {
+    this.#errors.set(shard, error);
+  };
+
+  /** Marks the answer if it is partial. @throws ConcordError if no shard returned anything */
+  finish<R>(answer: Answer<R[]>): Answer<R[]> {
+    const [error] = this.#errors.values();
+    if (error !== undefined && this.#errors.size === this.#shards && answer.result.length === 0) throw error;
+    return markPartial(answer, { groups: [...this.#errors.keys()].sort(inOrder), nodes: [] });
+  }
+}
+
+/** Marks the answer as partial if one of the nodes that were asked did not return its part. */
+export function withSilentNodes<R>(answer: Answer<R>, asked: readonly Asked[]): Answer<R> {
+  const nodes = asked.filter((one) => one.answer instanceof ConcordError).map(({ id }) => id);
+  return markPartial(answer, { groups: [], nodes });
+}
+
+export function markPartial<R>(answer: Answer<R>, unavailable: Unavailable): Answer<R> {
+  const names = [...unavailable.groups, ...unavailable.nodes];
+  if (names.length === 0) return answer;
+  const note = `partial result: ${names.join(', ')} ${names.length === 1 ? 'is' : 'are'} unavailable; see \`health\``;
+  return { ...answer, unwell: true, unavailable, notes: [note, ...(answer.notes ?? [])] };
+}
