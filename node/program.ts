@@ -14,7 +14,6 @@ import { optimizeAfterStart } from './optimizing.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { CertificateKeeper, readCertificates } from './startup/certificate-files.js';
 import { describeLockout } from './startup/lockout.js';
-import { MemberAddressWriter } from './startup/member-addresses.js';
 import { Restarts, type RestartsHandlers } from './startup/restarts.js';
 import { realWorld } from './world-real.js';
 
@@ -130,15 +129,8 @@ async function main(words: readonly string[]): Promise<void> {
     }
     const certified = credentials && (await certifiedOf(credentials));
     const outside = realWorld(certified);
-    const addresses = new MemberAddressWriter(
-      config.cert,
-      () => node?.node?.state().members.map(({ address }) => address) ?? [],
-    );
     const handlers: RestartsHandlers = {
-      event: (event, facts) => {
-        log.event(event, facts);
-        addresses.onEvent(event);
-      },
+      event: (event, facts) => log.event(event, facts),
       listening: (address) => keeper?.tell({ ready: address, pid: process.pid }),
       portFailed: (listenError) => fail(portError(config.listen, listenError)),
       fatal: fail,
