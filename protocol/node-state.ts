@@ -124,6 +124,8 @@ export interface MemberState {
   readonly connected: boolean;
   /** It was told to leave, and still has replicas that have to move. */
   readonly leaving: boolean;
+  /** The member's zone on the cluster map. Absent if it has none. */
+  readonly zone?: string;
   /** Why the node has no link to the member. Absent while connected, before the first failure, and in release 0.2.0. */
   readonly unreachable?: LinkFailure;
 }
@@ -240,6 +242,8 @@ export interface NodeState {
   readonly responsive?: readonly string[];
   /** How many shards the cluster has; 0 before it is known. */
   readonly shards: number;
+  /** The replication factor. Absent before the node knows the cluster map, and from releases up to 0.2.0. */
+  readonly replicas?: number;
   /** The groups of which this node has a replica. */
   readonly groups: Readonly<Record<string, GroupState>>;
   readonly sessions: number;
