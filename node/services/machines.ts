@@ -70,7 +70,7 @@ export function coordinationMachine(
   // The floor is asked for while an entry is applied, after `advance`: so holds that have ended by then are already gone.
   const fences = new Fences(tables, limits.fence_marks_max, (index) => locks.floor(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
-  const files = new Files(tables, () => cluster.members(), limits.files, forgotten);
+  const files = new Files(tables, () => cluster.members(), limits.files, forgotten, cluster);
   const users = new Users(tables, sessions, limits.users, userChanged);
   const services = [sessions, locks, semaphores, cluster, files, users];
   const machine = new GroupMachine(COORDINATION, tables, services, sessions, limits.lanes, fences);
