@@ -15,6 +15,8 @@ export interface Changes {
   readonly shards: number;
   /** Wanted replicas of each shard. */
   readonly copies: number;
+  /** The zone of each node. Absent from seeds without zones, whose replication factor also never changes. */
+  readonly zones?: Readonly<Record<string, string>>;
   /** A member that has been silent for this long is replaced, ms. */
   readonly replace_ms: number;
   /** Nodes that may join; 0: the members never change. */

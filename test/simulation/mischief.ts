@@ -8,6 +8,7 @@ import { DATE_MISCHIEF, SKEW_MISCHIEF } from './mischief-dates.js';
 import { END_MISCHIEF } from './mischief-ends.js';
 import { MEMBER_MISCHIEF } from './mischief-members.js';
 import { STATE_MISCHIEF } from './mischief-state.js';
+import { ZONE_MISCHIEF } from './mischief-zones.js';
 import { between, block, type Mischief, node, nothing, pair, someLeader, toAll } from './stage.js';
 
 /** Interval between checks whether a leader that was cut off has a successor, ms. */
@@ -261,6 +262,7 @@ export const MISCHIEF = {
   ...END_MISCHIEF,
   ...DATE_MISCHIEF,
   ...SKEW_MISCHIEF,
+  ...ZONE_MISCHIEF,
 };
 
 /** The name of a kind of mischief. */

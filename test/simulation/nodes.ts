@@ -41,6 +41,8 @@ export interface SimulationOptions {
   /** Number of shards, and replicas of each. Default: 1 and 3. */
   readonly shards?: number;
   readonly copies?: number;
+  /** The zone of each node that has one. */
+  readonly zones?: Readonly<Record<string, string>>;
   /** A member that has been silent for this long is replaced, ms. Default: 5 min. */
   readonly replace_ms?: number;
   /** Interval between comparisons of each Raft group's replicas, ms. Default: 0 (only on demand). */
@@ -85,6 +87,8 @@ export class SimulatedNodes extends SimulatedWorld {
   died: (id: string, error: Error | null) => void = () => {};
   /** Called when a head and its rows have been written, so that they may survive a power cut. */
   written: (id: string, head: Head, state: State) => void = () => {};
+  /** The `zone` setting of each node. A change takes effect at the node's next start. */
+  readonly zones: Map<string, string>;
   protected readonly options: SimulationOptions;
   readonly #firstMembers: readonly string[];
   protected readonly machines = new Map<string, Machine>();
@@ -97,6 +101,7 @@ export class SimulatedNodes extends SimulatedWorld {
   constructor(seed: number, options: SimulationOptions = {}) {
     super(seed);
     this.options = options;
+    this.zones = new Map(Object.entries(options.zones ?? {}));
     this.judge = new Judge({
       note: (line) => this.note(line),
       count: (what) => this.count(what),
@@ -300,6 +305,7 @@ export class SimulatedNodes extends SimulatedWorld {
       members: new Map(members.map((member) => [member, this.address(member)])),
       shards: this.options.shards ?? 1,
       copies: this.options.copies ?? 3,
+      zone: this.zones.get(id) ?? '',
       replace_ms: this.options.replace_ms ?? 300_000,
       compare_ms: this.options.compare_ms ?? 0,
       raft: { ...DEFAULT_RAFT_SETTINGS, ...this.options.raft, ...this.options.own?.[id] },

@@ -26,6 +26,7 @@ import { ScheduleWork } from './features/schedule-workload.js';
 import { UserWork } from './features/user-workload.js';
 import { FileWork } from './file-workload.js';
 import { LockWork } from './lock-workload.js';
+import { drawZones } from './mischief-zones.js';
 import { Nemesis } from './nemesis.js';
 import { Operator } from './operator.js';
 import { BrokenPromise } from './promise.js';
@@ -81,6 +82,7 @@ const WORK_SALT = 0x3063;
 const FILES_SALT = 0xf11e;
 const DATES_SALT = 0xda7e;
 const COMPARISONS_SALT = 0xd19e57;
+const ZONES_SALT = 0x20e5;
 const FEATURE_SALT = 0xfea7;
 const FEATURE_SWARM_SALT = 0xfea75;
 
@@ -131,7 +133,8 @@ export function swarmOf(seed: number, work?: WorkName): Swarm {
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).one([5000, 20_000, 3_600_000]) } };
   const changed = drawChanges(dice(CHANGES_SALT), { ...swarm, workload, ...harm, ...files });
   const dated = drawDates(dice(DATES_SALT), { ...changed, compare_ms: drawComparisons(dice(COMPARISONS_SALT)) });
-  return isFeature(workload) ? drawFeatureSwarm(dice(FEATURE_SWARM_SALT), dated) : dated;
+  const featured = isFeature(workload) ? drawFeatureSwarm(dice(FEATURE_SWARM_SALT), dated) : dated;
+  return drawZones(dice(ZONES_SALT), featured);
 }
 
 /** Plays a seed to its end. `look` gets the cluster before anything has happened. @throws Broken */
@@ -347,7 +350,9 @@ class Story {
 
   /** Waits until all shards and members are where they should be. */
   async #settle(): Promise<void> {
-    const misplacedNow = () => misplaced(this.#cluster, this.#swarm.copies);
+    const { zones, copies } = this.#swarm;
+    const replicas = () => (zones === undefined ? copies : (this.#cluster.map?.replicas ?? copies));
+    const misplacedNow = () => misplaced(this.#cluster, replicas());
     await this.#dismiss();
     await this.#cluster.until(() => misplacedNow() === '', SETTLED_MS_MAX, misplacedNow);
   }

@@ -2,7 +2,9 @@
 import { isQuorum } from '../../node/raft/quorum.js';
 import type { Member } from '../../node/services/cluster/members.js';
 import { votersAmong } from '../../node/shards/voters.js';
+import { hasZoneChoice } from '../../node/shards/zone-limit.js';
 import { COORDINATION } from '../../protocol/groups.js';
+import { domainSizes, evenSpread } from '../../protocol/replication.js';
 import type { SimulatedCluster } from './cluster.js';
 
 /** A node may have at most this many times the mean number of replicas, rounded up. */
@@ -51,6 +53,8 @@ function votersOfAll(cluster: SimulatedCluster, members: readonly Member[]): rea
   return votersAmong(
     members.map(({ id, since }) => ({ id, since, up: cluster.isUp(id), lost: false })),
     cluster.judge.configuration(COORDINATION).voters,
+    cluster.map?.replicas,
+    cluster.map?.zoneOf,
   );
 }
 
@@ -62,17 +66,24 @@ export function misplaced(cluster: SimulatedCluster, copies: number): string {
   const members = all.map(({ id }) => id);
   const loads = new Map(members.map((id) => [id, 0]));
   const placements = [...map.placements()];
+  const { zoneOf } = map;
+  const [stale] = members.filter((id) => cluster.isUp(id) && zoneOf(id) !== (cluster.zones.get(id) ?? ''));
+  if (stale !== undefined) return `the map has ${stale} in zone "${zoneOf(stale)}"`;
+  const even = evenSpread(domainSizes(members, zoneOf), copies).join();
   for (const { group, replicas, settled } of placements) {
     const { voters: now, outgoing, learners } = cluster.judge.configuration(group);
     if (!settled || outgoing.length + learners.length > 0 || !isSame(now, replicas))
       return `${group} is on ${outgoing} ${now} and ${learners}, and shall be on ${replicas}`;
     if (replicas.length !== Math.min(copies, members.length)) return `${group} is on ${replicas} only`;
+    if (domainSizes(replicas, zoneOf).join() !== even) return `${group} is on ${replicas}, not spread as ${even}`;
     for (const id of replicas) loads.set(id, (loads.get(id) ?? 0) + 1);
   }
   if (loads.size > members.length) return `shards are on ${[...loads.keys()]}, members are ${members}`;
   const mean = (placements.length * Math.min(copies, members.length)) / members.length;
   const [most] = [...loads].filter(([, load]) => load > Math.ceil(LOAD_MAX * mean));
-  if (most !== undefined) return `${most[0]} has ${most[1]} replicas, the mean is ${mean}`;
+  // The nodes of a small zone must take more than their share.
+  if (most !== undefined && !hasZoneChoice(members, zoneOf))
+    return `${most[0]} has ${most[1]} replicas, the mean is ${mean}`;
   const [leaving] = all.filter(({ state }) => state === 'leaving');
   if (leaving !== undefined) return `${leaving.id} is still leaving`;
   const [busy] = cluster.ids.filter(

@@ -3,6 +3,7 @@ import { COORDINATION } from '../../protocol/groups.js';
 import {
   domainFailuresSurvived,
   domainSizes,
+  evenSpread,
   fileQuorumOf,
   majorityOf,
   REPLICAS_DEFAULT,
@@ -83,11 +84,13 @@ export function stayingIn(found: Survey): string[] {
   return found.members.map(({ id }) => id).filter((id) => !isLeaving(found, id));
 }
 
-/** The number of shards that have as many voters as the replication factor asks for, and are not moving. */
+/** The number of shards that are not moving, and have the voters that the replication factor and the zones ask for. */
 export function placedShards(found: Survey, replicas: number): number {
-  const wanted = Math.min(replicas, stayingIn(found).length);
+  const { zoneOf } = clusterMapIn(found);
+  const wanted = evenSpread(domainSizes(stayingIn(found), zoneOf), replicas).join();
   return groupRows(found, found.groups).filter(
-    ({ group, replicas: voters, doing }) => group !== COORDINATION && voters.length === wanted && doing === null,
+    ({ group, replicas: voters, doing }) =>
+      group !== COORDINATION && doing === null && domainSizes(voters, zoneOf).join() === wanted,
   ).length;
 }
 

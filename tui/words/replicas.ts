@@ -1,9 +1,10 @@
 /** The command that shows and changes the replication factor. */
 import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
 import { REPLICAS_MAX } from '../../protocol/replication.js';
+import { listOf } from '../names.js';
 import type { Call } from '../session/call.js';
 import { clusterMapIn } from '../session/cluster-map.js';
-import { survey } from '../session/survey.js';
+import { isUp, survey } from '../session/survey.js';
 import { placedShards, stayingIn, type Tolerance, toleranceOf } from '../session/tolerance.js';
 import { some } from '../spelling.js';
 import { row } from './row.js';
@@ -14,10 +15,10 @@ interface ReplicasResult {
   /** The factor before this command changed it; null if the command only shows it. */
   readonly previous: number | null;
   readonly shards: number;
-  /** Shards that have the wanted number of replicas and are not moving. */
+  /** Shards that have the wanted number of replicas, spread over the zones, and are not moving. */
   readonly placed: number;
   /** The members that are not leaving. */
-  readonly nodes: readonly PlacedNode[];
+  readonly nodes: readonly (PlacedNode & { readonly up: boolean })[];
   readonly tolerance: Tolerance;
 }
 
@@ -44,7 +45,8 @@ export const REPLICAS_WORDS = {
       const map = clusterMapIn(found);
       const replicas = n ?? map.replicas;
       if (replicas === null) throw unsupported('no node reports the replication factor');
-      const nodes = stayingIn(found).map((id) => ({ id, zone: map.zoneOf(id) || null }));
+      const up = found.members.filter(isUp).map(({ id }) => id);
+      const nodes = stayingIn(found).map((id) => ({ id, zone: map.zoneOf(id) || null, up: up.includes(id) }));
       const result: ReplicasResult = {
         replicas,
         previous,
@@ -84,7 +86,10 @@ function warningsFor(replicas: number): string[] {
 function replicasText({ replicas, previous, shards, placed, nodes, tolerance }: ReplicasResult): string {
   const change = previous === null || previous === replicas ? '' : ` (was ${previous})`;
   const wanted = Math.min(replicas, nodes.length);
-  const progress = `${placed} of ${some(shards, 'shard')} on ${some(wanted, 'node')}`;
+  const progress = `${placed} of ${some(shards, 'shard')} in place, on ${some(wanted, 'node')} each`;
+  const down = nodes.filter(({ up }) => !up).map(({ id }) => id);
+  const blocked =
+    placed < shards && down.length > 0 ? [`moves may have to wait for the nodes that are down: ${listOf(down)}`] : [];
   const next =
     placed < shards
       ? '; the others move in the background: follow with `concord replicas` or `concord groups`'
@@ -96,6 +101,7 @@ function replicasText({ replicas, previous, shards, placed, nodes, tolerance }: 
   return [
     `replication factor ${replicas}${change}`,
     `${progress}${next}`,
+    ...blocked,
     ...(isShrinking ? [] : toleranceLines(tolerance, nodes)),
   ].join('\n');
 }

@@ -1,0 +1,200 @@
+/** The replication factor and zones: in the settings, on the cluster map, in the cache, and as the CLI reports them. */
+import { expect } from 'chai';
+import { Keeping } from '../../node/cache/keeping.js';
+import { readConfig } from '../../node/config.js';
+import { ZoneReporter } from '../../node/placement/zone-reporter.js';
+import { Alarms } from '../../protocol/alarms.js';
+import { ConcordError } from '../../protocol/errors.js';
+import type { NodeState } from '../../protocol/node-state.js';
+import { parseConfig } from '../../tui/cluster/config.js';
+import { parse } from '../../tui/grammar/index.js';
+import type { Survey } from '../../tui/session/survey.js';
+import { toleranceOf } from '../../tui/session/tolerance.js';
+import { verdictOf } from '../../tui/session/verdict.js';
+import { toleranceLines } from '../../tui/words/tolerance-text.js';
+import { SimulatedTime } from '../simulation/time.js';
+import { addressOf, group, leading, status } from '../terminal/screen-world.js';
+import { HOST, PEERS } from './keeping-world.js';
+import { MapGroup } from './map-words.js';
+import { code, contextOf, FakeCluster, reply, result, statusBut } from './terminal-fakes.js';
+import { Watched } from './watched-screen.js';
+
+const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
+
+describe('the settings `replicas` and `zone`', () => {
+  const told = (...flags: string[]) =>
+    readConfig(['--id', 'n1', '--listen', '127.0.0.1:1', '--data', 'd', '--peers', 'n1=127.0.0.1:1', ...flags], '1');
+
+  it('accept `copies` as the older name of `replicas`, unless the two differ', () => {
+    for (const flag of ['--replicas', '--copies']) expect(told(flag, '5')).to.include({ replicas: 5, copies: 5 });
+    expect(() => told('--replicas', '3', '--copies', '5')).to.throw('older name');
+  });
+
+  it('reject a zone that the cluster map would reject', () => {
+    expect(told('--zone', 'eu-west-1a').zone).to.equal('eu-west-1a');
+    expect(() => told('--zone', 'rack 1')).to.throw('zone: must be');
+  });
+
+  it('are read from the file of a local cluster', () => {
+    const text = 'version: 1\ncluster: a\ndata: d\nnodes: { n1: "127.0.0.1:1" }\nreplicas: 5\nzones: { n1: a }';
+    const { settings, zones } = parseConfig(text, '/c.yaml');
+    expect([settings.replicas, zones]).to.deep.equal([5, { n1: 'a' }]);
+  });
+});
+
+describe('the zone of a member on the cluster map', () => {
+  it('is set for members only, and is deleted with the member', () => {
+    const c = new MapGroup().found(1).place(['s0', 1, ['n1', 'n2'], '']);
+    const client = c.group.session();
+    const set = (id: string, zone: string) => client.run('member.zone', [id, zone]).now;
+    expect([set('n3', 'a'), set('n3', 'a'), set('n3', 'a b'), set('n9', 'a')]).to.deep.equal([
+      true,
+      false,
+      'INVALID',
+      'UNKNOWN_NODE',
+    ]);
+    c.leave('n3');
+    expect(c.map.zoneOf('n3')).to.equal('a');
+    expect([c.gone('n3').map.zoneOf('n3'), set('n3', 'a')]).to.deep.equal(['', 'UNKNOWN_NODE']);
+  });
+
+  it('is reported again, after a delay, for as long as the map differs from the setting', () => {
+    const { map } = new MapGroup().found();
+    const pending: (() => void)[] = [];
+    const reporter = new ZoneReporter('n1', 'a', { map: () => map, report: (done) => pending.push(done) });
+    const reportsBy = (now: number) => {
+      reporter.turn(now);
+      return pending.length;
+    };
+    expect([reportsBy(0), reportsBy(10)]).to.deep.equal([1, 1]);
+    pending[0]?.();
+    expect([reportsBy(20), reportsBy(1000), reportsBy(5000)]).to.deep.equal([1, 2, 2]);
+  });
+});
+
+describe('the backup of a cache with zones', () => {
+  it('moves to another zone, and falls back to its own zone if no other is up', () => {
+    const zones = new Map<string, string>();
+    let up = ['n2', 'n3'];
+    const host = { ...HOST, alarms: new Alarms(new SimulatedTime().process('n1')), session: { id: 1, state: 'open' as const } };
+    const keeping = new Keeping(host, {
+      ...PEERS,
+      self: 'n1',
+      sessions: (from) => [1, 2, 3].filter((id) => id >= from).map((id) => ({ id, node: `n${id}` })),
+      up: () => up,
+      zoneOf: (id) => zones.get(id) ?? '',
+      send: () => {},
+    });
+    keeping.look();
+    expect(keeping.node).to.equal('n2');
+    zones.set('n1', 'a').set('n2', 'a').set('n3', 'b');
+    keeping.choose();
+    expect(keeping.node).to.equal('n3');
+    up = ['n2'];
+    keeping.choose();
+    expect(keeping.node).to.equal('n2');
+  });
+});
+
+describe('the failures that `status` says the cluster survives', () => {
+  interface Scene {
+    /** The voters of the only shard. */
+    readonly shard: string;
+    readonly c?: string;
+    readonly replicas?: number;
+    /** A letter for each of five nodes; `-` is no zone. */
+    readonly zones?: string;
+    readonly down?: string;
+  }
+
+  function surveyOf({ shard, c = FIVE.join(' '), replicas = 3, zones = '-----', down = '' }: Scene): Survey {
+    const members = FIVE.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
+    const groups = { c: group({ voters: c.split(' ') }), s0: group({ voters: shard.split(' ') }) };
+    const state = { replicas, members, groups } as unknown as NodeState;
+    return {
+      cluster: 'demo',
+      groups: ['c', 's0'],
+      members: FIVE.map((id) => ({ id, address: '', condition: '', reason: '', state: down.includes(id) ? null : state })),
+    };
+  }
+
+  function lines(scene: Scene): string[] {
+    const nodes = FIVE.map((id, i) => ({ id, zone: scene.zones?.[i]?.replace('-', '') || null }));
+    return toleranceLines(toleranceOf(surveyOf(scene)), nodes);
+  }
+
+  it('are one for five nodes with three replicas, with the command that raises it', () => {
+    expect(lines({ shard: 'n1 n2 n3' })).to.deep.equal([
+      'survives 1 node failure (5 nodes, replication factor 3); to survive 2, run `concord replicas 5`',
+      'zone failures are not covered: no node has the `zone` setting',
+      'cache writes with `memory` durability survive 1 node failure',
+    ]);
+  });
+
+  it('follow the actual voters, not the replication factor or the zone settings', () => {
+    expect(lines({ shard: 'n1 n2 n3', replicas: 5 })[0]).to.match(/^survives 1 node failure .*once the replicas have moved/);
+    expect(lines({ shard: FIVE.join(' '), replicas: 5 })[0]).to.equal(
+      'survives 2 node failures (5 nodes, replication factor 5)',
+    );
+    const zoneFailures = (shard: string, c: string) => toleranceOf(surveyOf({ shard, c, zones: 'aaabc' })).zone_failures;
+    const even = 'n1 n4 n5';
+    expect([zoneFailures(even, even), zoneFailures('n1 n2 n4', even), zoneFailures(even, FIVE.join(' '))]).to.deep.equal([1, 0, 0]);
+  });
+
+  it('count the nodes that are down separately', () => {
+    const left = (down: string) => toleranceOf(surveyOf({ shard: FIVE.join(' '), replicas: 5, down }));
+    expect(['', 'n1', 'n1 n2', 'n1 n2 n3'].map((down) => left(down).node_failures_left)).to.deep.equal([2, 1, 0, null]);
+    expect(left('n1 n2').node_failures).to.equal(2);
+  });
+
+  it('include files, which need a majority of all members', () => {
+    const scene = { shard: 'n1 n2 n3', c: 'n1 n2 n3', down: 'n4 n5' };
+    expect(lines(scene).at(-1)).to.equal('with the nodes that are up now, survives no further node failure');
+  });
+
+  it('name the nodes without a zone, and say how many zones are needed', () => {
+    expect(lines({ shard: 'n1 n3 n5', zones: 'aabb-' })[1]).to.contain('no zone is set on n5');
+    expect(lines({ shard: 'n1 n2 n5', zones: 'aaabb' })[1]).to.contain('spread the nodes over 3 zones');
+  });
+
+  it('agree with the verdict on the screen, for five replicas', () => {
+    const members = FIVE.map((id) => ({ id, address: addressOf(id), connected: true, leaving: false }));
+    const states = FIVE.map((id) => {
+      const replica = id === 'n1' ? leading(id, { voters: FIVE }) : group({ voters: FIVE });
+      return status(id, { c: replica, s0: replica }, { members });
+    });
+    const verdict = (running: number) => {
+      const processes = FIVE.map((id, i): [string, 'running' | 'killed'] => [id, i < running ? 'running' : 'killed']);
+      const { word, texts } = verdictOf(new Watched().tell(...states).processes(...processes).state);
+      return word + texts[0];
+    };
+    expect([5, 4, 3, 2].map(verdict)).to.deep.equal([
+      'WORKS, and any 2 nodes may fail',
+      'WORKS, but without n5',
+      'WORKS, but one more failure stops it',
+      'STOPPED without n3, n4 and n5',
+    ]);
+  });
+});
+
+describe('the command `replicas`', () => {
+  const context = (answer: unknown) => contextOf(new FakeCluster({ 'shard.replicas': answer, status: statusBut() }));
+
+  it('changes the cluster only if it is given a factor', () => {
+    expect([parse('replicas').effect, parse('replicas 5').effect]).to.deep.equal(['reads', 'changes']);
+  });
+
+  it('returns the new and the previous factor, and warns about an even one', async () => {
+    expect(await result(context(3), 'replicas 5')).to.include({ replicas: 5, previous: 3 });
+    expect(JSON.stringify(await reply(context(3), 'replicas 4'))).to.contain('prefer an odd number');
+  });
+
+  it('rejects a factor above the maximum', async () => {
+    expect(await code(context(3), 'replicas 10')).to.equal('USAGE');
+  });
+
+  it('names the release that it needs if the nodes are older', async () => {
+    for (const line of ['replicas', 'replicas 5'])
+      expect(JSON.stringify(await reply(context(new ConcordError('UNKNOWN_COMMAND')), line))).to.contain('0.3.0');
+  });
+});

@@ -1,0 +1,192 @@
+/** The planner, the voters of `c` and the file quorum, with zones and with other replication factors. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { assign } from '../../node/shards/assignment.js';
+import { planPlacements } from '../../node/shards/plan.js';
+import { votersAmong } from '../../node/shards/voters.js';
+import { zoneLimitOf } from '../../node/shards/zone-limit.js';
+import {
+  domainFailuresSurvived,
+  domainOf,
+  domainSizes,
+  evenSpread,
+  fileMajority,
+  fileQuorumOf,
+  isFileQuorum,
+  NO_ZONES,
+  type ZoneOf,
+} from '../../protocol/replication.js';
+import { anyState, founded, loads, moves, NINE, plan } from './placed.js';
+
+const RUNS = { numRuns: Number(process.env['ZONE_RUNS'] ?? 40) };
+
+/** `aab-` puts n1 and n2 in zone a and n3 in zone b; n4 has no zone. */
+function layout(zones: string): { nodes: string[]; zoneOf: ZoneOf } {
+  return { nodes: NINE.slice(0, zones.length), zoneOf: (id) => zones.charAt(NINE.indexOf(id)).replace('-', '') };
+}
+
+const layouts = (maxLength = 9) =>
+  fc.array(fc.constantFrom(...'aaabbcd-'), { minLength: 1, maxLength }).map((zones) => zones.join(''));
+const factors = fc.integer({ min: 1, max: 9 });
+
+function subsets<T>(items: readonly T[], count: number): T[][] {
+  if (count === 0) return [[]];
+  return items.flatMap((item, i) => subsets(items.slice(i + 1), count - 1).map((rest) => [item, ...rest]));
+}
+
+describe('the plan with zones', () => {
+  it('spreads every shard as evenly as the zones allow, and stays the same while it is carried out', () => {
+    fc.assert(
+      fc.property(layouts(), factors, anyState(6), fc.nat(6), (zones, replicas, state, done) => {
+        const { nodes, zoneOf } = layout(zones);
+        const planned = planPlacements(state, nodes, replicas, [], zoneOf);
+        for (const shard of planned) {
+          expect(domainSizes(shard.replicas, zoneOf)).to.deep.equal(evenSpread(domainSizes(nodes, zoneOf), replicas));
+          expect(shard.replicas).to.include(shard.leader);
+        }
+        const partly = [...planned.slice(0, done), ...state.slice(done)];
+        expect(planPlacements(partly, nodes, replicas, [], zoneOf)).to.deep.equal(planned);
+      }),
+      RUNS,
+    );
+  });
+
+  it('never adds a replica on a node that is down while enough nodes are up, and comes to rest', () => {
+    fc.assert(
+      fc.property(layouts(), factors, anyState(6), fc.subarray(NINE), (zones, replicas, state, down) => {
+        const { nodes, zoneOf } = layout(zones);
+        const planned = planPlacements(state, nodes, replicas, down, zoneOf);
+        if (nodes.filter((id) => !down.includes(id)).length >= replicas)
+          expect(moves(state, planned).filter(({ node }) => down.includes(node))).to.deep.equal([]);
+        const again = planPlacements(planned, nodes, replicas, down, zoneOf);
+        expect(planPlacements(again, nodes, replicas, down, zoneOf)).to.deep.equal(again);
+      }),
+      RUNS,
+    );
+  });
+
+  it('is the cheapest of all assignments within the zone limit', () => {
+    const costs = fc.array(fc.array(fc.integer({ min: -5, max: 5 }), { minLength: 6, maxLength: 6 }), {
+      minLength: 1,
+      maxLength: 3,
+    });
+    fc.assert(
+      fc.property(layouts(6), fc.integer({ min: 1, max: 4 }), costs, (zones, wanted, table) => {
+        const { nodes, zoneOf } = layout(zones);
+        const replicas = Math.min(wanted, nodes.length);
+        const costOf = (shard: number, node: string) => table[shard]?.[NINE.indexOf(node)] ?? 0;
+        const total = (way: readonly (readonly string[])[]) =>
+          way.reduce((sum, chosen, i) => {
+            const load = (node: string) => way.slice(0, i).filter((other) => other.includes(node)).length;
+            return chosen.reduce((part, node) => part + costOf(i, node) + 3 * load(node), sum);
+          }, 0);
+        const even = evenSpread(domainSizes(nodes, zoneOf), replicas).join();
+        const allowed = subsets(nodes, replicas).filter((chosen) => domainSizes(chosen, zoneOf).join() === even);
+        const ways = table.reduce<string[][][]>(
+          (all) => all.flatMap((way) => allowed.map((one) => [...way, one])),
+          [[]],
+        );
+        const found = assign(
+          table.map((_, i) => nodes.map((node) => ({ node, cost: costOf(i, node), domain: domainOf(node, zoneOf) }))),
+          replicas,
+          (load) => 3 * load,
+          table.map(() => zoneLimitOf(nodes, zoneOf, replicas)),
+        );
+        for (const chosen of found) expect(domainSizes(chosen, zoneOf).join()).to.equal(even);
+        expect(total(found)).to.equal(Math.min(...ways.map(total)));
+      }),
+      RUNS,
+    );
+  });
+
+  it('moves nothing if all nodes share a zone, or if no two do', () => {
+    const before = plan(founded(32, NINE.slice(0, 5)), NINE.slice(0, 5));
+    for (const { nodes, zoneOf } of ['aaaaa', 'abcde', 'ab---'].map(layout))
+      expect(planPlacements(before, nodes, 3, [], zoneOf)).to.deep.equal(before);
+  });
+
+  it('evens out the load within each zone, and the leaders over all nodes', () => {
+    const { nodes, zoneOf } = layout('aaaabbc');
+    const { held, led } = loads(planPlacements(founded(32, nodes), nodes, 3, [], zoneOf), nodes);
+    expect(held).to.deep.equal([8, 8, 8, 8, 16, 16, 32]);
+    expect(Math.max(...led) - Math.min(...led)).to.equal(1);
+  });
+
+  it('keeps the replicas in a zone that is down for a while', () => {
+    const { nodes, zoneOf } = layout('aabbcc');
+    const before = planPlacements(founded(32, nodes), nodes, 3, [], zoneOf);
+    expect(moves(before, planPlacements(before, nodes, 3, ['n5', 'n6'], zoneOf))).to.deep.equal([]);
+  });
+
+  it('drops the replicas that are down first when the factor is lowered', () => {
+    for (const { nodes, zoneOf } of ['-----', 'aaabc'].map(layout))
+      for (const { replicas } of planPlacements(founded(32, nodes), nodes, 3, ['n4', 'n5'], zoneOf))
+        expect(replicas).to.deep.equal(['n1', 'n2', 'n3']);
+  });
+});
+
+describe('the voters of `c` with zones and a replication factor', () => {
+  const candidates = (nodes: readonly string[], down: readonly string[] = []) =>
+    nodes.map((id, since) => ({ id, since, up: !down.includes(id), lost: false }));
+
+  it('survive as many node and zone failures as the shards, and stay once they are chosen', () => {
+    fc.assert(
+      fc.property(layouts(), factors, fc.subarray(NINE), (zones, replicas, present) => {
+        const { nodes, zoneOf } = layout(zones);
+        const voters = votersAmong(candidates(nodes), present, replicas, zoneOf);
+        for (const zoning of [zoneOf, NO_ZONES])
+          expect(domainFailuresSurvived(domainSizes(voters, zoning))).to.be.at.least(
+            domainFailuresSurvived(evenSpread(domainSizes(nodes, zoning), replicas)),
+          );
+        expect(votersAmong(candidates(nodes), voters, replicas, zoneOf)).to.deep.equal(voters);
+      }),
+      RUNS,
+    );
+  });
+
+  it('are three instead of five if five would put a majority into one zone', () => {
+    const { nodes, zoneOf } = layout('aaabc');
+    expect(votersAmong(candidates(nodes), nodes, 3, zoneOf)).to.deep.equal(['n1', 'n4', 'n5']);
+  });
+
+  it('do not shrink to a majority that is down, nor gain a voter that is down', () => {
+    const { nodes, zoneOf } = layout('aaabc');
+    for (const present of [nodes, ['n1', 'n2', 'n3']])
+      expect(votersAmong(candidates(nodes, ['n4', 'n5']), present, 3, zoneOf)).to.deep.equal(['n1', 'n2', 'n3']);
+  });
+});
+
+describe('the file quorum', () => {
+  it('is a majority of the members if there are no zones', () => {
+    for (let members = 1; members <= 9; members++)
+      for (let replicas = 1; replicas <= 9; replicas++) {
+        const quorum = fileQuorumOf(NINE.slice(0, members), NO_ZONES, replicas);
+        const isMet = (count: number) => isFileQuorum(NINE.slice(0, count), NO_ZONES, quorum);
+        expect([isMet(fileMajority(members) - 1), isMet(fileMajority(members))]).to.deep.equal([false, true]);
+      }
+  });
+
+  it('can be reached after, and keeps a copy through, every failure that the shards survive', () => {
+    fc.assert(
+      fc.property(layouts(), factors, (zones, replicas) => {
+        const { nodes, zoneOf } = layout(zones);
+        const quorum = fileQuorumOf(nodes, zoneOf, replicas);
+        for (const zoning of [zoneOf, NO_ZONES]) {
+          const survived = domainFailuresSurvived(evenSpread(domainSizes(nodes, zoning), replicas));
+          for (const lost of subsets([...new Set(nodes.map((id) => domainOf(id, zoning)))], survived)) {
+            const isLost = (id: string) => lost.includes(domainOf(id, zoning));
+            expect(
+              isFileQuorum(
+                nodes.filter((id) => !isLost(id)),
+                zoneOf,
+                quorum,
+              ),
+            ).to.equal(true);
+            expect(isFileQuorum(nodes.filter(isLost), zoneOf, quorum)).to.equal(false);
+          }
+        }
+      }),
+      RUNS,
+    );
+  });
+});
