@@ -311,6 +311,11 @@ export const CODES = {
   ),
   ALREADY: code(true, 'It is so already.', 'Nothing to do.'),
   NOT_RUNNING: code(true, 'The node is not running.', 'Start the node first.'),
+  REMOVAL_BLOCKED: code(
+    true,
+    'The removal of a member could not finish, so it was not started.',
+    'Resolve the cause, then repeat the removal.',
+  ),
   PORT_TAKEN: code(true, 'A port is in use by another program.', 'Free it, or name another one in the configuration.'),
   START_FAILED: code(true, 'A node did not start.', 'Mend that, then start it again.'),
   BAD_CONFIG: code(true, 'The configuration has a mistake.', 'Mend that, then try again.'),

@@ -1,9 +1,10 @@
 /** `concord doctor`: what it says of facts, and the facts of this machine's disk. */
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { lockFolder } from '../../protocol/folder-lock.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { clusterFindings, type Finding, type MachineFacts, machineFindings } from '../../tui/doctor/findings.js';
 import { diskOf, ownMachine } from '../../tui/doctor/machine.js';
@@ -116,6 +117,17 @@ describe('the doctor', () => {
       const { unfit, nodes } = await findingsOf('heartbeat_ms: 900\n');
       expect(unfit).to.match(/heartbeat_ms has to be at most a third of election_ms/);
       expect(nodes).to.deep.equal([{ id: 'n1', answers: false, ports: [], files: null }]);
+    });
+
+    it('does not report the ports of a node whose process holds the data directory', async () => {
+      const data = join(folder, 'locked');
+      mkdirSync(data);
+      await lockFolder(data, 'node');
+      const { port } = server.address() as AddressInfo;
+      const file = join(data, 'node.yaml');
+      writeFileSync(file, `id: n1\nlisten: 127.0.0.1:${port}\ndata: ${data}\npeers: {n1: "127.0.0.1:${port}"}\n`);
+      const { unfit, nodes } = await ownMachine(file, new Map());
+      expect([unfit, nodes[0]?.ports]).to.deep.equal(['', []]);
     });
 
     it('tries the ports of one that does not answer', async () => {

@@ -64,6 +64,17 @@ describe('the verdict on the cluster', () => {
     expect(told(screen)).to.equal('WORKS, but the certificate of n2 ends on 2027-01-02');
   });
 
+  it('raises no alarm about a node that only this terminal cannot reach', () => {
+    const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: true, leaving: false }));
+    const screen = watched().tell({
+      kind: 'status',
+      node: 'n1',
+      whole: false,
+      state: { members, responsive: ['n2', 'n3'] },
+    });
+    expect(told(screen.tell(down('n3', 'ETIMEDOUT')))).to.equal('WORKS, and any one node may fail');
+  });
+
   it('says why no node answers', () => {
     const screen = watched();
     for (const id of ['n1', 'n2', 'n3']) screen.tell(down(id, 'ECONNREFUSED'));

@@ -1,6 +1,6 @@
 /** Gathers the facts of a machine on which nodes run, or are to run. */
 import { execFile } from 'node:child_process';
-import { closeSync, existsSync, fdatasyncSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs';
+import { closeSync, existsSync, fdatasyncSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -89,6 +89,15 @@ async function surroundings(data: string): Promise<Pick<MachineFacts, 'disk' | '
 /** True if a node's process holds the lock of this data directory, even if the process hangs. */
 export function hasProcess(data: string): Promise<boolean> {
   return isFolderLocked(data, 'node').catch(() => false);
+}
+
+/** False also if this user cannot look into the directory. */
+export function lacksIdentity(data: string): boolean {
+  try {
+    return statSync(join(data, 'identity.json'), { throwIfNoEntry: false }) === undefined;
+  } catch {
+    return false;
+  }
 }
 
 async function nodeFacts(id: string, data: string, addresses: readonly string[], running: Running): Promise<NodeFacts> {

@@ -7,13 +7,15 @@ import { error, type Finding, warning } from './findings.js';
 export interface OwnProcess {
   readonly node: OwnNode;
   readonly isRunning: boolean;
+  /** The data directory has no identity file: the node has never run, or has lost its data. */
+  readonly isEmpty: boolean;
 }
 
 /** The survey with the state of the own node's process, which the generic advice about a silent node lacks. */
 export function withOwnProcess(found: Survey, own: OwnProcess): Survey {
   const members = found.members.map((member) =>
     member.id === own.node.id && member.condition === 'down'
-      ? { ...member, hasProcess: own.isRunning, advice: ownAdvice(own) }
+      ? { ...member, hasProcess: own.isRunning, advice: own.isEmpty ? lostDataAdvice(own) : ownAdvice(own) }
       : member,
   );
   return { ...found, members };
@@ -32,6 +34,10 @@ export function unreachableFinding(message: string, own: OwnProcess | null): Fin
     return error(message, `check the nodes' certificate and this machine's clock. If it has expired, ${RENEW}`);
   const remote = 'check the addresses and the network, and run `sudo concord doctor` on the machine of a node';
   return error(message, own === null ? remote : ownAdvice(own));
+}
+
+function lostDataAdvice({ node: { id, data } }: OwnProcess): string {
+  return `${id} is a member, but ${data} does not have its data: check that the volume is mounted. If the data is lost, see "Replacing a failed node" in the manual`;
 }
 
 function ownAdvice({ node: { id, address, logFile, isFromVariables }, isRunning }: OwnProcess): string {

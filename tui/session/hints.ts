@@ -24,6 +24,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   TRANSFER_FAILED: 'Look at `nodes`: the target has to be up and caught up.',
   FAULTS_OFF: 'Start the nodes with --faults: `concord --temp`, or `concord down` and then `concord up --faults`.',
   UNKNOWN_NODE: 'Type `nodes` for the list.',
+  REMOVAL_BLOCKED: 'For details, run `concord doctor`.',
   NOT_RUNNING: 'Start it with `start`.',
 };
 

@@ -1,12 +1,11 @@
 /** Finds the reason why the removal of a member cannot finish. Pure. */
-import type { ErrorCode } from '../../protocol/errors.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import { listOf, someOf } from '../names.js';
 import { isUp, type Survey } from '../session/survey.js';
 import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';
 
 export interface RemovalObstacle {
-  readonly code: ErrorCode;
+  readonly code: 'LAST_MEMBER' | 'REMOVAL_BLOCKED';
   readonly reason: string;
   readonly nextStep: string;
   /** The Raft groups that are affected. */
@@ -36,7 +35,7 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   const lost = idsOf(rows, (voters) => (voters.length === 0 ? down.length > 1 : !hasMajority(voters, up)));
   if (lost.length > 0)
     return {
-      code: 'NO_LEADER',
+      code: 'REMOVAL_BLOCKED',
       reason: `no quorum in ${someOf(lost)} without ${listOf(down)}, and a Raft group needs one to change its members`,
       nextStep: `Bring back ${listOf(down)}. If their data is permanently lost, rebuild the cluster with \`concord-node recover\``,
       groups: lost,
@@ -47,7 +46,7 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   const stopped = isKilled ? idsOf(hosted, (voters) => !hasMajority(voters, survivors)) : [];
   if (stopped.length > 0)
     return {
-      code: 'NO_LEADER',
+      code: 'REMOVAL_BLOCKED',
       reason: `--force kills ${node}, which would leave ${someOf(stopped)} without a quorum`,
       nextStep: 'Remove it without --force',
       groups: stopped,
@@ -56,7 +55,7 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   const stuck = hosted.filter((row) => !canMove(row, remaining)).map(({ group }) => group);
   if (stuck.length === 0) return null;
   const reason = `too few nodes can take over its replicas of ${someOf(stuck)}: ${describeUnusable(remaining)}`;
-  return { code: 'TOO_FEW_COPIES', reason, nextStep: nextStepFor(remaining), groups: stuck };
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: stuck };
 }
 
 function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: Remaining): boolean {
@@ -84,7 +83,7 @@ export function findFileObstacle(
   const possible = remaining.all.filter((id) => on.includes(id) || remaining.writable.includes(id));
   if (!on.includes(node) || possible.length >= needed) return null;
   const reason = `it has one of the last copies of the file ${path}, which ${needed} other nodes must have first: ${describeUnusable(remaining)}`;
-  return { code: 'TOO_FEW_COPIES', reason, nextStep: nextStepFor(remaining), groups: [] };
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: [] };
 }
 
 /** The rule of node/placement/last-copies.ts. */

@@ -92,7 +92,8 @@ export async function awaitRemoval(node: string, shards: number, call: Call, tim
     const status = moved + describeDown(cluster, node);
     call.tell(`${node} leaves: ${status}`);
 
-    const idle_ms = performance.now() - progressAt;
+    // Progress is known only as of the last survey.
+    const idle_ms = (observed === null ? performance.now() : surveyedAt) - progressAt;
     const obstacle = observed?.obstacle ?? null;
     if (obstacle !== null && idle_ms > timing.blocked_ms) throw stillLeaving(node, obstacle.reason, obstacle.nextStep);
     if (idle_ms > timing.stalled_ms)

@@ -1,0 +1,129 @@
+/** `health` reports only problems that last, and `doctor` gives no harmful advice. */
+import { expect } from 'chai';
+import { ConcordError } from '../../protocol/errors.js';
+import type { GroupState, LinkFailure, NodeState } from '../../protocol/node-state.js';
+import { clusterFindings } from '../../tui/doctor/findings.js';
+import { unreachableFinding, withOwnProcess } from '../../tui/doctor/own-process.js';
+import { readOwnNode } from '../../tui/own-node.js';
+import type { Survey } from '../../tui/session/survey.js';
+import { type Asked, contextOf, FakeCluster, groupState, nodeState, reply, result } from './terminal-fakes.js';
+
+const IDS = ['n1', 'n2', 'n3'];
+const HEALTHY = { healthy: true, problems: [] };
+
+/** `stateOf` gets the number of the request to that node, from 0. It returns null for no answer. */
+function contextWith(stateOf: (id: string, round: number) => Partial<NodeState> | null) {
+  const rounds = new Map<string, number>();
+  const status = ({ options }: Asked) => {
+    const id = options?.node ?? '';
+    const round = rounds.get(id) ?? 0;
+    rounds.set(id, round + 1);
+    const state = stateOf(id, round);
+    return state === null ? new ConcordError('UNREACHABLE') : nodeState(id, state);
+  };
+  return contextOf(new FakeCluster({ status }));
+}
+
+const steady = (id: string, more: Partial<GroupState> = {}) =>
+  groupState({ role: id === 'n1' ? 'leader' : 'follower', ...more });
+/** The new leader has won, and the other voters have not heard from it yet. */
+const transferring = (id: string) => steady(id, { leader: id === 'n1' ? 'n1' : '', since_ms: 2 });
+
+describe('health', () => {
+  it('ignores leadership transfers, even if every survey catches one', async () => {
+    const context = contextWith((id, round) => ({
+      groups: { c: (round % 2 ? steady : transferring)(id), s0: (round % 2 ? transferring : steady)(id) },
+    }));
+    expect(await result(context, 'health')).to.deep.equal(HEALTHY);
+  });
+
+  it('waits for a restarted node to connect', async () => {
+    const members = IDS.map((id) => ({ id, address: '', connected: id === 'n3', leaving: false }));
+    const context = contextWith((id, round) => (id === 'n3' && round === 0 ? { members, started_ms: 50 } : {}));
+    expect(await result(context, 'health')).to.deep.equal(HEALTHY);
+  });
+
+  it('ignores a new replica that has no leader yet and installs a snapshot', async () => {
+    const voters = ['n1', 'n2'];
+    const added = groupState({ role: 'learner', leader: '', installing: true });
+    const context = contextWith((id) => ({
+      groups: { c: steady(id), s0: id === 'n3' ? added : steady(id, { voters }) },
+    }));
+    expect(await result(context, 'health')).to.deep.equal(HEALTHY);
+  });
+
+  for (const [role, silent] of [
+    ['follower', 'n3'],
+    ['leader', 'n1'],
+  ])
+    it(`counts a ${role} as up if only the client cannot reach it`, async () => {
+      const context = contextWith((id) => (id === silent ? null : { responsive: id === 'n1' ? ['n2', 'n3'] : [] }));
+      const { result: health, notes } = await reply(context, 'health');
+      expect(health).to.deep.equal(HEALTHY);
+      expect(notes?.[0]).to.contain(`${silent} works, but this client cannot reach it`);
+    });
+
+  it('reports a node that hung just before the survey, although its connections are open', async () => {
+    const context = contextWith((id, round) => (id === 'n3' ? null : { responsive: round === 0 ? IDS : ['n2'] }));
+    expect(await result(context, 'health')).to.have.nested.property('problems[0]', 'n3 is down');
+  });
+
+  it('reports a lost quorum after one survey', async () => {
+    const context = contextWith((id, round) => {
+      expect(round).to.equal(0);
+      return id === 'n2' ? { groups: { c: transferring(id), s0: transferring(id) } } : null;
+    });
+    expect(JSON.stringify(await result(context, 'health'))).to.contain('no majority');
+  });
+});
+
+describe('the advice of doctor', () => {
+  function surveyWithout(silent: readonly string[], cause: LinkFailure['cause']): Survey {
+    const unreachable = { cause, address: 'host:1', message: 'details' };
+    const members = IDS.map((id) => ({
+      ...{ id, address: '', leaving: false, connected: !silent.includes(id) },
+      ...(silent.includes(id) && { unreachable }),
+    }));
+    return {
+      cluster: 'test',
+      groups: ['c'],
+      members: IDS.map((id) => {
+        const state = silent.includes(id) ? null : nodeState(id, { members });
+        return { id, address: '', condition: state === null ? 'down' : 'up', reason: '', state };
+      }),
+    };
+  }
+  const textOf = (found: Survey) => JSON.stringify(clusterFindings(found, new Map()));
+  const node = readOwnNode('', { CONCORD_NODE_ID: 'n3', CONCORD_NODE_LISTEN: '127.0.0.1:1' });
+
+  for (const cause of ['dns', 'timeout', 'certificate', 'network'] as const)
+    it(`shows the cause ${cause}, and neither starts nor removes the peer`, () => {
+      for (const silent of [['n3'], ['n2', 'n3']]) {
+        const text = textOf(surveyWithout(silent, cause));
+        expect(text.toLowerCase()).to.contain(`cannot connect to host:1 (${cause}: details)`);
+        expect(text).not.to.match(/\bstart\b|remove/i);
+      }
+    });
+
+  it('mentions removal only for a stopped node, and only while there is a quorum', () => {
+    expect(textOf(surveyWithout(['n3'], 'refused'))).to.contain('remove n3 --force');
+    expect(textOf(surveyWithout(['n2', 'n3'], 'refused')))
+      .to.contain('concord-node recover')
+      .and.not.contain('remove');
+  });
+
+  it('does not mention recovery if certificates are the cause', () => {
+    expect(textOf(surveyWithout(['n2', 'n3'], 'certificate'))).not.to.contain('recover');
+  });
+
+  it('starts the own node only if it has data and no process', () => {
+    const adviceIf = (isRunning: boolean, isEmpty: boolean) =>
+      textOf(withOwnProcess(surveyWithout(['n3'], 'refused'), { node, isRunning, isEmpty }));
+    expect(adviceIf(false, false)).to.contain('Start it');
+    expect(adviceIf(true, false)).not.to.match(/\bstart\b|remove/i);
+    expect(adviceIf(false, true))
+      .to.contain('does not have its data')
+      .and.not.match(/\bstart\b/i);
+    expect(unreachableFinding('no answer', { node, isRunning: true, isEmpty: false }).mend).not.to.match(/\bstart\b/i);
+  });
+});

@@ -1,0 +1,82 @@
+/** Listings that span shards or nodes name the part that is unavailable. */
+import { expect } from 'chai';
+import { keysIn } from '../../protocol/client/cache/keys.js';
+import type { KeysOptions } from '../../protocol/client/types.js';
+import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
+import { exitCodeOf } from '../../tui/plain/exit-code.js';
+import { renderJson } from '../../tui/plain/render.js';
+import { type Asked, code, contextOf, FakeCluster, reply } from './terminal-fakes.js';
+
+describe('cache.keys', () => {
+  /** s0 has the key a, and s1 fails with `failure`. s2 has c, and d, whose owner does not answer. */
+  async function list(failure: ErrorCode, options?: KeysOptions): Promise<string[]> {
+    const pages: Record<string, unknown> = {
+      s0: [['a', true]],
+      s2: [
+        ['c', true],
+        ['d', null],
+      ],
+    };
+    const askAt = async ({ group }: { group: string }, _name: string, [, after]: string[]) => {
+      if (group === 's1') throw new ConcordError(failure);
+      return after === '' ? pages[group] : [];
+    };
+    const connection = { links: { shards: 3 }, check() {}, askAt };
+    const keys: string[] = [];
+    const has = () => Promise.reject(new ConcordError('DEADLINE'));
+    for await (const key of keysIn(connection as never, '', options, has)) keys.push(key);
+    return keys;
+  }
+  const codeOf = (listing: Promise<unknown>) => listing.catch((error: ConcordError) => error.code);
+
+  it('throws by default if a shard is unavailable', async () => {
+    expect(await codeOf(list('NO_LEADER'))).to.equal('NO_LEADER');
+  });
+
+  it('reports each incomplete shard to onUnavailable and returns the other keys', async () => {
+    const shards: string[] = [];
+    expect(await list('NO_LEADER', { onUnavailable: (shard) => shards.push(shard) })).to.deep.equal(['a', 'c']);
+    expect(shards).to.have.members(['s1', 's2']);
+  });
+
+  it('throws other errors despite onUnavailable', async () => {
+    expect(await codeOf(list('FORBIDDEN', { onUnavailable() {} }))).to.equal('FORBIDDEN');
+  });
+});
+
+describe('a listing of the CLI', () => {
+  function queuesWithout(...lost: string[]) {
+    const row = ['jobs', 1, 0, 0, 0, 0, 0, [1, 1, 1, 1, false]];
+    const page = ({ options }: Asked) => (lost.includes(options?.group ?? '') ? new ConcordError('NO_LEADER') : [row]);
+    const cluster = new FakeCluster({ 'queue.list': page });
+    cluster.groups = ['c', 's0', 's1'];
+    return contextOf(cluster);
+  }
+
+  it('returns the available queues, names the other shards and exits with 1', async () => {
+    const partial = await reply(queuesWithout('s1'), 'queues');
+    expect(partial.result).to.have.length(1);
+    expect(partial.notes?.[0]).to.contain('s1 is unavailable');
+    expect(JSON.parse(renderJson(partial)).unavailable).to.deep.equal({ groups: ['s1'], nodes: [] });
+    expect(exitCodeOf(partial)).to.equal(1);
+  });
+
+  it('fails if no shard is available', async () => {
+    expect(await code(queuesWithout('s0', 's1'), 'queues')).to.equal('NO_LEADER');
+  });
+
+  it('names the nodes whose cache lines are missing', async () => {
+    const lines = ({ options }: Asked) => (options?.node === 'n2' ? new ConcordError('UNREACHABLE') : []);
+    const { unavailable } = await reply(contextOf(new FakeCluster({ lines })), 'lines');
+    expect(unavailable).to.deep.equal({ groups: [], nodes: ['n2'] });
+  });
+
+  it('compares the groups that have a reachable leader, and names the others', async () => {
+    const compare = { index: 1, compared: ['n1', 'n2'], absent: [], nodes: [], tables: [] };
+    const cluster = Object.assign(new FakeCluster({ compare }), {
+      leaderOf: (group = '') => (group === 'c' ? 'n1' : ''),
+    });
+    const { unavailable } = await reply(contextOf(cluster), 'compare --timeout 1ms');
+    expect(unavailable).to.deep.equal({ groups: ['s0'], nodes: [] });
+  });
+});

@@ -1,0 +1,106 @@
+/** A removal that cannot finish fails with the reason, and one that makes progress continues. */
+import { expect } from 'chai';
+import { ConcordError } from '../../protocol/errors.js';
+import type { GroupState, NodeState } from '../../protocol/node-state.js';
+import { Call } from '../../tui/session/call.js';
+import { awaitRemoval } from '../../tui/words/removal.js';
+import { type Asked, contextOf, FakeCluster, FakeKeeper, groupState, nodeState, reply } from './terminal-fakes.js';
+
+interface Scene {
+  readonly size?: number;
+  readonly down?: readonly string[];
+  readonly full?: string;
+  /** The state of s0 on its leader, n1. */
+  readonly shard?: () => Partial<GroupState>;
+  readonly isRemoved?: () => boolean;
+}
+
+function clusterOf({ size = 3, down = [], full, shard, isRemoved }: Scene): FakeCluster {
+  const ids = Array.from({ length: size }, (_, i) => `n${i + 1}`);
+  const members = ids.map((id) => ({ id, address: '', connected: !down.includes(id), leaving: false }));
+  const stateOf = (id: string): NodeState => {
+    const role = id === 'n1' ? 'leader' : 'follower';
+    const groups = { c: groupState({ role, voters: ids }), s0: groupState({ role, ...(id === 'n1' && shard?.()) }) };
+    return nodeState(id, { members, groups, responsive: ids, space: id === full ? 'full' : 'ok' });
+  };
+  const cluster = new FakeCluster({
+    status: ({ options: { node = '' } = {} }: Asked) =>
+      down.includes(node) ? new ConcordError('UNREACHABLE') : stateOf(node),
+    'member.list': () => ids.map((id) => [id, '', '', isRemoved?.() ? 'removed' : 'member', 1]),
+    'member.leave': new ConcordError('TIMEOUT'),
+    'shard.map': [['s0', ['n1', 'n2', 'n3'], 'n1', 2, true]],
+  });
+  cluster.members = members;
+  return cluster;
+}
+
+describe('remove, before it changes anything,', () => {
+  async function rejection(cluster: FakeCluster, line: string, keeper: FakeKeeper | null = null): Promise<string> {
+    const { error } = await reply(contextOf(cluster, keeper), `${line} --yes`);
+    expect(error).to.include({ code: 'REMOVAL_BLOCKED', definite: true });
+    expect(error?.message).to.contain('is not marked as leaving');
+    expect(cluster.asked.map(({ name }) => name)).not.to.include('member.leave');
+    return error?.message ?? '';
+  }
+
+  it('fails if a shard has no quorum', async () => {
+    const message = await rejection(clusterOf({ size: 5, down: ['n2', 'n3'] }), 'remove n3 --force');
+    expect(message).to.contain('no quorum in s0 without n2 and n3').and.contain('concord-node recover');
+  });
+
+  it('fails if the coordination group has no quorum', async () => {
+    expect(await rejection(clusterOf({ down: ['n2', 'n3'] }), 'remove n3 --force')).to.contain('no quorum in c s0');
+  });
+
+  it('fails if the remaining members would have no quorum', async () => {
+    expect(await rejection(clusterOf({ down: ['n2'] }), 'remove n3')).to.contain('n2 is down');
+  });
+
+  it('fails if the only node that could take a replica is down or full', async () => {
+    expect(await rejection(clusterOf({ size: 4, down: ['n4'] }), 'remove n3')).to.contain('s0: n4 is down');
+    expect(await rejection(clusterOf({ size: 4, full: 'n4' }), 'remove n3')).to.contain('the disk of n4 is full');
+  });
+
+  it('fails if a file cannot get enough other copies', async () => {
+    const cluster = clusterOf({ full: 'n2' });
+    Object.assign(cluster.files, { list: () => [{ path: 'a.txt', on: ['n1', 'n3'] }] });
+    expect(await rejection(cluster, 'remove n3')).to.contain('last copies of the file a.txt');
+  });
+
+  it('does not kill a local node that a quorum depends on', async () => {
+    const keeper = new FakeKeeper();
+    expect(await rejection(clusterOf({ down: ['n2'] }), 'remove n3 --force', keeper)).to.contain('--force kills n3');
+    expect(keeper.orders).to.deep.equal([]);
+  });
+});
+
+describe('remove, once it has sent its command,', () => {
+  const timing = { poll_ms: 0, survey_ms: 0, blocked_ms: 0, stalled_ms: 20 };
+  function wait(scene: Scene): Promise<number | ConcordError> {
+    const command = { node: null, line: 'remove', flags: {} };
+    const call = new Call(command, contextOf(clusterOf(scene)), new AbortController().signal, () => ({}));
+    return awaitRemoval('n3', 1, call, timing).catch((error: ConcordError) => error);
+  }
+
+  it('says that the member may be marked if the reply is lost', async () => {
+    const { error } = await reply(contextOf(clusterOf({})), 'remove n3 --yes');
+    expect(error?.message).to.contain('may or may not be marked as leaving');
+  });
+
+  it('fails with the reason if a quorum is lost', async () => {
+    const error = await wait({ size: 5, down: ['n2', 'n3'] });
+    expect(String(error)).to.contain('no quorum in s0').and.contain('stays marked as leaving');
+  });
+
+  it('fails if nothing moves', async () => {
+    expect(String(await wait({ size: 4 }))).to.contain('no progress');
+  });
+
+  it('keeps waiting while a new replica catches up', async () => {
+    const end = performance.now() + 3 * timing.stalled_ms;
+    let n4 = 0;
+    const shard = () => ({ aim: ['n1', 'n2', 'n4'], match: { n4: n4++ } });
+    const patient = { size: 4, shard, isRemoved: () => n4 > 0 && performance.now() > end };
+    expect(await wait(patient)).to.equal(1);
+  });
+});
