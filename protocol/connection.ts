@@ -7,6 +7,7 @@ import { decode } from './codec.js';
 import { deadline } from './deadline.js';
 import type { Env, Scheduler, Socket, SocketHandlers, Timer } from './env.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from './errors.js';
+import { causeOfSocketError, type FailureCause } from './failure-cause.js';
 import { clip } from './fields.js';
 import { FrameDecoder, FrameWriter } from './frame.js';
 import { mayFollow, readHello, readWelcome, refusalOf } from './hello.js';
@@ -14,6 +15,16 @@ import { readPlain } from './hot.js';
 import { LIMITS } from './limits.js';
 import type { Message, MessageName, MessageOf, Sender } from './messages.js';
 import { addMessage, decodeMessage } from './wire.js';
+
+/**
+ * A ping can wait behind a large frame on a slow link, or behind requests that this side has stopped reading. In both
+ * cases this side sends an unsolicited pong, a receipt, at this interval, ms, so that the link does not look dead.
+ */
+const RECEIPT_MS = 500;
+/** The correlation ID of a receipt. No ping uses it. */
+const RECEIPT = 0xffff_ffff;
+/** A connection counts as slow for this time after a receipt, ms. */
+const SLOW_MS = 5000;
 
 /** Why a connection closed. */
 export interface CloseReason {
@@ -92,6 +103,13 @@ export class Connection {
   #paused = false;
   #congested = false;
   #reading = true;
+  #failureCause: FailureCause | undefined;
+  /** The number of sent frames when a part of a frame last arrived, and since when it is unchanged, monotonic ms. */
+  #sentFramesSeen = -1;
+  #quietSince = 0;
+  #slowUntil = Number.NEGATIVE_INFINITY;
+  /** Runs while the owner has paused reading. */
+  #receiptTimer: Timer | null = null;
 
   private constructor(scheduler: Scheduler, owner: Omit<ConnectionHandlers, 'ready'>) {
     this.#scheduler = scheduler;
@@ -106,10 +124,7 @@ export class Connection {
     handlers: ConnectionHandlers<MessageOf<'welcome'>>,
   ): Connection {
     const connection = new Connection(env.scheduler, handlers);
-    const late = `no welcome within ${LIMITS.hello_ms_max} ms`;
-    connection.#timer = deadline(env.scheduler, LIMITS.hello_ms_max, () =>
-      connection.destroy(new ConcordError('UNREACHABLE', late)),
-    );
+    connection.#limitDial(false);
     connection.#greeted = (first) => {
       const answer = readWelcome(first);
       if (answer instanceof ConcordError) connection.refuse(answer.code, answer.message);
@@ -123,7 +138,10 @@ export class Connection {
       connection.#state = 'greeting';
       connection.#queue(secret === undefined ? hello : { ...hello, auth: secret });
     };
-    connection.#socket = env.network.connect(address, connection.#socketHandlers(opened));
+    connection.#socket = env.network.connect(address, {
+      ...connection.#socketHandlers(opened),
+      resolving: (isResolving) => connection.#limitDial(isResolving),
+    });
     return connection;
   }
 
@@ -165,6 +183,16 @@ export class Connection {
   /** True until the network has made the connection. */
   get connecting(): boolean {
     return this.#state === 'connecting';
+  }
+
+  /** Why an outgoing connection could not be made. Undefined if it was made, or if one side rejected or closed it. */
+  get failureCause(): FailureCause | undefined {
+    return this.#failureCause;
+  }
+
+  /** True if either side has recently sent a receipt: data moves slowly, and longer silences are to be expected. */
+  get isSlow(): boolean {
+    return this.#scheduler.now() < this.#slowUntil;
   }
 
   /** True between `ready` and the first reason to close. */
@@ -237,6 +265,7 @@ export class Connection {
   /** Stops reading until `resume`, so that the other side feels it. Messages that have been read already still come. */
   pause(): void {
     this.#paused = true;
+    this.#sendReceiptsWhilePaused();
     this.#setReading();
   }
 
@@ -277,6 +306,19 @@ export class Connection {
     this.#socket?.destroy();
   }
 
+  /** The DNS lookup and the rest of the handshake each have a deadline, so that a slow resolver only causes a delay. */
+  #limitDial(isResolving: boolean): void {
+    if (this.#state !== 'connecting') return;
+    const limit_ms = isResolving ? LIMITS.lookup_ms_max : LIMITS.hello_ms_max;
+    this.#timer?.cancel();
+    this.#timer = deadline(this.#scheduler, limit_ms, () => {
+      this.#failureCause = isResolving ? 'dns' : 'timeout';
+      this.destroy(
+        new ConcordError('UNREACHABLE', `no ${isResolving ? 'DNS answer' : 'welcome'} within ${limit_ms} ms`),
+      );
+    });
+  }
+
   #socketHandlers(open: SocketHandlers['open']): SocketHandlers {
     return {
       open,
@@ -292,8 +334,10 @@ export class Connection {
           this.#successor.close(error);
           return;
         }
+        if (this.#state === 'connecting' && error !== null) this.#failureCause = causeOfSocketError(error);
         this.#state = 'closed';
         this.#timer?.cancel();
+        this.#receiptTimer?.cancel();
         const message = error?.message ?? 'closed by the other side';
         const reason = { by: 'network', error: null, message } as const;
         const isDeserted = (error as NodeJS.ErrnoException | undefined)?.code === 'ECONNREFUSED';
@@ -308,6 +352,30 @@ export class Connection {
     const fault = this.#decoder.push(chunk, this.#bodyCame, this.#readInPlace);
     // A first frame that is too big is most likely no frame: the sender speaks something else.
     if (fault !== null) this.refuse(this.#state === 'greeting' ? 'BAD_FRAME' : fault.code, fault.message);
+    else if (this.#decoder.isMidFrame && this.#state === 'open') this.#acknowledgeProgress();
+  }
+
+  #acknowledgeProgress(): void {
+    const now = this.#scheduler.now();
+    const isQuiet = this.#sentFramesSeen === this.#traffic.sentFrames;
+    if (isQuiet && now - this.#quietSince < RECEIPT_MS) return;
+    if (isQuiet) this.#sendReceipt();
+    this.#sentFramesSeen = this.#traffic.sentFrames;
+    this.#quietSince = now;
+  }
+
+  #sendReceipt(): void {
+    this.#slowUntil = this.#scheduler.now() + SLOW_MS;
+    this.#queue({ kind: 'pong', correlation: RECEIPT });
+  }
+
+  #sendReceiptsWhilePaused(): void {
+    this.#receiptTimer ??= this.#scheduler.after(RECEIPT_MS, () => {
+      this.#receiptTimer = null;
+      if (!this.#paused || this.#state !== 'open') return;
+      if (this.waiting === 0) this.#sendReceipt();
+      this.#sendReceiptsWhilePaused();
+    });
   }
 
   #plain(chunk: Buffer, start: number, end: number): boolean {
@@ -330,6 +398,8 @@ export class Connection {
 
   #take(message: Message): void {
     if (message.kind === 'ping') this.#queue({ kind: 'pong', correlation: message.correlation });
+    else if (message.kind === 'pong' && message.correlation === RECEIPT)
+      this.#slowUntil = this.#scheduler.now() + SLOW_MS;
     else if (message.kind === 'refused') this.#refusedByThem(message);
     else if (message.kind !== this.#allowed && !mayFollow(message.kind, this.#theirs))
       this.refuse('NOT_ALLOWED', `${message.kind} may not be sent here`);

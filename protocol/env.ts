@@ -28,6 +28,8 @@ export interface Scheduler {
 export interface SocketHandlers {
   /** An outgoing connection is up. Never called for an accepted one: that is up already. `secret`: the secret for this node, if the network chose one. */
   open(secret?: Buffer): void;
+  /** The DNS lookup for an outgoing connection has started (true) or ended (false). */
+  resolving?(isResolving: boolean): void;
   /** Bytes that arrived. The chunk is written over after the call: what is kept has to be copied. */
   data(chunk: Buffer): void;
   /** What was buffered after a `write` that returned false has left. */

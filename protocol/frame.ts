@@ -47,6 +47,11 @@ export class FrameDecoder {
     this.limit = limit;
   }
 
+  /** True if a part of a frame has arrived. */
+  get isMidFrame(): boolean {
+    return this.#headBytes > 0;
+  }
+
   /**
    * Calls `onBody` with each body that `chunk` completes, in order, in memory of its own. What lies whole in the chunk `readInPlace` is asked
    * to read first: for a short message a copy is much of the work. Returns what is wrong with the bytes (BAD_FRAME, FRAME_TOO_BIG): the

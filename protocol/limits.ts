@@ -32,6 +32,8 @@ export const LIMITS = {
   head_bytes_max: 16_384,
   /** A connection that has not said hello by then is closed. */
   hello_ms_max: 5000,
+  /** A connection attempt whose DNS lookup has not ended by then fails. The next attempt joins the same lookup. */
+  lookup_ms_max: 20_000,
   /** A connection that one side has closed and the other keeps open is cut after this. */
   linger_ms_max: 1000,
   /** The shortest and the longest TTL: a session ends when nothing was heard of its client for so long. */

@@ -1,10 +1,12 @@
 /** The real outside world: the process's clock and event loop, TCP by node:net, randomness by node:crypto. */
 import { randomFillSync } from 'node:crypto';
+import dns from 'node:dns';
 import net from 'node:net';
 import timers from 'node:timers';
 import { formatAddress, parseAddress } from './address.js';
 import { machineClock } from './clock.js';
 import type { Env, Network, Random, Scheduler, Socket, SocketHandlers, Timer } from './env.js';
+import { createResolver, type Destination } from './resolver.js';
 
 // Kept from the beginning: tests of a program put false ones in their place, and nothing would be sent nor end in time.
 const { setTimeout, clearTimeout, setImmediate } = timers;
@@ -20,6 +22,22 @@ const SHORT_READS: Buffer[] = [];
 const SHORT_BYTES_MAX = 1024;
 /** Random numbers drawn at once. */
 const RANDOM_BATCH = 256;
+
+const RESOLVER = createResolver({
+  // The hints are those of `net.connect`.
+  lookup: (host, done) =>
+    dns.lookup(host, { all: true, hints: process.platform === 'win32' ? 0 : dns.ADDRCONFIG }, done),
+  after(delay_ms, task) {
+    const timer = setTimeout(task, delay_ms);
+    return { cancel: () => clearTimeout(timer) };
+  },
+  random: Math.random,
+});
+
+/** The options to connect to `address` through the resolver of this process. @throws Error if it is no address */
+export function destinationOf(address: string, handlers: Pick<SocketHandlers, 'resolving'>): Destination {
+  return RESOLVER.destination(parseAddress(address), (isResolving) => handlers.resolving?.(isResolving));
+}
 
 /** Time, sockets and randomness as they are. */
 export function realEnv(): Env {
@@ -56,7 +74,7 @@ export function realNetwork(): Network {
     connect(address, handlers) {
       const socket = new net.Socket(reading(() => handlers));
       try {
-        socket.connect(parseAddress(address));
+        socket.connect(destinationOf(address, handlers));
       } catch (error) {
         socket.destroy(error as Error);
       }
@@ -144,7 +162,21 @@ export function tell(socket: net.Socket, handlers: Pick<SocketHandlers, 'drain' 
   socket.on('error', (error) => {
     failure = error;
   });
-  socket.once('close', () => handlers.close(failure));
+  socket.once('close', () => handlers.close(withMessage(failure)));
+}
+
+/** If all addresses of a name fail, Node.js reports an error whose message is empty. */
+export function withMessage(error: Error | null): Error | null {
+  if (!(error instanceof AggregateError) || error.message !== '') return error;
+  const errors = error.errors as NodeJS.ErrnoException[];
+  // ECONNREFUSED means that the node is not running, which is only known if no address timed out.
+  const { code } = errors.find((one) => one.code === 'ETIMEDOUT') ?? errors.find(isRefusal) ?? errors[0] ?? {};
+  const messages = errors.map(({ message }) => message).sort();
+  return Object.assign(new Error(messages.join(', ')), { code });
+}
+
+function isRefusal({ code }: NodeJS.ErrnoException): boolean {
+  return code === 'ECONNREFUSED';
 }
 
 export function wrap(socket: net.Socket, remote: string): Socket {

@@ -159,7 +159,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       const context = anchors.get(id ?? '');
       // An error of the operating system has an errno. Any other error can mean that the node has a new certificate.
       const retry = (error: NodeJS.ErrnoException | null) =>
-        error === null || error.errno !== undefined || error.code === 'ECONNRESET'
+        error === null || error.errno !== undefined || error instanceof AggregateError || error.code === 'ECONNRESET'
           ? handlers.failed(error)
           : discover();
       if (context === undefined) discover();

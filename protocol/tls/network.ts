@@ -6,12 +6,12 @@
 import { X509Certificate } from 'node:crypto';
 import type net from 'node:net';
 import tls from 'node:tls';
-import { formatAddress, parseAddress } from '../address.js';
+import { formatAddress, isAddress } from '../address.js';
 import type { Meeting, Network, Socket, SocketHandlers, Trust } from '../env.js';
 import { ConcordError } from '../errors.js';
 import { FrameWriter } from '../frame.js';
 import { LIMITS } from '../limits.js';
-import { listenAt, realNetwork, tell, wrap } from '../tcp.js';
+import { destinationOf, listenAt, realNetwork, tell, wrap } from '../tcp.js';
 import { addMessage } from '../wire.js';
 import { Accepted } from './accepted.js';
 import { rootOf, trustOptions } from './chain.js';
@@ -178,14 +178,9 @@ export function clientOptions(name: string, secureContext: tls.SecureContext): t
 }
 
 function connectTo(address: string, name: string, secureContext: tls.SecureContext, handlers: SocketHandlers): Socket {
-  let place: { host: string; port: number };
-  try {
-    place = parseAddress(address);
-  } catch {
-    // The plain network reports an invalid address through the handlers.
-    return realNetwork().connect(address, handlers);
-  }
-  const socket = tls.connect({ ...place, ...clientOptions(name, secureContext) });
+  // The plain network reports an invalid address through the handlers.
+  if (!isAddress(address)) return realNetwork().connect(address, handlers);
+  const socket = tls.connect({ ...destinationOf(address, handlers), ...clientOptions(name, secureContext) });
   socket.once('secureConnect', () => handlers.open());
   socket.on('data', (chunk) => handlers.data(chunk));
   tell(socket, { ...handlers, drain: () => handlers.drain(), close: (error) => handlers.close(readable(error)) });

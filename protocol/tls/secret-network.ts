@@ -1,11 +1,11 @@
 /** The network of a client that logs in with a secret. dialer.ts explains how it verifies nodes. */
 import { createHash, X509Certificate } from 'node:crypto';
 import tls from 'node:tls';
-import { isAddress, parseAddress } from '../address.js';
+import { isAddress } from '../address.js';
 import type { Identity, Network, Socket, SocketHandlers, Trust } from '../env.js';
 import { ConcordError } from '../errors.js';
 import { type SecretSource, SecretStore } from '../secret-store.js';
-import { realNetwork, tell, wrap } from '../tcp.js';
+import { destinationOf, realNetwork, tell, withMessage, wrap } from '../tcp.js';
 import { type TrustOptions, trustOptions } from './chain.js';
 import { anchorPem, createDialer } from './dialer.js';
 import { LateSocket } from './late-socket.js';
@@ -37,8 +37,8 @@ export class SecretNetwork implements Network {
   connect(address: string, handlers: SocketHandlers): Socket {
     // The plain network reports an invalid address through the handlers.
     if (!isAddress(address)) return realNetwork().connect(address, handlers);
-    const close = (error: Error | null) => handlers.close(readable(error));
-    const cancel = this.#dial(parseAddress(address), this.#trust(), {
+    const close = (error: Error | null) => handlers.close(readable(withMessage(error)));
+    const cancel = this.#dial(destinationOf(address, handlers), this.#trust(), {
       open(socket, secret) {
         socket.on('data', (chunk) => handlers.data(chunk));
         tell(socket, { drain: () => handlers.drain(), close });

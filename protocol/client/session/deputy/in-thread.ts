@@ -1,7 +1,9 @@
 /** The program of the thread in which deputies run: the deputy, with the clock, timers and sockets of Node. */
+import type dnsModule from 'node:dns';
 import type netModule from 'node:net';
 import type osModule from 'node:os';
 import type { MessagePort } from 'node:worker_threads';
+import { createResolver } from '../../../resolver.js';
 import { anchorPem, createDialer, type Dial } from '../../../tls/dialer.js';
 import { deputy, type Kept, type Order } from './deputy.js';
 
@@ -11,6 +13,8 @@ export type Told = readonly [number: number, kept: Kept | null];
 /** What the program of the thread imports for `begin`. */
 interface Handed {
   readonly net: typeof netModule;
+  readonly dns: typeof dnsModule;
+  readonly createResolver: typeof createResolver;
   readonly dial: Dial;
   readonly os: typeof osModule;
   readonly process: NodeJS.Process;
@@ -18,23 +22,29 @@ interface Handed {
 }
 
 /** The thread gets this function as text, so it uses nothing but its arguments. */
-function begin(appoint: typeof deputy, { net, dial, os, process, port }: Handed): void {
+function begin(appoint: typeof deputy, { net, dns, createResolver, dial, os, process, port }: Handed): void {
   /** The same as `machineTime` in clock.ts. */
   const now = () =>
     process.platform === 'linux' ? os.uptime() * 1000 : Number(process.hrtime.bigint() / 1000n) / 1000;
+  const after = (delay_ms: number, task: () => void) => {
+    const timer = setTimeout(task, Math.ceil(delay_ms));
+    return { cancel: () => clearTimeout(timer) };
+  };
+  const hints = process.platform === 'win32' ? 0 : dns.ADDRCONFIG;
+  const resolver = createResolver({
+    lookup: (host, done) => dns.lookup(host, { all: true, hints }, done),
+    after,
+    random: Math.random,
+  });
+  const placeOf = (address: string) => {
+    const colon = address.lastIndexOf(':');
+    return { host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) };
+  };
   const order: Order = appoint({
-    scheduler: {
-      now,
-      after(delay_ms, task) {
-        const timer = setTimeout(task, Math.ceil(delay_ms));
-        return { cancel: () => clearTimeout(timer) };
-      },
-    },
+    scheduler: { now, after },
     network: {
       connect(address, handlers, { trust = null } = {}) {
-        const colon = address.lastIndexOf(':');
-        const host = address.slice(0, colon).replace(/^\[|\]$/g, '');
-        const place = { host, port: Number(address.slice(colon + 1)) };
+        const place = resolver.destination(placeOf(address));
         let socket: netModule.Socket | undefined;
         let cancel = () => {};
         const adopt = (connected: netModule.Socket) => {
@@ -67,19 +77,27 @@ function begin(appoint: typeof deputy, { net, dial, os, process, port }: Handed)
       },
     },
   });
-  port.on('message', ([number, kept]: Told) => order(number, kept));
+  port.on('message', ([number, kept]: Told) => {
+    // When a keepalive is due, half a TTL is left, which can be less than a slow resolver takes.
+    for (const { address } of kept?.ways ?? []) {
+      const { host } = placeOf(address);
+      if (net.isIP(host) === 0) resolver.prefetch(host);
+    }
+    order(number, kept);
+  });
 }
 
 /** The program of the thread, an ES module that needs nothing but Node. */
 export function programOfThread(): string {
   return [
     "import { createHash, X509Certificate } from 'node:crypto';",
+    "import dns from 'node:dns';",
     "import net from 'node:net';",
     "import os from 'node:os';",
     "import process from 'node:process';",
     "import tls from 'node:tls';",
     "import { parentPort as port } from 'node:worker_threads';",
     `const dial = (${createDialer})({ tls, X509Certificate, createHash, anchorPem: ${anchorPem} });`,
-    `(${begin})(${deputy}, { net, dial, os, process, port });`,
+    `(${begin})(${deputy}, { net, dns, createResolver: ${createResolver}, dial, os, process, port });`,
   ].join('\n');
 }

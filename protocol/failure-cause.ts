@@ -1,0 +1,27 @@
+/** Classifies why a connection failed. */
+import type { ConcordError, ErrorCode } from './errors.js';
+import type { LinkFailure } from './node-state.js';
+
+export type FailureCause = LinkFailure['cause'];
+
+const OF_REJECTIONS: { readonly [C in ErrorCode]?: FailureCause } = {
+  WRONG_CLUSTER: 'wrong_cluster',
+  WRONG_NODE: 'wrong_node',
+  // Nodes authenticate with certificates only.
+  LOGIN_FAILED: 'certificate',
+  TLS_NEEDED: 'certificate',
+};
+
+/** The cause of an error with which one node rejected the hello or welcome of another. */
+export function causeOfRejection({ code }: ConcordError): FailureCause {
+  return OF_REJECTIONS[code] ?? 'rejected';
+}
+
+/** The cause of an error of a socket that was not open yet. */
+export function causeOfSocketError({ code = '', syscall }: NodeJS.ErrnoException): FailureCause {
+  if (syscall === 'getaddrinfo' || code === 'ENOTFOUND' || code.startsWith('EAI_')) return 'dns';
+  if (code === 'ECONNREFUSED') return 'refused';
+  if (code === 'ETIMEDOUT') return 'timeout';
+  // The operating system's codes are single words. All other errors come from the TLS handshake.
+  return /^E[A-Z]+$/.test(code) || code.startsWith('ERR_SOCKET') ? 'network' : 'certificate';
+}

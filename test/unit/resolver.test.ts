@@ -1,0 +1,103 @@
+import type { LookupAddress } from 'node:dns';
+import { expect } from 'chai';
+import { causeOfSocketError } from '../../protocol/failure-cause.js';
+import { createResolver, type ResolverWorld } from '../../protocol/resolver.js';
+import { withMessage } from '../../protocol/tcp.js';
+
+function errorOf(code: string, message = code): NodeJS.ErrnoException {
+  return Object.assign(new Error(message), { code });
+}
+
+function resolverWithFakeDns() {
+  const lookups: { host: string; done: Parameters<ResolverWorld['lookup']>[1] }[] = [];
+  const timers = new Set<() => void>();
+  const results: string[] = [];
+  const resolver = createResolver({
+    lookup: (host, done) => lookups.push({ host, done }),
+    after(_, task) {
+      timers.add(task);
+      return { cancel: () => timers.delete(task) };
+    },
+    random: () => 0.5,
+  });
+  return {
+    lookups,
+    results,
+    resolve: (host: string) =>
+      resolver.destination({ host, port: 1 }).lookup(host, { all: true }, (error, found) => {
+        results.push(error?.code ?? (found as LookupAddress[]).map(({ address }) => address).join());
+      }),
+    answer: (...addresses: string[]) =>
+      lookups.shift()?.done(
+        null,
+        addresses.map((address) => ({ address, family: 4 })),
+      ),
+    fail: (code: string) => lookups.shift()?.done(errorOf(code), []),
+    fireTimers() {
+      for (const task of [...timers]) task();
+    },
+  };
+}
+
+describe('the resolver', () => {
+  it('shares one lookup among concurrent attempts, and starts a fresh one afterwards', () => {
+    const { resolve, answer, results } = resolverWithFakeDns();
+    resolve('a');
+    resolve('a');
+    answer('127.0.0.1');
+    resolve('a');
+    answer('127.0.0.2');
+    expect(results).to.deep.equal(['127.0.0.1', '127.0.0.1', '127.0.0.2']);
+  });
+
+  it('runs at most two lookups at a time', () => {
+    const { resolve, answer, lookups } = resolverWithFakeDns();
+    for (const host of ['a', 'b', 'c', 'd']) resolve(host);
+    expect(lookups.map(({ host }) => host)).to.deep.equal(['a', 'b']);
+    answer('127.0.0.1');
+    expect(lookups.map(({ host }) => host)).to.deep.equal(['b', 'c']);
+  });
+
+  it('uses the previous answer while a lookup is slow, and the late answer for the next attempt', () => {
+    const { resolve, answer, fireTimers, results } = resolverWithFakeDns();
+    for (const address of ['127.0.0.1', '127.0.0.2', '127.0.0.3']) {
+      resolve('a');
+      fireTimers();
+      answer(address);
+    }
+    expect(results).to.deep.equal(['127.0.0.1', '127.0.0.1', '127.0.0.2']);
+  });
+
+  it('uses the previous answer if DNS fails, but not if the name no longer exists', () => {
+    const { resolve, answer, fail, results } = resolverWithFakeDns();
+    resolve('a');
+    answer('127.0.0.1');
+    for (const code of ['EAI_AGAIN', 'ENOTFOUND', 'EAI_AGAIN']) {
+      resolve('a');
+      fail(code);
+    }
+    expect(results).to.deep.equal(['127.0.0.1', '127.0.0.1', 'ENOTFOUND', 'EAI_AGAIN']);
+  });
+
+  it('varies the order of addresses on later attempts', () => {
+    const { resolve, answer, results } = resolverWithFakeDns();
+    for (let i = 0; i < 2; i++) {
+      resolve('a');
+      answer('127.0.0.1', '127.0.0.2');
+    }
+    expect(results).to.deep.equal(['127.0.0.1,127.0.0.2', '127.0.0.2,127.0.0.1']);
+  });
+});
+
+describe('errors of outgoing sockets', () => {
+  it('are classified by cause', () => {
+    const codes = ['ENOTFOUND', 'EAI_AGAIN', 'ECONNREFUSED', 'ETIMEDOUT', 'EHOSTUNREACH', 'CERT_HAS_EXPIRED', ''];
+    const causes = codes.map((code) => causeOfSocketError(errorOf(code)));
+    expect(causes).to.deep.equal(['dns', 'dns', 'refused', 'timeout', 'network', 'certificate', 'certificate']);
+  });
+
+  it('name every address of a host name that failed', () => {
+    const error = withMessage(new AggregateError([errorOf('ECONNREFUSED', 'one'), errorOf('ETIMEDOUT', 'two')]));
+    expect(error).to.include({ message: 'one, two', code: 'ETIMEDOUT' });
+  });
+});
