@@ -8,9 +8,16 @@ import type { Message, MessageOf } from '../../messages.js';
 import { Backoff } from './backoff.js';
 import { Requests } from './requests.js';
 
-/** Pauses between attempts to connect, ms. */
+/** Time from the start of one attempt to connect to the start of the next, ms. */
 const REDIAL_FIRST_MS = 50;
-const REDIAL_LAST_MS = 2000;
+const REDIAL_LAST_MS = 1500;
+/**
+ * While an attempt gets no response, a hedged attempt starts at this interval, ms, because TCP retries ever more rarely.
+ * The first attempt stays, for a node that is merely slow. The longer interval applies until an attempt has timed out,
+ * so that clients that reconnect all at once do not multiply the handshakes of a busy node.
+ */
+const HEDGE_MS = 1000;
+const HEDGE_FIRST_MS = 2000;
 /** Time that a member has to welcome us, ms, where another member can lead to it instead. */
 const STRAIGHT_MS_MAX = 2000;
 /** A call that the network has not answered after this time, ms, may have been lost on the way. */
@@ -21,6 +28,8 @@ const GOOD_MS = 1000;
 const LOOK_MS = 1000;
 /** Looks in a row without a sign of life after which the connection is dropped, unless `patience` says otherwise. A ping goes out after the first. */
 const SILENT_LOOKS_MAX = 3;
+/** Factor for the silent looks that are allowed while the connection is slow. */
+const SLOW_FACTOR = 3;
 /** When a look is late by this time, ms, it was this process that stood still, and not the node. */
 const LATE_MS = 500;
 
@@ -68,6 +77,12 @@ export interface LinkOwner {
   linkNews(link: Link, news: News): void;
 }
 
+/** An address to dial, and the member that the node there is to relay to, or ''. */
+interface Route {
+  readonly address: string;
+  readonly to: string;
+}
+
 /** A link. It connects until it is closed. */
 export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Name of the node; '' until the node or a list of members has told it. */
@@ -89,7 +104,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   failure: CloseReason | undefined;
   #address: string;
   /** The address that was called last, and the member that the node there was to lead to, or ''. */
-  #called: { readonly address: string; readonly to: string };
+  #called: Route;
   readonly #env: Env;
   readonly #alarms: Alarms;
   readonly #owner: LinkOwner;
@@ -97,10 +112,16 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #redial = new Reminder(() => this.connect());
   readonly #look = new Reminder(() => this.#lookForLife());
   readonly #late = new Reminder(() => this.drop(`no answer within ${STRAIGHT_MS_MAX / 1000} s`), false);
+  readonly #nextHedge = new Reminder(() => this.#startHedge());
   readonly #requests = new Requests<Request>();
   /** To be called once there is room for new requests, in this order. */
   readonly #held = new Set<() => void>();
   #connection: Connection | undefined;
+  #hedge: { readonly connection: Connection; readonly route: Route } | undefined;
+  #hedges = 0;
+  /** True if the last connection went through a relay. */
+  #wasLed = false;
+  #dialled_ms = 0;
   /** Set while an attempt to connect waits for an async function to return the secret. */
   #secretWait: Timer | undefined;
   #up = false;
@@ -117,7 +138,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #silentLooks = 0;
   readonly #silentLooks_max: number;
 
-  /** `patience`: looks in a row without a sign of life after which the connection is dropped. */
+  /** `patience`: looks in a row without a sign of life after which a connection to a 0.2.0 node is dropped. */
   constructor(
     env: Env,
     alarms: Alarms,
@@ -150,7 +171,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#roundabout !== undefined;
   }
 
-  get called(): { readonly address: string; readonly to: string } {
+  get called(): Route {
     return this.#called;
   }
 
@@ -175,7 +196,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   #dial(): void {
     this.#roundabout = undefined;
-    this.#overdue_ms = this.#alarms.now() + UNANSWERED_MS;
+    this.#dialled_ms = this.#alarms.now();
+    this.#overdue_ms = this.#dialled_ms + UNANSWERED_MS;
+    this.#hedges = 0;
     this.#call(this.#address, '');
     if (this.#owner.way(this, 0) !== '') this.#alarms.set(this.#late, STRAIGHT_MS_MAX);
   }
@@ -190,9 +213,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       this.connect();
       return;
     }
-    this.#connection = undefined;
-    call.destroy();
-    this.connect();
+    this.#redialNow();
     this.#overdue_ms = Number.POSITIVE_INFINITY;
   }
 
@@ -209,11 +230,50 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #call(address: string, to: string): void {
     this.#called = { address, to };
     this.#connection = dial(this.#env, address, this.#owner.hello(to), this);
+    this.#alarms.set(this.#nextHedge, this.failure?.error?.code === 'UNREACHABLE' ? HEDGE_MS : HEDGE_FIRST_MS);
   }
 
-  /** The member has another address from now on. An open connection stays. */
+  /** If relays are in use, hedged attempts alternate between the member and a relay: either can be back first. */
+  #startHedge(): void {
+    this.#stopHedging();
+    const isRelayed = (this.led || this.#wasLed) && this.#hedges++ % 2 === 0 ? !this.led : this.led;
+    const relay = isRelayed ? this.#owner.way(this, this.#ledTimes++) : '';
+    const route = relay === '' ? { address: this.#address, to: '' } : { address: relay, to: this.node };
+    this.#hedge = { connection: dial(this.#env, route.address, this.#owner.hello(route.to), this), route };
+    this.#alarms.set(this.#nextHedge, HEDGE_MS);
+  }
+
+  #stopHedging(): void {
+    this.#alarms.clear(this.#nextHedge);
+    this.#hedge?.connection.destroy();
+    this.#hedge = undefined;
+  }
+
+  /** The hedged attempt was welcomed first, and replaces the original attempt. */
+  #promoteHedge(connection: Connection, route: Route): void {
+    this.#hedge = undefined;
+    this.#connection?.destroy();
+    this.#connection = connection;
+    this.#called = route;
+    if (route.to === '') this.#roundabout = undefined;
+    else this.#roundabout ??= { by: 'us', error: null, message: 'no answer' };
+  }
+
+  /** The member has another address from now on. A direct connection stays, and a relayed one ends once it is idle. */
   move(address: string): void {
+    if (address === this.#address) return;
     this.#address = address;
+    if (this.#up && this.led) this.outdated = true;
+    else if (!this.#up && this.#connection !== undefined) this.#redialNow();
+  }
+
+  #redialNow(): void {
+    const attempt = this.#connection;
+    this.#connection = undefined;
+    this.#stopHedging();
+    this.#alarms.clear(this.#late);
+    attempt?.destroy();
+    this.connect();
   }
 
   /** As `Connection.handed`. */
@@ -239,7 +299,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   /** True if the node named that feature in its last welcome. */
-  hasFeature(name: 'life' | 'appends' | 'batches'): boolean {
+  hasFeature(name: 'life' | 'appends' | 'batches' | 'receipts'): boolean {
     return this.#features.some((feature) => feature.startsWith(`${name}:`));
   }
 
@@ -292,7 +352,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Only the connection calls the methods from here on. */
   ready(connection: Connection, welcome: MessageOf<'welcome'>): void {
+    if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
     if (connection !== this.#connection) return;
+    this.#stopHedging();
     if (this.led && welcome.id !== this.node) {
       connection.refuse('WRONG_NODE', `expected ${this.node}, this is ${welcome.id}`);
       return;
@@ -312,6 +374,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.failure = undefined;
     this.isLeaving = false;
     this.#up = true;
+    this.#wasLed = this.led;
     this.#upSince_ms = this.#alarms.now();
     this.#silentLooks = 0;
     this.#heard = true;
@@ -356,12 +419,14 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const wasUp = this.#up;
     this.#connection = undefined;
     this.#alarms.clear(this.#late);
+    this.#stopHedging();
     if (!wasUp && this.#goRound(reason)) return;
     this.#up = false;
     this.failure = wasUp ? reason : (this.#roundabout ?? reason);
     this.#alarms.clear(this.#look);
     if (wasUp && this.#alarms.now() - this.#upSince_ms >= GOOD_MS) this.#backoff.reset();
-    if (!this.#closed) this.#alarms.set(this.#redial, this.#backoff.next());
+    const spent_ms = wasUp ? 0 : this.#alarms.now() - this.#dialled_ms;
+    if (!this.#closed) this.#alarms.set(this.#redial, this.#backoff.next() - spent_ms);
     for (const request of this.#requests.clear()) request.lost(this, connection.handed);
     this.#owner.linkDown(this, wasUp, this.failure);
   }
@@ -378,11 +443,17 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     else if (!late) this.#silentLooks++;
     this.#heard = false;
     this.#received = received;
-    if (this.#silentLooks >= this.#silentLooks_max) {
-      this.drop(`no sign of life for ${(this.#silentLooks_max * LOOK_MS) / 1000} s`);
+    if (this.#silentLooks >= this.#silentLooksAllowed()) {
+      this.drop(`no sign of life for ${(this.#silentLooks * LOOK_MS) / 1000} s`);
       return;
     }
     if (this.#silentLooks === 1 || late) this.send({ kind: 'ping', correlation: 0 });
     this.#alarms.setWithOthers(this.#look, LOOK_MS);
+  }
+
+  /** Extra patience is only needed with a node that sends no receipts during a slow upload. */
+  #silentLooksAllowed(): number {
+    if (this.#connection?.isSlow) return Math.max(this.#silentLooks_max, SLOW_FACTOR * SILENT_LOOKS_MAX);
+    return this.hasFeature('receipts') ? SILENT_LOOKS_MAX : this.#silentLooks_max;
   }
 }

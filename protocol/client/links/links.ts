@@ -231,7 +231,7 @@ export class Links implements LinkOwner {
     const own = new Set(this.#members.values());
     const direct = this.#links
       .filter((other) => other !== link && other.up && !other.led)
-      .map(({ address }) => address);
+      .map(({ called }) => called.address);
     const ways = [...new Set([...direct, ...this.#given.filter((address) => !own.has(address))])];
     return ways[attempt % ways.length] ?? '';
   }
@@ -353,12 +353,14 @@ export class Links implements LinkOwner {
 
   #addMember(id: string, address: string): void {
     if (!this.#members.has(id) && this.#members.size >= LIMITS.members_max) return;
+    const previous = this.#members.get(id);
     this.#members.set(id, address);
     const link =
       this.#links.find((known) => known.node === id) ?? this.#links.find((known) => known.address === address);
     if (link === undefined) this.#add(address, { node: id, seed: false });
     else if (link.node === '') link.node = id;
-    else if (link.node === id && !link.seed) link.move(address);
+    // A given address that was not the member's own, such as a tunnel, stays valid when the member moves.
+    else if (link.node === id && (!link.seed || link.address === previous)) link.move(address);
   }
 
   #add(address: string, options: { node: string; seed: boolean }): void {
