@@ -29,6 +29,8 @@ export interface NodeOptions {
   readonly compare_ms?: number;
   /** Addresses of members from the configuration. They take precedence over those that the cluster knows. */
   readonly members: ReadonlyMap<string, string>;
+  /** The `join` setting: addresses at which the node also looks for members that it cannot reach. */
+  readonly join?: readonly string[];
   readonly identity: Identity;
   readonly raft: RaftSettings;
   readonly version: string;

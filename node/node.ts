@@ -23,6 +23,7 @@ import type { IntegrityHost } from './integrity/host.js';
 import { Integrity } from './integrity/integrity.js';
 import { SkippedEntries } from './integrity/skipped-entries.js';
 import { stateCopier } from './integrity/state-copy.js';
+import { AddressReporter } from './network/address-reporter.js';
 import { clusterName } from './network/bootstrap.js';
 import type { ClientConnection } from './network/clients.js';
 import { Network } from './network/network.js';
@@ -91,6 +92,7 @@ export class Node {
   readonly integrity: Integrity;
   readonly #turn: Turn;
   readonly #network: Network;
+  readonly #addressReporter: AddressReporter;
   /** Public for tests and the simulator. */
   readonly groups: Groups;
   readonly metrics: Metrics;
@@ -273,7 +275,7 @@ export class Node {
         nodeOf: (session) => this.groups.sessions.nodeOf(session),
         up: () => [...this.#network.peers.ids()].filter((id) => this.#network.peers.isUp(id)).sort(),
         isUp: (id) => this.#network.peers.isUp(id),
-        heard: (id) => this.#network.peers.trafficOf(id).receivedFrames,
+        heard: (id) => this.#network.members.receivedFrom(id),
         understands: (id) => this.#network.members.understands(id, WITH_STOPS),
         suffice: (ids) => this.groups.suffice(ids),
         send: (to, message) => this.#network.peers.send(to, message),
@@ -334,6 +336,12 @@ export class Node {
       up: (peer) => this.#peerUp(peer),
       down: (peer, reason) => this.#peerDown(peer, reason),
       refused: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
+      unreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
+      linkFailureChanged: () => {
+        this.#status.touch();
+        wake();
+      },
+      moved: () => this.#announce(),
       peerMessage: (peer, message) => this.#fromPeer(peer, message),
       clocksMoved: () => {
         this.groups.lookAtAll();
@@ -350,6 +358,10 @@ export class Node {
         wake();
       },
       wasRemoved: (id) => this.groups.map.member(id)?.state === 'removed',
+    });
+    this.#addressReporter = new AddressReporter(options, this.#network, {
+      map: () => this.groups.map,
+      order: (operation, body, done) => this.cache.host.order(operation, body, done),
     });
     const known = {
       repairs: (id: string) => this.#keeper.repairs(id),
@@ -625,6 +637,7 @@ export class Node {
     if (raft.leader !== '') {
       this.cache.turn(applied);
       this.files.turn();
+      if (!this.groups.coordination.suspended) this.#addressReporter.turn(now);
     }
     this.#commands.retry();
     this.#admin.turn(now);

@@ -337,6 +337,11 @@ export const MESSAGES = {
    * line to a shard that the sender leads. Replaces the sender's previous list, and is repeated while it is not empty.
    */
   overdue: message(70, 'peer', { sessions: list(u53, OVERDUE_SESSIONS_MAX) }),
+  /**
+   * The members that the sender is connected to, with the addresses that they announced. Sent when a link comes up, so
+   * that members that have moved find each other without a quorum.
+   */
+  addresses: message(71, 'peer', { members }),
 } as const;
 
 /** What becomes of a snapshot at its receiver: it comes in; it is in force; it is of no use or cannot go on, offer another. */

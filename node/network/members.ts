@@ -16,6 +16,7 @@ import { Bootstrap, type Introduction, isComplete, type MemberFacts } from './bo
 import { Clocks } from './clocks.js';
 import type { FaultyLinks } from './faulty-links.js';
 import { entriesOfOthers, featureOf, featuresOf } from './features.js';
+import type { LinkFailureHandlers } from './link-failures.js';
 import { type Known, outdatedAmong, versionOf } from './outdated.js';
 import { type PeerHandlers, Peers } from './peers.js';
 
@@ -24,6 +25,7 @@ export interface MembersOptions {
   readonly firstMembers: readonly string[];
   readonly shards: number;
   readonly members: ReadonlyMap<string, string>;
+  readonly join?: readonly string[];
   readonly identity: Identity;
   readonly raft: { readonly election_ms: number };
   /** Only on a node that allows fault injection. */
@@ -31,7 +33,7 @@ export interface MembersOptions {
 }
 
 /** Events for the node, about the other members and its own membership. */
-export interface MembersHandlers {
+export interface MembersHandlers extends LinkFailureHandlers {
   /** Called once, when this node is or has become a member. It may promise nothing before the durable `identity` says so too. */
   bootstrapped(): void;
   remember(identity: Identity, done: () => void): void;
@@ -41,6 +43,8 @@ export interface MembersHandlers {
   down(peer: string, reason: CloseReason): void;
   /** A member refuses this node, or is refused by it. Called again only when the reason changes. */
   refused(peer: string, error: ConcordError): void;
+  /** The address of a member has changed. */
+  moved(): void;
   peerMessage(peer: string, message: Message): void;
   /** By the clocks of the members, the date may differ from what was known. */
   clocksMoved(): void;
@@ -53,6 +57,15 @@ export interface MembersHandlers {
 const WITH_CLOCKS = 3;
 /** These know what `behind` means. */
 const WITH_BEHIND = 3;
+/** Members that understand entries of this version know `addresses`, and send receipts while a large frame arrives. */
+const WITH_LINK_CHECKS = 4;
+
+/** The time that a ping and its pong get besides an election timeout, ms. */
+const PING_MS = 1000;
+/** Minimum of the election timeout in the deadlines of links, ms: a new link costs more than a short stall. */
+const ELECTION_MS_MIN = 1000;
+/** While a 0.2.0 member receives a large frame, it may send nothing but a `clock_ask` at this interval, ms. */
+const OLD_SILENCE_MS = 5000;
 
 /** Most members whose versions are told in one hello: the first release accepts no more than 64 features. */
 const TOLD_OF_MAX = 56;
@@ -78,6 +91,8 @@ export class Members {
   #heard: ReadonlyMap<string, number> = new Map();
   /** By member, why it last refused this node or was refused. */
   readonly #refusals = new Map<string, string>();
+  /** By member, the number of messages that it has sent, without pings and pongs. */
+  readonly #received = new Map<string, number>();
   readonly #bootstrap: Bootstrap;
   readonly #faulty: FaultyLinks | null;
   #bootstrapped = false;
@@ -101,6 +116,7 @@ export class Members {
         if (this.#isBehind) this.#tellBehind(peer);
         // Ask for the clock before anything else is sent: a member that votes for this node has then answered already.
         if (this.understands(peer, WITH_CLOCKS)) this.clocks.up(peer);
+        this.#sendAddresses(peer);
         handlers.up(peer);
       },
       down: (peer, reason) => {
@@ -109,11 +125,17 @@ export class Members {
         this.clocks.down(peer);
         handlers.down(peer, reason);
       },
+      silenceLimit: (peer) => this.#silenceLimit(peer),
+      moved: () => handlers.moved(),
+      linkFailureChanged: () => handlers.linkFailureChanged(),
+      unreachable: (peer, failure) => handlers.unreachable(peer, failure),
       turnedAway: (peer, error) => this.#turnedAway(peer, error),
       message: (peer, message) => this.receive(peer, message),
       dirty: (connection) => handlers.dirty(connection),
     };
-    this.peers = new Peers(world, options.id, this.#places(), links, this.#faulty);
+    const { id: self, members: configured, join: seeds = [], raft } = options;
+    const hedge_ms = Math.max(ELECTION_MS_MIN, raft.election_ms);
+    this.peers = new Peers(world, { self, configured, seeds, hedge_ms, faulty: this.#faulty }, this.#places(), links);
     this.#faulty?.update(this.peers.ids());
     this.clocks = new Clocks(options.id, {
       now: () => world.scheduler.now(),
@@ -127,7 +149,8 @@ export class Members {
   begin(): void {
     if (this.#bootstrap.begin().verdict === 'remember') this.#keep();
     this.#join();
-    this.peers.start();
+    const recorded = ownValue(this.identity.addresses, this.#options.id) ?? '';
+    this.peers.start(recorded === this.#address() ? '' : recorded);
   }
 
   /** What this node knows about itself and the others, as far as it is durable. */
@@ -200,6 +223,24 @@ export class Members {
     return Number(featureOf(this.#features.get(peer) ?? [], 'election_ms')) || Number.POSITIVE_INFINITY;
   }
 
+  #silenceLimit(peer: string): number {
+    const theirs = this.electionOf(peer);
+    const election_ms = Math.max(ELECTION_MS_MIN, this.#options.raft.election_ms, Number.isFinite(theirs) ? theirs : 0);
+    return election_ms + PING_MS + (this.understands(peer, WITH_LINK_CHECKS) ? 0 : OLD_SILENCE_MS);
+  }
+
+  #sendAddresses(peer: string): void {
+    if (!this.identity.bootstrapped || !this.understands(peer, WITH_LINK_CHECKS)) return;
+    const connected = this.peers.ids().filter((id) => id !== peer && this.peers.isUp(id));
+    if (connected.length > 0)
+      this.peers.send(peer, { kind: 'addresses', members: connected.map((id) => [id, this.peers.addressOf(id)]) });
+  }
+
+  /** The number of messages that have come from a member, without pings and pongs. */
+  receivedFrom(peer: string): number {
+    return this.#received.get(peer) ?? 0;
+  }
+
   /** Connected members that have not reported a nearly full disk. */
   withRoom(): string[] {
     return [...this.peers.ids()].filter((id) => this.peers.isUp(id) && !this.#lacking.has(id));
@@ -257,6 +298,8 @@ export class Members {
 
   /** A message has come from a member, on any connection. */
   receive(peer: string, message: Message): void {
+    if (message.kind === 'pong') return;
+    this.#received.set(peer, this.receivedFrom(peer) + 1);
     if (message.kind === 'introduction') {
       const error = this.#meet({ ...message, id: peer });
       if (error !== null) this.peers.cut(peer, error);
@@ -264,6 +307,10 @@ export class Members {
       return;
     }
     if (this.#faulty?.hears(peer) === false) return;
+    if (message.kind === 'addresses') {
+      for (const [id, address] of message.members) this.peers.hint(id, address);
+      return;
+    }
     if (message.kind === 'clock_ask') {
       this.peers.send(peer, { kind: 'clock', sent: message.sent, wall: Math.max(0, Math.floor(this.#world.wall())) });
       return;
@@ -346,12 +393,11 @@ export class Members {
     if (this.#bootstrap.metStart(peer, start)) this.#remember(() => {});
   }
 
-  /** The other members and their addresses. */
+  /** The other members and their addresses on the cluster map, or ''. */
   #places(): Map<string, string> {
     const { members, addresses } = this.identity;
-    const configured = this.#options.members;
-    if (!isComplete(this.identity)) return new Map(configured);
-    return new Map(Object.keys(members).map((id) => [id, configured.get(id) ?? ownValue(addresses, id) ?? '']));
+    const ids = isComplete(this.identity) ? Object.keys(members) : [...this.#options.members.keys()];
+    return new Map(ids.map((id) => [id, ownValue(addresses, id) ?? '']));
   }
 
   /** Keeps links to the known members, and to no other nodes. */
@@ -399,7 +445,9 @@ export class Members {
     if (fault !== null) return fault;
     const { members, asOf } = this.#bootstrap.identity;
     const details = { as_of: asOf };
-    if (ownValue(members, id) === undefined && this.#handlers.wasRemoved(id))
+    // A node of another cluster can dial an address that this node has taken over. REMOVED would make it stop for good.
+    const isForeign = isComplete(introduction) && introduction.cluster !== this.#bootstrap.identity.cluster;
+    if (!isForeign && ownValue(members, id) === undefined && this.#handlers.wasRemoved(id))
       return new ConcordError('REMOVED', `${id} was removed from the cluster`, { details });
     const meeting = this.#bootstrap.meet(introduction);
     switch (meeting.verdict) {

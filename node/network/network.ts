@@ -26,6 +26,8 @@ const FILES_MAX = 128;
 const APPENDS = 'appends:1';
 /** A feature for clients: every member supports `queue.batch`. */
 const BATCHES = 'batches:1';
+/** A feature for clients: this node sends pongs while a large frame arrives, and while it has paused reading. */
+const RECEIPTS = 'receipts:1';
 /** Least number of connections, however few descriptors there are: enough for all members and for some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 
@@ -177,7 +179,7 @@ export class Network {
       if (hello.to === '' || hello.to === id) return this.#judge(hello);
       if (hello.role === 'client') return this.#lead(hello, connection, login);
       // What the sender knows of the member that it wanted says nothing about this one.
-      return new ConcordError('WRONG_NODE', `expected ${hello.to}, this is ${id}`);
+      return new ConcordError('WRONG_NODE', `expected ${hello.to}, this is ${id}`, { details: { id } });
     };
     const judge = (hello: MessageOf<'hello'>, connection: Connection) => {
       if (socket.certified !== false) return admit(hello, connection);
@@ -275,7 +277,7 @@ export class Network {
 
   #clientFeatures(): string[] {
     const outdated = this.members.outdated(OPERATIONS['queue.batch'].since, () => true);
-    return outdated === '' ? [APPENDS, BATCHES] : [APPENDS];
+    return outdated === '' ? [APPENDS, BATCHES, RECEIPTS] : [APPENDS, RECEIPTS];
   }
 
   #lead(hello: MessageOf<'hello'>, connection: Connection, login: Login | null): ConcordError | null {

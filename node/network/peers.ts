@@ -1,42 +1,70 @@
 /**
  * Links to the other members: one connection for each pair, opened again after a random delay when it is lost. The node with the smaller id dials. The other
  * one dials only when it has waited for long: its address may have changed, or it may have been removed without knowing it.
+ * A link that goes silent is replaced (link-watchdog.ts), and every known address of a member is tried (peer-addresses.ts).
  */
 import { isAddress, parseAddress } from '../../protocol/address.js';
 import { type CloseReason, type Connection, dial, noTraffic, type Traffic } from '../../protocol/connection.js';
+import { deadline } from '../../protocol/deadline.js';
 import type { Env, Timer } from '../../protocol/env.js';
-import type { ConcordError } from '../../protocol/errors.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { causeOfRejection } from '../../protocol/failure-cause.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
+import type { LinkFailure } from '../../protocol/node-state.js';
 import type { FaultyLinks } from './faulty-links.js';
+import { type LinkFailureHandlers, LinkFailures } from './link-failures.js';
+import { LinkWatchdog } from './link-watchdog.js';
+import { PeerAddresses } from './peer-addresses.js';
 
 /** Delay before a lost link is dialled again, ms: doubles from REDIAL_MS_MIN to REDIAL_MS_MAX. */
 const REDIAL_MS_MIN = 20;
 const REDIAL_MS_MAX = 200;
 /** Delay before the passive side dials, ms. */
 const PATIENCE_MS = 3000;
+/** Delay before the next attempt if a name did not resolve, ms: the resolver is shared with other programs. */
+const DNS_RETRY_MS = 700;
 
 /** Events of the links. */
-export interface PeerHandlers {
+export interface PeerHandlers extends LinkFailureHandlers {
   /** The hello to send to `peer`. */
   hello(peer: string): MessageOf<'hello'>;
   /** A node has answered. Returns whether the link may be kept; false when the node was refused or will be. */
   welcomed(peer: string, welcome: MessageOf<'welcome'>, connection: Connection): boolean;
   /** The other node has refused this one. */
   turnedAway(peer: string, error: ConcordError): void;
+  /** The silence after which the link to `peer` is replaced, ms. */
+  silenceLimit(peer: string): number;
+  /** The result of `addressOf` has changed for a member. */
+  moved(): void;
   up(peer: string): void;
   down(peer: string, reason: CloseReason): void;
   message(peer: string, message: Message): void;
   dirty(connection: Connection): void;
 }
 
+export interface PeersOptions {
+  readonly self: string;
+  /** Addresses by member, from the `peers` setting. */
+  readonly configured: ReadonlyMap<string, string>;
+  /** Addresses of unnamed members, from the `join` setting. */
+  readonly seeds: readonly string[];
+  /** While an attempt gets no response, a hedged attempt starts at this interval, ms. */
+  readonly hedge_ms: number;
+  /** Injected faults. */
+  readonly faulty: FaultyLinks | null;
+}
+
 interface Peer {
   readonly id: string;
-  /** The address to dial. */
-  address: string;
-  /** The address that the member tells others, for redirects. */
-  advertised: string;
+  readonly addresses: PeerAddresses;
   connection: Connection | null;
+  /** The attempt that gets the full handshake timeout, for a member that is merely slow. */
   dialling: Connection | null;
+  /** The newest attempt besides `dialling`, which TCP retries ever more rarely during an outage. */
+  hedge: Connection | null;
+  hedgeTimer: Timer | null;
+  /** True if a link has been up since this node started. */
+  wasUp: boolean;
   delay_ms: number;
   timer: Timer | null;
   /** How often the link went down. */
@@ -55,21 +83,24 @@ export class Peers {
   readonly #self: string;
   readonly #handlers: PeerHandlers;
   readonly #faulty: FaultyLinks | null;
+  readonly #options: PeersOptions;
   readonly #peers = new Map<string, Peer>();
+  readonly #watchdog: LinkWatchdog;
+  readonly #failures: LinkFailures;
+  /** Addresses that may belong to any member: those from `join`, and those that moved members have vacated. */
+  readonly #seeds: Set<string>;
   #stopped = false;
 
-  /** `members` maps ids to addresses; this node's own entry is skipped. `faulty`: injected faults. */
-  constructor(
-    env: Env,
-    self: string,
-    members: ReadonlyMap<string, string>,
-    handlers: PeerHandlers,
-    faulty: FaultyLinks | null = null,
-  ) {
+  /** `members` maps ids to the addresses on the cluster map, or to ''. This node's own entry is skipped. */
+  constructor(env: Env, options: PeersOptions, members: ReadonlyMap<string, string>, handlers: PeerHandlers) {
     this.#env = env;
-    this.#self = self;
+    this.#self = options.self;
+    this.#options = options;
     this.#handlers = handlers;
-    this.#faulty = faulty;
+    this.#faulty = options.faulty;
+    this.#watchdog = new LinkWatchdog(env.scheduler);
+    this.#failures = new LinkFailures(env.scheduler, handlers);
+    this.#seeds = new Set(options.seeds);
     for (const [id, address] of members) this.#add(id, address);
   }
 
@@ -79,24 +110,31 @@ export class Peers {
     for (const [id, address] of members) {
       const peer = this.#peers.get(id) ?? this.#add(id, address);
       if (peer === undefined) continue;
-      peer.address = address;
+      const { advertised } = peer.addresses;
+      peer.addresses.record(address, peer.connection !== null);
+      if (peer.addresses.advertised !== advertised) this.#handlers.moved();
       if (this.#dials(peer)) this.reach(id);
       else this.#redial(peer);
     }
   }
 
-  /** Begins to dial. */
-  start(): void {
+  /** Begins to dial. `vacated`: this node's former address if it has moved, else ''. */
+  start(vacated: string): void {
+    // The others do not know the new address, so this node does not wait for them to dial.
+    const hasMoved = vacated !== '';
+    if (hasMoved) this.#seeds.add(vacated);
     for (const peer of this.#peers.values())
-      if (this.#dials(peer)) this.#dial(peer);
+      if (hasMoved || this.#dials(peer)) this.#dial(peer);
       else this.#redial(peer);
   }
 
   /** Sends what is queued on every link, then closes the links. */
   stop(): void {
     this.#stopped = true;
+    this.#watchdog.stop();
     for (const peer of this.#peers.values()) {
       peer.timer?.cancel();
+      this.#stopHedging(peer);
       peer.dialling?.destroy();
       peer.connection?.end();
     }
@@ -127,15 +165,18 @@ export class Peers {
 
   /** The address at which clients reach a member. */
   addressOf(id: string): string {
-    return this.#peers.get(id)?.advertised ?? '';
+    return this.#peers.get(id)?.addresses.advertised ?? '';
+  }
+
+  /** Why there is no link to a member; undefined if there is one, or if no attempt has failed yet. */
+  failureOf(id: string): LinkFailure | undefined {
+    return this.#failures.of(id);
   }
 
   /** True when a connection from that address may be a member's: it comes from the same host. */
   isAt(remote: string): boolean {
     const host = hostOf(remote);
-    return [...this.#peers.values()].some(({ address, advertised }) =>
-      [address, advertised].map(hostOf).includes(host),
-    );
+    return [...this.#peers.values()].some(({ addresses }) => addresses.all.map(hostOf).includes(host));
   }
 
   /** Queues a message. It is dropped when the link is down. */
@@ -154,8 +195,6 @@ export class Peers {
   reach(id: string): void {
     const peer = this.#peers.get(id);
     if (peer?.connection !== null || peer.dialling !== null) return;
-    peer.timer?.cancel();
-    peer.timer = null;
     this.#dial(peer);
   }
 
@@ -164,8 +203,18 @@ export class Peers {
     this.#peers.get(id)?.connection?.refuse(code, message, details);
   }
 
-  /** Takes a connection that another member has opened. It replaces an existing link: the other side knows best that the old one is gone. */
-  adopt(id: string, advertised: string, connection: Connection): void {
+  /** Another node has found the member at this address. If there is no link, a new address is dialled at once. */
+  hint(id: string, address: string): void {
+    const peer = this.#peers.get(id);
+    if (peer?.connection !== null || !isAddress(address) || !peer.addresses.hint(address)) return;
+    this.#dial(peer, address);
+  }
+
+  /**
+   * Takes a new connection, which replaces an existing link: the other side knows best that the old one is gone.
+   * `dialled` is '' if the member opened the connection.
+   */
+  adopt(id: string, advertised: string, connection: Connection, dialled = ''): void {
     const peer = this.#peers.get(id);
     if (peer === undefined || this.#stopped) {
       connection.destroy();
@@ -182,9 +231,18 @@ export class Peers {
     peer.timer?.cancel();
     peer.timer = null;
     connection.countInto(peer.traffic);
-    if (advertised !== '') peer.advertised = advertised;
+    // An attempt that has sent its hello stays: the member will replace this link with it.
+    peer.hedgeTimer?.cancel();
+    for (const attempt of [peer.dialling, peer.hedge]) if (attempt?.connecting) attempt.destroy();
+    const previous = peer.addresses.advertised;
+    peer.addresses.connected(advertised, dialled);
+    if (!peer.wasUp && previous !== '' && previous !== peer.addresses.advertised) this.#seeds.add(previous);
+    peer.wasUp = true;
     peer.delay_ms = REDIAL_MS_MIN;
+    this.#failures.clear(id);
+    this.#watchdog.watch(connection, this.#handlers.silenceLimit(id), (ms) => this.#dropSilent(peer, connection, ms));
     this.#handlers.up(id);
+    if (peer.addresses.advertised !== previous) this.#handlers.moved();
   }
 
   /** A connection of a member has closed. */
@@ -198,17 +256,20 @@ export class Peers {
       this.#handlers.down(id, reason);
     }
     if (peer.dialling === connection) peer.dialling = null;
-    this.#redial(peer);
+    if (peer.hedge === connection) peer.hedge = null;
+    this.#redial(peer, connection.failureCause === 'dns' ? DNS_RETRY_MS : 0);
   }
 
   #add(id: string, address: string): Peer | undefined {
     if (id === this.#self) return undefined;
     const peer: Peer = {
       id,
-      address,
-      advertised: address,
+      addresses: new PeerAddresses(this.#options.configured.get(id) ?? '', address),
       connection: null,
       dialling: null,
+      hedge: null,
+      hedgeTimer: null,
+      wasUp: false,
       delay_ms: REDIAL_MS_MIN,
       timer: null,
       lost: 0,
@@ -222,6 +283,8 @@ export class Peers {
   #remove(peer: Peer, asOf: number): void {
     const { id, connection, dialling, timer } = peer;
     this.#peers.delete(id);
+    this.#failures.clear(id);
+    this.#stopHedging(peer);
     timer?.cancel();
     dialling?.destroy();
     if (connection === null) return;
@@ -233,10 +296,11 @@ export class Peers {
     return this.#self < peer.id;
   }
 
-  #redial(peer: Peer): void {
+  #redial(peer: Peer, delay_ms_min = 0): void {
     if (this.#stopped || peer.timer !== null || peer.connection !== null || peer.dialling !== null) return;
     const jitter = 0.5 + this.#env.random.uint32() / 0x1_0000_0000;
-    const delay_ms = this.#dials(peer) ? peer.delay_ms : PATIENCE_MS;
+    const isEager = this.#dials(peer) || !peer.addresses.isRoundOver;
+    const delay_ms = isEager ? Math.max(peer.delay_ms, delay_ms_min) : PATIENCE_MS;
     peer.timer = this.#env.scheduler.after(delay_ms * jitter, () => {
       peer.timer = null;
       this.#dial(peer);
@@ -244,21 +308,78 @@ export class Peers {
     peer.delay_ms = Math.min(REDIAL_MS_MAX, peer.delay_ms * 2);
   }
 
-  #dial(peer: Peer): void {
+  /** Starts an attempt. If one is running already, the new attempt is its hedge. */
+  #dial(peer: Peer, address?: string): void {
     if (this.#stopped) return;
+    peer.timer?.cancel();
+    peer.timer = null;
     // While a fault cuts the link, no connection can come up.
     if (this.#faulty?.isCut(peer.id)) {
       this.#redial(peer);
       return;
     }
-    peer.dialling = dial(this.#env, peer.address, this.#handlers.hello(peer.id), {
+    const attempt = this.#connect(peer, address ?? peer.addresses.next(this.#seedsFor(peer)));
+    this.#stopHedging(peer);
+    if (peer.dialling === null) peer.dialling = attempt;
+    else peer.hedge = attempt;
+    if (!this.#dials(peer) && peer.addresses.isRoundOver) return;
+    peer.hedgeTimer = deadline(this.#env.scheduler, this.#options.hedge_ms, () => {
+      if (peer.connection === null && peer.dialling !== null) this.#dial(peer);
+    });
+  }
+
+  #stopHedging(peer: Peer): void {
+    peer.hedgeTimer?.cancel();
+    peer.hedge?.destroy();
+    peer.hedge = null;
+  }
+
+  /** The seeds that may be the new address of a member. Once the member has been connected, they are older news. */
+  #seedsFor({ wasUp }: Peer): string[] {
+    if (wasUp || this.#seeds.size === 0) return [];
+    const inUse = ({ connection, addresses }: Peer) => (connection === null ? addresses.all : [addresses.advertised]);
+    const known = new Set([...this.#peers.values()].flatMap(inUse));
+    return [...this.#seeds].filter((address) => !known.has(address));
+  }
+
+  #connect(peer: Peer, address: string): Connection {
+    let isWelcomed = false;
+    return dial(this.#env, address, this.#handlers.hello(peer.id), {
       ready: (connection, welcome) => {
+        if (!this.#handlers.welcomed(peer.id, welcome, connection)) return;
+        isWelcomed = true;
+        if (peer.hedge === connection) {
+          peer.hedge = null;
+          peer.dialling?.destroy();
+        }
         peer.dialling = null;
-        if (this.#handlers.welcomed(peer.id, welcome, connection)) this.adopt(peer.id, welcome.address, connection);
+        this.adopt(peer.id, welcome.address, connection, address);
       },
       message: (_, message) => this.#handlers.message(peer.id, message),
-      close: (connection, reason) => this.closed(peer.id, connection, reason),
+      close: (connection, reason) => {
+        const isCurrent = connection === peer.dialling || connection === peer.hedge;
+        if (isCurrent && !isWelcomed) this.#failed(peer, address, connection, reason);
+        this.closed(peer.id, connection, reason);
+      },
       dirty: (connection) => this.#handlers.dirty(connection),
     });
+  }
+
+  #failed(peer: Peer, address: string, { failureCause }: Connection, { error, message }: CloseReason): void {
+    if (this.#stopped || peer.connection !== null || this.#peers.get(peer.id) !== peer) return;
+    const cause = failureCause ?? (error === null ? 'network' : causeOfRejection(error));
+    // Only the first address is reported, or the cause would change with every attempt.
+    if (address === peer.addresses.all[0])
+      this.#failures.record(peer.id, { cause, address, message: error?.message ?? message });
+    const actual = error?.code === 'WRONG_NODE' ? error.details['id'] : undefined;
+    if (typeof actual !== 'string') return;
+    this.#seeds.delete(address);
+    this.hint(actual, address);
+  }
+
+  #dropSilent(peer: Peer, connection: Connection, silence_ms: number): void {
+    const message = `no data from ${peer.id} for ${silence_ms} ms`;
+    this.#failures.record(peer.id, { cause: 'timeout', address: peer.addresses.all[0] ?? '', message });
+    connection.destroy(new ConcordError('UNREACHABLE', message));
   }
 }

@@ -5,6 +5,7 @@ import type {
   Fault,
   GroupState,
   LockState,
+  MemberState,
   NodeState,
   QueueState,
   SlowState,
@@ -116,6 +117,7 @@ export function nodeState(
       address,
       connected: id === facts.node || network.peers.isUp(id),
       leaving: groups.map.member(id)?.state === 'leaving',
+      ...unreachable(network, id),
     })),
     shards: network.members.identity.shards,
     groups: states,
@@ -134,6 +136,11 @@ export function nodeState(
     slowest: slowestCommands(groups),
     ...(facts.faults && { faults: facts.faults }),
   };
+}
+
+function unreachable({ peers }: Network, id: string): Pick<MemberState, 'unreachable'> {
+  const failure = peers.failureOf(id);
+  return failure === undefined ? {} : { unreachable: failure };
 }
 
 function slowestCommands(groups: Groups): SlowState[] {

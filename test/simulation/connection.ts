@@ -13,6 +13,8 @@ const OVERTAKEN_MS_MAX = 30;
 /** The second copy of a frame may arrive when much has changed: how often that happens, and after how long at most, ms. */
 const COPY_STALE = 0.05;
 const STALE_MS_MAX = 4000;
+/** On a link with a speed limit, bytes arrive in pieces of this size, as large as a TLS record. */
+const SLOW_PIECE_BYTES = 16 << 10;
 /** Bytes of the length before each frame. */
 const PREFIX_BYTES = 4;
 
@@ -25,6 +27,8 @@ interface Packet {
 export class Connection {
   /** True when the connection was made by a client, even if that is a member too: one that asks to join, or relays a client. */
   ofClient = false;
+  /** True if a firewall has lost its state: nothing passes any more, and neither end is notified. */
+  isSilenced = false;
   readonly near: End;
   readonly far: End;
   readonly #network: SimulatedNetwork;
@@ -212,7 +216,7 @@ class End implements Socket {
   /** Delivers what has arrived and is not blocked. The receiver may pause in between. */
   deliver(): void {
     const { other } = this;
-    if (other === null) return;
+    if (other === null || this.#connection.isSilenced) return;
     if (this.#network.isBlocked(this.process?.name ?? '', other.process?.name ?? '')) return;
     for (;;) {
       const first = this.#out[0];
@@ -272,6 +276,13 @@ class End implements Socket {
   /** Returns the time until all of it arrives, ms. */
   #sendBytes(data: Buffer): number {
     const network = this.#network;
+    const isSlow = network.transmission(this.process?.name ?? '', this.other?.process?.name ?? '', 1) > 0;
+    if (isSlow && data.length > SLOW_PIECE_BYTES) {
+      let late_ms = 0;
+      for (let at = 0; at < data.length; at += SLOW_PIECE_BYTES)
+        late_ms = this.#send(data.subarray(at, at + SLOW_PIECE_BYTES));
+      return late_ms;
+    }
     if (network.split === 0 || data.length < 2 || network.chance() >= network.split) return this.#send(data);
     const at = 1 + Math.floor(network.chance() * (data.length - 1));
     this.#send(data.subarray(0, at));

@@ -26,7 +26,7 @@ const DAMAGED: ReadonlySet<string> = new Set(['ROT', 'OLDER_COPY']);
 
 export class Machine {
   readonly id: string;
-  readonly address: string;
+  address: string;
   /** True for a node that joins an existing cluster. */
   joined: boolean;
   /** True when the node has the name of another one, whose data is lost. */

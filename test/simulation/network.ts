@@ -109,6 +109,11 @@ export class SimulatedNetwork {
     for (const connection of [...this.#connections]) if (connection.joins(a, b)) connection.reset();
   }
 
+  /** Nothing passes any more on the connections that exist between two processes. New connections work. */
+  silence(a: string, b: string): void {
+    for (const connection of this.#connections) if (connection.joins(a, b)) connection.isSilenced = true;
+  }
+
   /** Breaks every connection between two processes as `a` sees it. `b` does not notice as long as messages from `a` are blocked. */
   drop(a: string, b: string): void {
     for (const connection of [...this.#connections]) if (connection.joins(a, b)) connection.drop(a);

@@ -25,6 +25,7 @@ const SINCE: Readonly<Record<string, number>> = {
   skipped: 4,
   digest: 4,
   overdue: 4,
+  addresses: 4,
 };
 
 /** The network of a member that understands entries up to that version, or that once ran such a release. */

@@ -1,0 +1,65 @@
+/** Real nodes that restart at other addresses, and real nodes that cannot reach a member. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { connect } from '../../protocol/client/index.js';
+import { freeAddresses } from '../../tui/cluster/ports.js';
+import { certificateFlags } from './certified-cluster.js';
+import { RealNode } from './real-node.js';
+import { until } from './until.js';
+
+describe('addresses of real nodes @long', () => {
+  let folder = '';
+  let nodes: RealNode[] = [];
+
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'concord-addresses-'));
+  });
+
+  afterEach(async () => {
+    await Promise.all(nodes.map((node) => node.kill()));
+    nodes = [];
+    rmSync(folder, { recursive: true });
+  });
+
+  async function start(id: string, listen: string, peers: string, flags: string[] = [], cluster = 'test') {
+    const data = join(folder, `${cluster}-${id}`);
+    const node = new RealNode({ id, listen, data, cluster, peers, flags: ['--shards', '1', ...flags], runtime: [] });
+    nodes.push(node);
+    await node.start();
+    return node;
+  }
+
+  it('reconnects a cluster that grew by joining after all addresses have changed, and updates the map', async () => {
+    const addresses = await freeAddresses(6);
+    const startAll = async ([first = '', second = '', third = '']: string[]) => {
+      await start('n1', first, `n1=${first}`);
+      await Promise.all([start('n2', second, first), start('n3', third, first)]);
+    };
+    await startAll(addresses.slice(0, 3));
+    await Promise.all(nodes.map((node) => node.stop()));
+    const moved = addresses.slice(3);
+    await startAll(moved);
+    await using client = await connect({ nodes: moved, timeout_ms: 30_000 });
+    await until('the map has the new addresses', async () => {
+      const members = (await client.read('member.list', [])).value as [string, string][];
+      return members.map(([, address]) => address).join() === moved.join();
+    });
+  });
+
+  it('logs why a bootstrapping node cannot reach each member', async () => {
+    const [own = '', refusing, secured = '', foreign = '', misnamed = ''] = await freeAddresses(5);
+    await start('n3', secured, `n3=${secured}`, certificateFlags(folder));
+    await start('n4', foreign, `n1=${refusing},n4=${foreign}`, [], 'other');
+    await start('n9', misnamed, `n9=${misnamed}`);
+    const node = await start('n1', own, `n1=${own},n2=${refusing},n3=${secured},n4=${foreign},n5=${misnamed}`);
+    const causes = () =>
+      node
+        .log()
+        .filter(({ msg }) => msg === 'peer unreachable')
+        .map(({ peer, cause }) => `${peer} ${cause}`);
+    await until('four causes are logged', () => causes().length >= 4);
+    expect(causes()).to.have.members(['n2 refused', 'n3 certificate', 'n4 wrong_cluster', 'n5 wrong_node']);
+  });
+});

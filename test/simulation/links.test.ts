@@ -1,0 +1,168 @@
+/** Silent links, long partitions, slow links and address changes in a simulated cluster. All times are virtual. */
+import { expect } from 'chai';
+import type { SimulatedCluster } from './cluster.js';
+import { misplaced } from './whereabouts.js';
+import { lead, membersOf, running, SOON_MS } from './words.js';
+
+/** Service must resume within this time after the network returns, ms. */
+const RESUME_MS = 3000;
+/** 500 kbit/s. */
+const SLOW_BYTES_PER_MS = 62.5;
+
+function eachPair(names: readonly string[], task: (from: string, to: string) => void): void {
+  for (const from of names) for (const to of names) if (from !== to) task(from, to);
+}
+
+function lostLinks({ trace }: SimulatedCluster): string[] {
+  return trace.filter((line) => line.includes('lost its link'));
+}
+
+function memberAsSeenBy(cluster: SimulatedCluster, observer: string, member: string) {
+  return cluster
+    .node(observer)
+    .state()
+    .members.find(({ id }) => id === member);
+}
+
+describe('links of a simulated cluster', () => {
+  async function withClient() {
+    const cluster = await running();
+    const client = await cluster.result(cluster.client('a'));
+    const enqueue = (body: unknown = 1) => client.queue().enqueue(body, { timeout_ms: 120_000 });
+    await cluster.result(enqueue());
+    const timeToEnqueue = async () => {
+      const began = cluster.time.now();
+      await cluster.result(enqueue());
+      return cluster.time.now() - began;
+    };
+    return { cluster, client, enqueue, timeToEnqueue };
+  }
+
+  it('replaces connections between nodes that have gone silent', async () => {
+    const { cluster, timeToEnqueue } = await withClient();
+    eachPair(cluster.ids, (a, b) => cluster.network.silence(a, b));
+    expect(await timeToEnqueue()).to.be.below(RESUME_MS);
+  });
+
+  for (const [title, durations] of [
+    ['resumes within 3 s after a partition that has silenced all connections', [8200]],
+    ['resumes within 3 s after a partition of any length @long', Array.from({ length: 40 }, (_, i) => 1500 + 730 * i)],
+  ] as const)
+    it(title, async () => {
+      for (const duration_ms of durations) {
+        const { cluster, timeToEnqueue } = await withClient();
+        const everyone = [...cluster.ids, 'a'];
+        eachPair(everyone, (a, b) => cluster.network.block(a, b));
+        await cluster.pass(duration_ms);
+        eachPair(everyone, (a, b) => cluster.network.silence(a, b));
+        cluster.heal();
+        expect(await timeToEnqueue(), `after ${duration_ms} ms`).to.be.below(RESUME_MS);
+      }
+    });
+
+  it('reports a timeout on both nodes if one direction is lost, until the link is back', async () => {
+    const cluster = await running();
+    const causes = () =>
+      [memberAsSeenBy(cluster, 'n2', 'n3'), memberAsSeenBy(cluster, 'n3', 'n2')].map((one) => one?.unreachable?.cause);
+    cluster.network.block('n2', 'n3');
+    await cluster.until(() => causes().join() === 'timeout,timeout', 15_000);
+    cluster.heal();
+    await cluster.until(() => causes().join() === ',', RESUME_MS);
+  });
+
+  it('reports that a stopped member refuses connections', async () => {
+    const cluster = await running();
+    cluster.kill('n3');
+    await cluster.pass(500);
+    expect(memberAsSeenBy(cluster, 'n1', 'n3')?.unreachable).to.include({
+      cause: 'refused',
+      address: cluster.address('n3'),
+    });
+  });
+
+  it('keeps idle links, and links of processes that all stall together', async () => {
+    const cluster = await running();
+    await cluster.pass(4000);
+    for (const id of cluster.ids) cluster.pause(id);
+    await cluster.pass(10_000);
+    for (const id of cluster.ids) cluster.resume(id);
+    await cluster.pass(3000);
+    expect(lostLinks(cluster)).to.deep.equal([]);
+  });
+
+  it('keeps a slow link between nodes while a large frame is in transit', async () => {
+    const { cluster, enqueue } = await withClient();
+    cluster.network.clog('n1', 'n3', SLOW_BYTES_PER_MS);
+    await cluster.result(enqueue(Buffer.alloc(400_000)));
+    await cluster.pass(8000);
+    expect(lostLinks(cluster)).to.deep.equal([]);
+  });
+
+  it("keeps a client's slow connection while it uploads a large frame", async () => {
+    const { cluster, enqueue } = await withClient();
+    for (const id of cluster.ids) cluster.network.clog('a', id, SLOW_BYTES_PER_MS);
+    const began = cluster.time.now();
+    await cluster.result(enqueue(Buffer.alloc(400_000)));
+    expect(cluster.time.now() - began).to.be.below(400_000 / SLOW_BYTES_PER_MS + 500);
+  });
+});
+
+describe('address changes in a simulated cluster', () => {
+  function restartAt(cluster: SimulatedCluster, addresses: Readonly<Record<string, string>>): void {
+    for (const [id, address] of Object.entries(addresses)) {
+      cluster.kill(id);
+      cluster.machine(id).address = address;
+    }
+    cluster.start(...Object.keys(addresses));
+  }
+
+  /** Waits until all members are connected, and every member and the map have all current addresses. */
+  async function isKnownEverywhere(cluster: SimulatedCluster): Promise<void> {
+    const isKnown = (id: string) =>
+      cluster.map?.member(id)?.address === cluster.address(id) &&
+      cluster.ids.every((observer) => {
+        const seen = cluster.machine(observer).node === null ? undefined : memberAsSeenBy(cluster, observer, id);
+        return seen?.connected === true && seen.address === cluster.address(id);
+      });
+    for (let waited_ms = 0; !cluster.ids.every(isKnown); waited_ms += 250) {
+      expect(waited_ms).to.be.below(SOON_MS);
+      await cluster.pass(250);
+    }
+  }
+
+  async function grown(): Promise<SimulatedCluster> {
+    const cluster = await running();
+    cluster.join('n4');
+    cluster.join('n5');
+    await cluster.until(() => membersOf(cluster) === 'n1,n2,n3,n4,n5' && misplaced(cluster, 3) === '', 120_000);
+    await isKnownEverywhere(cluster);
+    await cluster.pass(500);
+    return cluster;
+  }
+
+  it("passes a node's new address to the members, the map and a connected client", async () => {
+    const cluster = await running();
+    const client = await cluster.result(cluster.client('a'));
+    restartAt(cluster, { n3: '127.0.0.1:7203' });
+    await isKnownEverywhere(cluster);
+    await lead(cluster, 'n3', 's0');
+    await cluster.pass(1000);
+    // A relayed connection would be lost with its relay.
+    for (const id of ['n1', 'n2']) cluster.network.block('a', id);
+    const { value } = await cluster.result(client.admin('status', {}, { node: 'n3', timeout_ms: 1000 }));
+    expect(value).to.include({ node: 'n3', address: '127.0.0.1:7203' });
+  });
+
+  it('connects two members that joined later and move together @long', async () => {
+    const cluster = await grown();
+    restartAt(cluster, { n4: '127.0.0.1:7204', n5: '127.0.0.1:7205' });
+    await isKnownEverywhere(cluster);
+  });
+
+  it('connects members that swap addresses while all first members move @long', async () => {
+    const cluster = await grown();
+    const [n4, n5] = [cluster.address('n5'), cluster.address('n4')];
+    restartAt(cluster, { n1: '127.0.0.1:7201', n2: '127.0.0.1:7202', n3: '127.0.0.1:7203', n4, n5 });
+    await isKnownEverywhere(cluster);
+  });
+});

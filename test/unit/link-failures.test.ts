@@ -1,0 +1,34 @@
+import { expect } from 'chai';
+import { LinkFailures } from '../../node/network/link-failures.js';
+import type { Scheduler } from '../../protocol/env.js';
+import type { LinkFailure } from '../../protocol/node-state.js';
+
+describe('failures of links to members', () => {
+  /** Records failures at the given times, and returns the causes that were logged. */
+  function logged(...events: readonly (readonly [at_ms: number, cause: LinkFailure['cause'] | 'up'])[]): string[] {
+    let now = 0;
+    const causes: string[] = [];
+    const failures = new LinkFailures({ now: () => now } as Scheduler, {
+      linkFailureChanged() {},
+      unreachable: (_, { cause }) => causes.push(cause),
+    });
+    for (const [at_ms, cause] of events) {
+      now = at_ms;
+      if (cause === 'up') failures.clear('n2');
+      else failures.record('n2', { cause, address: 'n2:7101', message: `at ${at_ms}` });
+    }
+    return causes;
+  }
+
+  it('logs a repeated cause once', () => {
+    expect(logged([0, 'dns'], [1000, 'dns'], [60_000, 'dns'])).to.deep.equal(['dns']);
+  });
+
+  it('logs a cause that changes too soon with a later attempt', () => {
+    expect(logged([0, 'dns'], [100, 'timeout'], [200, 'refused'], [6000, 'refused'])).to.deep.equal(['dns', 'refused']);
+  });
+
+  it('logs the same cause again after the link was up', () => {
+    expect(logged([0, 'dns'], [1000, 'up'], [6000, 'dns'])).to.deep.equal(['dns', 'dns']);
+  });
+});
