@@ -3,6 +3,8 @@ version: 1
 listen: 0.0.0.0:7101
 http: 0.0.0.0:7180
 data: /data
+# A container cannot change its id. After its volume is lost and the node is removed, it joins as ID-r2.
+rejoin: true
 cert: /certs/cert.pem
 key: /certs/key.pem
 ca: /certs/ca.pem

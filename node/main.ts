@@ -12,5 +12,12 @@ import { compile } from './compiled.js';
 process.env['UV_THREADPOOL_SIZE'] ??= '8';
 
 const bundle = fileURLToPath(new URL('./program.bundle.js', import.meta.url));
-if (existsSync(bundle)) compile(bundle).run();
-else await import('./program.js');
+try {
+  if (existsSync(bundle)) compile(bundle).run();
+  else await import('./program.js');
+} catch (error) {
+  const explanation = (await import('./native-error.js')).explainNativeError(error);
+  if (explanation === null) throw error;
+  process.stderr.write(`concord-node: ${explanation}\n`);
+  process.exit(2);
+}

@@ -84,6 +84,18 @@ export const SETTINGS = {
     part: 'its cluster',
     meaning: 'instead of peers: members of a cluster that is there, one or more',
   },
+  bootstrap: {
+    kind: 'yes',
+    default: true,
+    part: 'its cluster',
+    meaning: 'let an empty data directory start a new cluster; set it to false once the cluster exists',
+  },
+  rejoin: {
+    kind: 'yes',
+    default: false,
+    part: 'its cluster',
+    meaning: 'after losing its data and being removed, join again as ID-r2, ID-r3 and so on',
+  },
   cert: {
     kind: 'path',
     default: '',

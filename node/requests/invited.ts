@@ -41,11 +41,13 @@ export class Invited {
     this.#self = self;
   }
 
-  /** `argument` may name an address that is to be called. */
+  /** `argument` may name an address that is to be called, or the `id` that the new node wants. */
   answer(argument: Readonly<Record<string, unknown>>, done: (error: Error | null, value: unknown) => void): void {
     const { certificate } = this.#world;
-    const { reach } = argument;
+    const { reach, id } = argument;
     if (certificate === undefined) done(new ConcordError('INVALID', 'nodes without a certificate invite nobody'), null);
+    else if (typeof id === 'string' && this.#groups.map.names().includes(id))
+      done(new ConcordError('NAME_TAKEN', `${id} is or was a member, and ids are never reused: choose another --id`), null);
     else if (reach === undefined) done(null, this.#given(certificate));
     else if (typeof reach !== 'string' || reach.length > LIMITS.address_length_max || !isAddress(reach))
       done(new ConcordError('INVALID', 'reach is host:port'), null);

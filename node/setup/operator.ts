@@ -1,11 +1,14 @@
 /** Makes the person who calls `concord-node setup` an operator: writes a secret and the cluster's address into that person's configuration. */
-import { execFileSync } from 'node:child_process';
-import { chownSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { chownSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { parseDocument } from 'yaml';
+import { isMap, parseDocument } from 'yaml';
 import type { Cluster } from '../../protocol/client/index.js';
 import { addSecret } from '../../protocol/client/user-secrets.js';
-import { drawSecret, type Secret } from '../../protocol/secret.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { drawSecret, readSecrets, type Secret } from '../../protocol/secret.js';
+
+const USER_LENGTH_MAX = 64;
 
 /** A user of this machine. */
 export interface SystemUser {
@@ -20,11 +23,46 @@ export function caller(): SystemUser {
   return systemUser(process.env['SUDO_USER'] || 'root');
 }
 
-/** @throws Error when there is no such user */
+/** @throws ConcordError USAGE if there is no such user */
 export function systemUser(name: string): SystemUser {
-  const line = execFileSync('getent', ['passwd', name], { encoding: 'utf8' }).trim();
-  const [, , uid, gid, , home = '/root'] = line.split(':');
+  const user = findUser(name);
+  if (user === null) throw new ConcordError('USAGE', `\`getent passwd ${name}\` finds no such user on this machine`);
+  return user;
+}
+
+export function findUser(name: string): SystemUser | null {
+  const { status, stdout } = spawnSync('getent', ['passwd', name], { encoding: 'utf8' });
+  if (status !== 0) return null;
+  const [, , uid, gid, , home = '/root'] = stdout.trim().split(':');
   return { name, uid: Number(uid), gid: Number(gid), home };
+}
+
+/** @throws ConcordError USAGE if the operator's secret could not be stored for this user */
+export function checkOperator({ name, home }: SystemUser): void {
+  if (!existsSync(home))
+    throw new ConcordError('USAGE', `${name} needs a home directory for the operator's secret: create ${home}`);
+  const clusters = join(home, '.config', 'concord', 'clusters.yaml');
+  if (!existsSync(clusters)) return;
+  const { errors, contents } = parseDocument(readFileSync(clusters, 'utf8'));
+  if (errors.length > 0 || (contents !== null && !isMap(contents)))
+    throw new ConcordError('USAGE', `setup adds the cluster to ${clusters}, which is not a valid YAML map: repair it`);
+}
+
+/** Deletes the secret that setup stored for this node, and its entry in `clusters.yaml`. Any other secret stays. */
+export function forgetOperator(who: SystemUser, node: { readonly id: string; readonly cluster: string }): void {
+  const folder = join(who.home, '.config', 'concord');
+  const [secret, clusters] = [join(folder, `${node.cluster}.secret`), join(folder, 'clusters.yaml')];
+  if (!existsSync(secret) || readSecrets(readFileSync(secret, 'utf8'))?.[0].user !== operatorName(who, node.id)) return;
+  rmSync(secret);
+  if (!existsSync(clusters)) return;
+  const document = parseDocument(readFileSync(clusters, 'utf8'));
+  if (document.errors.length > 0 || document.getIn([node.cluster, 'secret_file']) !== `${node.cluster}.secret`) return;
+  document.delete(node.cluster);
+  writeFileSync(clusters, document.toString());
+}
+
+function operatorName({ name }: SystemUser, id: string): string {
+  return `${name.replace(/[^A-Za-z0-9_.-]|^[^A-Za-z]/g, 'x').slice(0, USER_LENGTH_MAX - id.length - 1)}-${id}`;
 }
 
 /** Makes the caller an operator on this machine. Returns the name of the cluster for `--connect`. */
@@ -35,9 +73,10 @@ export async function introduce(
   node: { readonly id: string; readonly cluster: string; readonly address: string },
 ): Promise<string> {
   // Each machine has a secret of its own, so that a lost machine can be locked out alone.
-  const secret = drawSecret(`${who.name.replace(/[^A-Za-z0-9_.-]|^[^A-Za-z]/g, 'x')}-${node.id}`, common);
+  const secret = drawSecret(operatorName(who, node.id), common);
   await cluster.command('user.set', [secret.user, [['operate', '', '']], 0, null, 0]);
-  await addSecret(cluster, secret);
+  // A repeated setup replaces the secret of the interrupted one.
+  await addSecret(cluster, secret, true);
   const folder = join(who.home, '.config', 'concord');
   for (const path of [join(who.home, '.config'), folder])
     if (!existsSync(path)) {

@@ -1,112 +1,131 @@
 /**
- * `concord-node setup`: turns this machine into a node. Without an invitation on standard input it begins a new cluster, with one it joins. From then on systemd
- * runs the node; without systemd this process does. A machine that was set up before keeps its settings.
+ * `concord-node setup`: turns this machine into a node. With an invitation on standard input it joins a cluster, and
+ * without one it starts a new cluster. From then on systemd runs the node; without systemd this process does.
  */
-import { execFileSync } from 'node:child_process';
-import { chownSync, existsSync, mkdirSync, realpathSync, writeFileSync } from 'node:fs';
-import net from 'node:net';
-import { resolve } from 'node:path';
+import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Command } from 'commander';
-import { formatAddress, parseAddress } from '../../protocol/address.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { invitationAdvice, invitationText, invite, readInvitation } from '../../protocol/client/invitation.js';
+import { invitationAdvice, invitationText, invite } from '../../protocol/client/invitation.js';
 import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { decodeText } from '../../protocol/secret-text.js';
 import { NODE_FILE } from '../../protocol/settings.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { type Credentials, credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
-import { advertised, type NodeConfig, readTold, surroundings } from '../config.js';
-import type { Given } from '../requests/invited.js';
-import { INVITED } from '../requests/needs.js';
+import { type NodeConfig, readTold, surroundings } from '../config.js';
+import { isComplete } from '../network/bootstrap.js';
 import { readCertificates } from '../startup/certificate-files.js';
-import { restoreBackup, restoredText } from '../startup/restore-backup.js';
-import { realWorld } from '../world-real.js';
-import { isSetUp, type Owner, unitText, writeNode } from './files.js';
-import { caller, introduce, type SystemUser, systemUser } from './operator.js';
+import { checkBootstrap, lostDataError } from '../startup/founding.js';
+import { readStoredIdentity } from './data-directory.js';
+import { isSetUp, isWrittenBySetup } from './files.js';
+import { install } from './install.js';
+import { caller, checkOperator, introduce } from './operator.js';
+import { readOptions, SETTING_OPTIONS, type SetupOptions } from './options.js';
+import { planFirstNode, planJoiningNode, validate } from './plan.js';
+import { readRecord, type SetupRecord, undoSetup, writeRecord } from './record.js';
+import { hasSystemd, planService, SERVICE, startService, UNIT, writeUnit } from './service.js';
 
-const PORT = 7101;
-const DATA = '/var/lib/concord';
-const SERVICE = 'concord-node';
-const UNIT = `/etc/systemd/system/${SERVICE}.service`;
 /** Longest time until the node answers, ms: it may have to read its log first. */
 const START_MS_MAX = 60_000;
-const JOIN_MS_MAX = 20_000;
 /** Longest wait until the new nodes have their copies, ms. */
 const SPREAD_MS_MAX = 60_000;
 const LOOK_MS = 500;
-const TOO_LATE =
-  'this invitation is good no more: it lasts an hour, and this machine was not changed. Get another one by `sudo concord invite` on a machine of the cluster';
+const NODE_WORDS = ['--config', NODE_FILE];
+const STANDARD_INPUT = /^(-|\/dev\/stdin|\/dev\/fd\/0|\/proc\/self\/fd\/0)$/;
 
-interface Options {
-  readonly advertise?: string;
-  readonly listen?: string;
-  readonly cluster: string;
-  readonly data: string;
-  readonly from?: string;
-}
+/** Starts a node in this process with the given arguments. */
+type RunNode = (words: string[]) => void;
 
-/** Sets this machine up. `run` starts a node in this process with the given arguments. @throws ConcordError */
-export async function setUp(words: readonly string[], version: string, run: (words: string[]) => void): Promise<void> {
-  const options = optionsOf(words);
-  const say = (text: string) => void process.stdout.write(`${text}\n`);
-  const hasService = existsSync('/run/systemd/system');
-  const argv = ['--config', NODE_FILE];
-  if (isSetUp()) {
-    say(`this machine is set up already, see ${NODE_FILE}: nothing was changed`);
-    if (!hasService) run(argv);
-    return;
-  }
+/** Sets this machine up, or finishes a setup that was interrupted. @throws ConcordError */
+export async function setUp(words: readonly string[], run: RunNode): Promise<void> {
+  const options = readOptions(words);
+  if (options.updateService) return updateService();
+  const record = readRecord();
+  if (isSetUp() && !isUnfinished(record)) return await keepSetup(run);
   if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: call it by sudo');
-  const invitation = await invitationIn(process.stdin);
-  const owner = hasService ? serviceUser() : { name: 'root', uid: 0, gid: 0 };
-  mkdirSync(options.data, { recursive: true, mode: 0o700 });
-  chownSync(options.data, owner.uid, owner.gid);
-  const isFirst = invitation === '';
-  if (isFirst) await begin(options, owner);
-  else if (options.from !== undefined)
-    throw new ConcordError('USAGE', 'a backup begins a cluster of its own: leave --from or the invitation out');
-  else await accept(invitation, options, owner);
-
-  const { config } = readTold(argv, version, surroundings());
-  if (hasService) {
-    writeFileSync(UNIT, unitText([process.execPath, realpathSync(process.argv[1] ?? '')], owner.name, config.data));
-    execFileSync('systemctl', ['daemon-reload'], { stdio: 'inherit' });
-    execFileSync('systemctl', ['enable', '--now', SERVICE], { stdio: 'inherit' });
-  } else run(argv);
-  say(await introduced(config, isFirst));
-}
-
-/** The system user that runs only the node. Created when missing. */
-function serviceUser(): SystemUser {
-  const name = 'concord';
-  try {
-    return systemUser(name);
-  } catch {
-    const words = ['--system', '--no-create-home', '--shell', '/usr/sbin/nologin', name];
-    execFileSync('useradd', words, { stdio: 'inherit' });
-    return systemUser(name);
+  // The service user must be able to read the settings, whatever the umask of the caller.
+  process.umask(0o022);
+  checkOperator(caller());
+  const requested = validate(options);
+  if (record !== null && !record.isFinished && (await canStartOver())) await undoSetup(record);
+  if (isSetUp()) checkSameSettings(options, requested);
+  else {
+    const invitation = STANDARD_INPUT.test(options.from ?? '') ? '' : await invitationIn(process.stdin);
+    const plan = invitation === '' ? await planFirstNode(options) : await planJoiningNode(invitation, options);
+    if (hasSystemd()) planService(plan.config);
+    await install(plan, options.from);
   }
+  await finish(run);
 }
 
-function optionsOf(words: readonly string[]): Options {
-  const program = new Command('concord-node setup')
-    .description('Make a node of this machine: the first of a cluster, or one more by an invitation on standard input.')
-    .option('--advertise <host:port>', 'where the others reach it, if it has several addresses')
-    .option('--listen <host:port>', `where it listens (default: everywhere, port ${PORT})`)
-    .option('--cluster <name>', 'name of a new cluster', 'concord')
-    .option('--data <folder>', 'for its log and identity, on a local disk', DATA)
-    .option('--from <file>', 'begin the new cluster with a backup')
-    .configureOutput({ writeErr: () => {} })
-    .exitOverride((error) => {
-      if (error.exitCode === 0) process.exit(0);
-      throw new ConcordError('USAGE', error.message.replace(/^error: /, ''));
-    });
-  return program.parse([...words], { from: 'user' }).opts<Options>();
+function say(text: string): void {
+  process.stdout.write(`${text}\n`);
+}
+
+/** The settings as the service sees them, without the variables of the caller. */
+function readSettings() {
+  return readTold(NODE_WORDS, '', { ...surroundings(), variables: {} });
+}
+
+/** Release 0.2.0 kept no record, and wrote the unit after the settings. */
+function isUnfinished(record: SetupRecord | null): boolean {
+  return record === null ? hasSystemd() && !existsSync(UNIT) && isWrittenBySetup() : !record.isFinished;
+}
+
+/** True if the node of an unfinished setup has never run, so that nothing is lost by undoing that setup. */
+async function canStartOver(): Promise<boolean> {
+  if (!isSetUp()) return true;
+  const { config } = readSettings();
+  const identity = await readStoredIdentity(config.data);
+  return config.peers.has(config.id) && identity !== null && !isComplete(identity);
+}
+
+function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
+  const { config } = readSettings();
+  const name = SETTING_OPTIONS.find((one) => options[one] !== undefined && requested[one] !== config[one]);
+  if (name === undefined) return;
+  const advice = `omit --${name} to finish that setup, or run \`concord-node reset --yes\` to start again`;
+  throw new ConcordError('USAGE', `an unfinished setup has set ${name} to "${config[name]}": ${advice}`);
+}
+
+/** Handles a machine that is set up already. */
+async function keepSetup(run: RunNode): Promise<void> {
+  if (process.getuid?.() === 0 && isWrittenBySetup()) {
+    const { config } = readSettings();
+    const identity = await readStoredIdentity(config.data);
+    if (identity === null || !isComplete(identity)) throw lostDataError(config, 'this machine is set up already');
+  }
+  say(`this machine is set up already, see ${NODE_FILE}: nothing was changed`);
+  if (!hasSystemd()) run(NODE_WORDS);
+}
+
+function updateService(): void {
+  if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: call it by sudo');
+  if (!isSetUp() || !existsSync(UNIT))
+    throw new ConcordError('USAGE', 'this machine has no service to update: run `concord-node setup` without the flag');
+  writeUnit(planService(readSettings().config));
+  say(`✓ ${UNIT} is up to date. It applies from the next start: sudo systemctl restart ${SERVICE}`);
+}
+
+/** Starts the node and makes the caller an operator. Each step can be repeated. */
+async function finish(run: RunNode): Promise<void> {
+  const told = readSettings();
+  const { config } = told;
+  checkBootstrap(told);
+  if (hasSystemd()) {
+    writeUnit(planService(config));
+    startService();
+  } else run(NODE_WORDS);
+  const result = await introduced(config, config.peers.has(config.id)).catch((error: Error) => {
+    const log = hasSystemd() ? `\`journalctl -u ${SERVICE}\`` : "the node's log";
+    const advice = `See ${log}. Then run setup again to finish, or \`concord-node reset --yes\` to undo it`;
+    throw new ConcordError('START_FAILED', `the setup of ${config.id} is unfinished: ${error.message}. ${advice}`);
+  });
+  const record = readRecord();
+  if (record !== null) writeRecord({ ...record, isFinished: true });
+  say(result);
 }
 
 /** The first line of standard input; '' when that is a terminal or empty. */
@@ -115,79 +134,13 @@ async function invitationIn(input: NodeJS.ReadStream): Promise<string> {
   let bytes = Buffer.alloc(0);
   for await (const chunk of input) {
     bytes = Buffer.concat([bytes, chunk]);
-    if (bytes.includes('\n')) break;
+    if (/\S.*\n/s.test(bytes.toString('latin1'))) break;
   }
-  return decodeText(bytes).trim().split(/\r?\n/)[0] ?? '';
-}
-
-/** Prepares the first node of a new cluster. */
-async function begin(options: Options, owner: Owner): Promise<void> {
-  const { cluster, data, advertise = '', listen = `0.0.0.0:${PORT}`, from } = options;
-  const { addresses } = surroundings();
-  const reached = advertised({ id: 'n1', listen, advertise, peers: new Map() }, addresses);
-  if (reached === null)
-    throw new ConcordError(
-      'USAGE',
-      `say with --advertise host:port where others reach this machine; its addresses: ${addresses.join(', ') || 'none'}`,
-    );
-  const address = reached || listen;
-  const settings = { id: 'n1', cluster, listen, advertise: address, data, peers: { n1: address } };
-  if (from !== undefined) {
-    const restored = await restoreBackup(realWorld(), { id: 'n1', cluster, address, data: resolve(data), from });
-    if (restored === null)
-      throw new ConcordError('USAGE', `${data} has a node already: name an empty folder with --data`);
-    execFileSync('chown', ['-R', `${owner.uid}:${owner.gid}`, data], { stdio: 'inherit' });
-    process.stdout.write(`${restoredText(restored)}\n`);
-  }
-  writeNode(selfSigned(cluster), settings, owner);
-}
-
-/** Prepares a node that joins: a member sends the certificate and checks that it can reach this machine, before anything is written. */
-async function accept(
-  text: string,
-  { data, advertise, listen = `0.0.0.0:${PORT}` }: Options,
-  owner: Owner,
-): Promise<void> {
-  const { nodes, secret } = readInvitation(text);
-  await using cluster = await connect({ nodes, secret: secret.text, timeout_ms: JOIN_MS_MAX }).catch((error: Error) => {
-    throw error instanceof ConcordError && error.code === 'LOGIN_FAILED'
-      ? new ConcordError(error.code, TOO_LATE)
-      : error;
-  });
-  const given = (await cluster.admin(INVITED, {})).value as Given;
-  const address = advertise ?? formatAddress(await ownHost(nodes[0] ?? ''), parseAddress(listen).port);
-  const network = new TlsNetwork(credentialsOf(given, given.tls_name));
-  const close = await listening(network, listen);
-  try {
-    await cluster.admin(INVITED, { reach: address });
-  } finally {
-    close();
-  }
-  const { id, cluster: name, nodes: members } = given;
-  const settings = { id, cluster: name, listen, advertise: address, data, join: members, tls_name: given.tls_name };
-  writeNode(given satisfies PemFiles, settings, owner);
-}
-
-/** The address with which this machine reaches another one. */
-function ownHost(address: string): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const socket = net.connect(parseAddress(address));
-    socket.once('connect', () => {
-      resolve(socket.localAddress ?? '');
-      socket.destroy();
-    });
-    socket.once('error', reject);
-  });
-}
-
-function listening(network: TlsNetwork, address: string): Promise<() => void> {
-  return new Promise((resolve, reject) => {
-    const ignored = () => ({ open() {}, data() {}, drain() {}, close() {} });
-    network.listen(address, ignored, (error, listener) => {
-      if (listener === null) reject(new ConcordError('PORT_TAKEN', `cannot listen on ${address}: ${error?.message}`));
-      else resolve(() => listener.close(() => {}));
-    });
-  });
+  const line = decodeText(bytes).trim().split(/\r?\n/)[0] ?? '';
+  // `echo $INVITATION` with an unset variable must not start a new cluster.
+  if (line === '' && bytes.length > 0)
+    throw new ConcordError('USAGE', 'the invitation on standard input is blank. To start a new cluster, add </dev/null');
+  return line;
 }
 
 /** Waits until the node is a member. Returns what to do next, as text for the person. */

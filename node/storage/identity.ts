@@ -70,9 +70,13 @@ export function newIdentity(cluster: string, node: string, incarnation: string):
   return { cluster, node, incarnation, bootstrapped: false, ...unknown, repairing: [], starts: [], met: {} };
 }
 
+export function identityPath(folder: string): string {
+  return `${folder}/${NAME}`;
+}
+
 /** Reads the identity from a data folder; null when there is none yet. Fails with StorageError when the file is damaged or has an unknown format. */
 export function readIdentity(files: Files, folder: string, done: Done<Identity | null>): void {
-  const path = `${folder}/${NAME}`;
+  const path = identityPath(folder);
   files.open(path, {}, (openError, file) => {
     if (openError) return done(openError.code === 'ENOENT' ? null : openError, null);
     file.read(0, BYTES_MAX + 1, (readError, bytes) => {
@@ -89,7 +93,7 @@ export function readIdentity(files: Files, folder: string, done: Done<Identity |
 
 /** Replaces the identity in a data folder, and makes durable all other names in that folder. One call at a time. */
 export function writeIdentity(files: Files, folder: string, identity: Identity, done: Done): void {
-  const path = `${folder}/${NAME}`;
+  const path = identityPath(folder);
   const temporary = `${path}.tmp`;
   const checks = { crc: crcOf(identity), starts_crc: startsCrcOf(identity), skipped_crc: skippedCrcOf(identity) };
   const { bootstrapped: born, firstMembers: founders, ...others } = identity;

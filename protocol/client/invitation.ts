@@ -38,5 +38,7 @@ export async function invite(cluster: Cluster, common: Pick<Secret, 'tls_name' |
 
 /** What to do with it, for whoever reads it. */
 export function invitationAdvice(invitation: string): string {
-  return ['on each other machine, within an hour:', `  echo ${invitation} | sudo concord-node setup`].join('\n');
+  // The brackets of an IPv6 address are a glob pattern, and zsh rejects a pattern without a match.
+  const word = invitation.includes('[') ? `'${invitation}'` : invitation;
+  return ['on each other machine, within an hour:', `  echo ${word} | sudo concord-node setup`].join('\n');
 }

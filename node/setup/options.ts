@@ -1,0 +1,43 @@
+/** The command line of `concord-node setup`. */
+import { Command } from 'commander';
+import { ConcordError } from '../../protocol/errors.js';
+
+export const DEFAULT_PORT = 7101;
+export const DEFAULT_DATA = '/var/lib/concord';
+
+/** The options that become settings of the same name. */
+export const SETTING_OPTIONS = ['id', 'cluster', 'listen', 'advertise', 'http', 'zone', 'replicas', 'data'] as const;
+
+export type SetupOptions = { readonly [Name in (typeof SETTING_OPTIONS)[number] | 'from']?: string } & {
+  readonly updateService?: true;
+};
+
+export function readOptions(words: readonly string[]): SetupOptions {
+  const command = new Command('concord-node setup')
+    .description('Set up a node on this machine. It joins the cluster of the invitation on standard input, or starts one.')
+    .option('--id <name>', 'name of the node (default: n1, or the next unused number)')
+    .option('--advertise <host:port>', 'address at which others reach the node (default: the only one of this machine)')
+    .option('--listen <host:port>', `address to listen on (default: all addresses, port ${DEFAULT_PORT})`)
+    .option('--http <host:port>', 'serve /metrics, /healthz and /readyz on this address (default: none)')
+    .option('--zone <name>', 'failure domain of the node, such as a rack (default: none)')
+    .option('--data <directory>', `data directory, on a local disk (default: ${DEFAULT_DATA})`)
+    .option('--cluster <name>', 'name of a new cluster (default: concord)')
+    .option('--replicas <n>', 'replication factor of a new cluster (default: 3)')
+    .option('--from <file>', 'restore a backup as a new cluster; - reads it from standard input')
+    .option('--update-service', 'rewrite the systemd unit of a machine that is set up, and change nothing else');
+  return parseCommand<SetupOptions>(command, words);
+}
+
+/** `--help` ends the process. @throws ConcordError USAGE */
+export function parseCommand<Options extends object>(command: Command, words: readonly string[]): Options {
+  command.configureOutput({ writeErr: () => {} }).exitOverride((error) => {
+    if (error.exitCode === 0) process.exit(0);
+    throw new ConcordError('USAGE', error.message.replace(/^error: /, ''));
+  });
+  return command.parse([...words], { from: 'user' }).opts() as Options;
+}
+
+/** The options that become settings, as flags of a node. */
+export function flagsOf(options: SetupOptions): string[] {
+  return SETTING_OPTIONS.flatMap((name) => (options[name] === undefined ? [] : [`--${name}=${options[name]}`]));
+}

@@ -1,0 +1,173 @@
+/** Validates the options of `concord-node setup` and derives the node's settings from them. It writes nothing. */
+import { lookup } from 'node:dns/promises';
+import { once } from 'node:events';
+import net from 'node:net';
+import { formatAddress, isAddress, parseAddress } from '../../protocol/address.js';
+import { connect } from '../../protocol/client/index.js';
+import { readInvitation } from '../../protocol/client/invitation.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { quoteForPasting } from '../../protocol/setting-text.js';
+import { pemPaths } from '../../protocol/tls/certificate-files.js';
+import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { TlsNetwork } from '../../protocol/tls/network.js';
+import { checkCredentials } from '../../protocol/tls/self-check.js';
+import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { type NodeConfig, readConfig, surroundings } from '../config.js';
+import type { Given } from '../requests/invited.js';
+import { INVITED } from '../requests/needs.js';
+import { CERTIFICATES, type NodeSettings } from './files.js';
+import { DEFAULT_DATA, DEFAULT_PORT, flagsOf, type SetupOptions } from './options.js';
+
+const JOIN_MS_MAX = 20_000;
+const REACH_MS_MAX = 5000;
+/** The name of a cluster is also the DNS name in its certificate, and part of every secret. */
+const CLUSTER_NAME = /^[\w-]+(\.[\w-]+)*$/;
+const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
+const TOO_LATE =
+  'this invitation is good no more: it lasts an hour, and this machine was not changed. Get another one by `sudo concord invite` on a machine of the cluster';
+
+export interface Plan {
+  readonly config: NodeConfig;
+  /** The content of the settings file, without the paths of the certificate files. */
+  readonly settings: NodeSettings;
+  readonly certificate: PemFiles;
+}
+
+/** Plans the first node of a new cluster. @throws ConcordError */
+export async function planFirstNode(options: SetupOptions): Promise<Plan> {
+  const { cluster } = validate(options);
+  const badName = (why: string) => usage(`--cluster ${cluster} cannot be the name in a certificate: ${why}`);
+  if (!CLUSTER_NAME.test(cluster)) throw badName('use ASCII letters, digits, - and _, with single dots between them');
+  const certificate = selfSigned(cluster);
+  await Promise.resolve()
+    .then(() => checkCredentials(credentialsOf(certificate, '')))
+    .catch((error: Error) => Promise.reject(badName(error.message)));
+  const advertise = options.advertise || chooseAddress(options.listen, surroundings().addresses);
+  const config = validate({ ...options, advertise, listen: options.listen ?? (await wildcardFor(advertise)) });
+  await checkHttp(config, () => checkLoop(config));
+  const settings = { ...settingsOf(config, options), peers: { [config.id]: advertise }, bootstrap: false };
+  return { config, settings, certificate };
+}
+
+/** Plans a node that joins. A member sends the certificate, and checks that it can reach this machine. */
+export async function planJoiningNode(invitation: string, options: SetupOptions): Promise<Plan> {
+  if (options.from !== undefined) throw usage('a backup starts a new cluster: omit either --from or the invitation');
+  if (options.replicas !== undefined)
+    throw usage('--replicas is for a new cluster: omit it, and use `concord replicas N` to change the factor');
+  validate(options);
+  const { nodes, secret } = readInvitation(invitation);
+  await using cluster = await connect({ nodes, secret: secret.text, timeout_ms: JOIN_MS_MAX }).catch((error: Error) => {
+    throw error instanceof ConcordError && error.code === 'LOGIN_FAILED'
+      ? new ConcordError(error.code, TOO_LATE)
+      : error;
+  });
+  const given = (await cluster.admin(INVITED, options.id === undefined ? {} : { id: options.id })).value as Given;
+  const advertise = options.advertise || chooseAddress(options.listen, [await localHostTowards(nodes[0] ?? '')]);
+  const listen = options.listen ?? (await wildcardFor(advertise));
+  const config = validate({ id: given.id, ...options, cluster: given.cluster, advertise, listen });
+  await checkHttp(config, async () => {
+    const close = await listenWithTls(new TlsNetwork(credentialsOf(given, given.tls_name)), listen);
+    await cluster.admin(INVITED, { reach: advertise }).finally(close);
+  });
+  const settings = { ...settingsOf(config, options), join: given.nodes, tls_name: given.tls_name };
+  return { config, settings, certificate: given };
+}
+
+/** Applies the checks of a node's start to the options. Placeholders stand in for what is not known yet. */
+export function validate(options: SetupOptions): NodeConfig {
+  const listen = options.listen ?? `0.0.0.0:${DEFAULT_PORT}`;
+  for (const name of ['listen', 'advertise', 'http'] as const) {
+    const address = options[name];
+    if (address && isAddress(address) && parseAddress(address).port === 0) throw usage(`--${name} needs a fixed port`);
+  }
+  const { advertise } = options;
+  if (advertise && isAddress(advertise) && WILDCARDS.has(parseAddress(advertise).host))
+    throw usage(`--advertise ${advertise} is no address that others can connect to: name one of this machine`);
+  const placeholder = `localhost:${DEFAULT_PORT}`;
+  const flags = flagsOf({ id: 'n1', data: DEFAULT_DATA, ...options, listen, advertise: advertise || placeholder });
+  const files = Object.entries(pemPaths(CERTIFICATES)).map(([name, path]) => `--${name}=${path}`);
+  return readConfig([...flags, ...files, `--join=${placeholder}`], '');
+}
+
+function settingsOf(config: NodeConfig, options: SetupOptions): NodeSettings {
+  const { id, cluster, listen, advertise, data } = config;
+  const optional = (['http', 'zone', 'replicas'] as const).filter((name) => options[name]);
+  return { id, cluster, listen, advertise, data, ...Object.fromEntries(optional.map((name) => [name, config[name]])) };
+}
+
+/** Chooses the address to advertise among the `hosts` of this machine. IPv4 is preferred. @throws ConcordError USAGE */
+export function chooseAddress(listen: string | undefined, hosts: readonly string[]): string {
+  const { host, port } = listen === undefined ? { host: '::', port: DEFAULT_PORT } : parseAddress(listen);
+  if (listen !== undefined && !WILDCARDS.has(host)) return listen;
+  const ipv4 = hosts.filter((one) => net.isIPv4(one));
+  const usable = ipv4.length > 0 || host === '0.0.0.0' ? ipv4 : hosts;
+  const [only, ...others] = usable.map((one) => formatAddress(one, port));
+  if (only !== undefined && others.length === 0) return only;
+  const choices = only === undefined ? 'none' : [only, ...others].map((one) => quoteForPasting(one)).join(', ');
+  throw usage(`say with --advertise host:port where others reach this machine; its addresses: ${choices}`);
+}
+
+/** The address to listen on, in the IP version of `advertise`. `::` accepts both versions. */
+async function wildcardFor(advertise: string): Promise<string> {
+  const { host } = parseAddress(advertise);
+  const found = await lookup(host, { all: true }).catch(() => []);
+  return formatAddress(found.some(({ family }) => family === 6) ? '::' : '0.0.0.0', DEFAULT_PORT);
+}
+
+/** Holds the HTTP port during `task`, so that a clash with `listen` shows too. */
+async function checkHttp({ http }: NodeConfig, task: () => Promise<void>): Promise<void> {
+  const server = http === '' ? null : await openPort(http, '--http');
+  await task().finally(() => server?.close());
+}
+
+/** Checks that the port is free, and that the advertised address leads to it. */
+async function checkLoop({ listen, advertise }: NodeConfig): Promise<void> {
+  const server = await openPort(listen, '--listen');
+  const socket = net.connect(parseAddress(advertise));
+  try {
+    const signal = AbortSignal.timeout(REACH_MS_MAX);
+    await Promise.all([once(server, 'connection', { signal }), once(socket, 'connect', { signal })]);
+  } catch (error) {
+    const cause = (error as NodeJS.ErrnoException).code?.replace('ABORT_ERR', 'timeout');
+    throw usage(`${advertise} does not lead to ${listen} on this machine (${cause}): correct --advertise or --listen`);
+  } finally {
+    socket.on('error', () => {}).destroy();
+    server.close();
+  }
+}
+
+async function openPort(address: string, flag: string): Promise<net.Server> {
+  const server = net.createServer((socket) => socket.destroy());
+  await once(server.listen({ ...parseAddress(address), exclusive: true }), 'listening').catch((error: Error) => {
+    throw portError(address, flag, error);
+  });
+  return server;
+}
+
+function listenWithTls(network: TlsNetwork, address: string): Promise<() => void> {
+  return new Promise((resolve, reject) => {
+    const ignore = () => ({ open() {}, data() {}, drain() {}, close() {} });
+    network.listen(address, ignore, (error, listener) => {
+      if (listener === null) reject(portError(address, '--listen', error));
+      else resolve(() => listener.close(() => {}));
+    });
+  });
+}
+
+/** The address of this machine from which it reaches another one. */
+async function localHostTowards(address: string): Promise<string> {
+  const socket = net.connect(parseAddress(address));
+  await once(socket, 'connect');
+  const host = socket.localAddress ?? '';
+  socket.destroy();
+  return host;
+}
+
+function portError(address: string, flag: string, error: Error | null): ConcordError {
+  const advice = `free the port, or name another address with ${flag}`;
+  return new ConcordError('PORT_TAKEN', `cannot listen on ${address} (${error?.message}): ${advice}`);
+}
+
+function usage(message: string): ConcordError {
+  return new ConcordError('USAGE', message);
+}

@@ -1,0 +1,54 @@
+/**
+ * Records what `concord-node setup` creates, before it creates it. A later run can then finish or undo an interrupted
+ * one, and `reset` leaves alone what was there before. Machines that release 0.2.0 set up have no record.
+ */
+import { existsSync, mkdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { NODE_FILE } from '../../protocol/settings.js';
+import { pemPaths } from '../../protocol/tls/certificate-files.js';
+import { checkStopped, clearData } from './data-directory.js';
+import { CERTIFICATES, replaceFile } from './files.js';
+import { removeService, removeServiceUser } from './service.js';
+
+const RECORD = join(dirname(NODE_FILE), 'setup.json');
+
+export interface SetupRecord {
+  readonly isFinished: boolean;
+  /** The data directory, or null if it held a node before setup. */
+  readonly data: string | null;
+  /** The directories that setup created, each before its parent. */
+  readonly directories: readonly string[];
+  readonly createsUser: boolean;
+}
+
+export function readRecord(): SetupRecord | null {
+  return existsSync(RECORD) ? (JSON.parse(readFileSync(RECORD, 'utf8')) as SetupRecord) : null;
+}
+
+export function writeRecord(record: SetupRecord): void {
+  mkdirSync(dirname(RECORD), { recursive: true });
+  replaceFile(RECORD, `${JSON.stringify(record, null, 2)}\n`);
+}
+
+/** Removes the node from this machine. It can be repeated after an interruption, because the record goes last. */
+export async function undoSetup({ data, directories, createsUser }: Omit<SetupRecord, 'isFinished'>): Promise<void> {
+  removeService();
+  if (data !== null) {
+    await checkStopped(data);
+    clearData(data);
+  }
+  for (const path of Object.values(pemPaths(CERTIFICATES))) rmSync(path, { force: true });
+  for (const directory of directories) removeIfEmpty(directory);
+  // Files that remain must not pass to whichever user gets the same uid next.
+  if (createsUser && data !== null && !existsSync(data)) removeServiceUser();
+  for (const path of [NODE_FILE, RECORD]) for (const file of [`${path}.tmp`, path]) rmSync(file, { force: true });
+  for (const directory of [CERTIFICATES, dirname(NODE_FILE)]) removeIfEmpty(directory);
+}
+
+function removeIfEmpty(directory: string): void {
+  try {
+    rmdirSync(directory);
+  } catch {
+    // It is gone already, holds files of others, or is a mount point.
+  }
+}

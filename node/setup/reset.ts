@@ -1,0 +1,78 @@
+/** `concord-node reset`: undoes `concord-node setup`, so that the machine can join or start a cluster again. */
+import { Command } from 'commander';
+import { connect } from '../../protocol/client/index.js';
+import { listMembers } from '../../protocol/client/listings.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { NODE_FILE } from '../../protocol/settings.js';
+import { realEnv } from '../../protocol/tcp.js';
+import { readCredentials } from '../../protocol/tls/certificate-files.js';
+import { TlsNetwork } from '../../protocol/tls/network.js';
+import { type NodeConfig, readConfig, surroundings } from '../config.js';
+import { checkStopped, readStoredIdentity } from './data-directory.js';
+import { isSetUp, isWrittenBySetup } from './files.js';
+import { caller, forgetOperator } from './operator.js';
+import { DEFAULT_DATA, parseCommand } from './options.js';
+import { readRecord, undoSetup } from './record.js';
+import { hasSystemd } from './service.js';
+
+const ASK_MS = 5000;
+
+/** @throws ConcordError */
+export async function reset(words: readonly string[]): Promise<void> {
+  const command = new Command('concord-node reset')
+    .description("Undo setup: delete the node's service, settings, certificate and data from this machine.")
+    .option('--yes', 'confirm the deletion')
+    .option('--force', 'reset a node that is still a member, or whose cluster does not answer');
+  const { yes, force } = parseCommand<{ yes?: true; force?: true }>(command, words);
+  if (process.getuid?.() !== 0) throw usage('reset changes /etc: run it with sudo');
+  const record = readRecord();
+  if (record === null && !isSetUp()) {
+    process.stdout.write('this machine is not set up: nothing was changed\n');
+    return;
+  }
+  if (record === null && !isWrittenBySetup())
+    throw usage(`${NODE_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`);
+  // The operator may have moved the data since setup, so the settings count, not the record.
+  const config = isSetUp() ? readConfig(['--config', NODE_FILE], '', { ...surroundings(), variables: {} }) : null;
+  const data = config?.data ?? record?.data ?? null;
+  const warning = config === null || force ? '' : await checkRemoved(config);
+  if (data !== null && !hasSystemd()) await checkStopped(data);
+  if (!yes) {
+    const what = `the node's service, settings and certificate${data === null ? '' : `, and its data in ${data}`}`;
+    throw usage(`this deletes ${what}. ${warning}Confirm with --yes`);
+  }
+  await undoSetup({ directories: data === DEFAULT_DATA ? [data] : [], createsUser: false, ...record, data });
+  if (config !== null) forgetOperator(caller(), config);
+  process.stdout.write(`✓ ${config?.id ?? 'the unfinished setup'} was deleted from this machine\n`);
+}
+
+/** Returns a warning for the confirmation, or ''. @throws ConcordError USAGE if the cluster may need this node's data */
+async function checkRemoved(config: NodeConfig): Promise<string> {
+  const { id, data } = config;
+  const identity = await readStoredIdentity(data).catch((error: Error) => {
+    throw usage(`cannot tell whether ${id} is still a member (${error.message}). To reset it anyway, add --force`);
+  });
+  if (identity === null || !identity.bootstrapped) return '';
+  const others = Object.keys(identity.members);
+  if (others.length === 0) return `${id} is the only node, so its cluster ends: take a backup first. `;
+  const nodes = others.flatMap((other) => config.peers.get(other) ?? identity.addresses[other] ?? []);
+  const isMember = await isStillMember(config, nodes, identity.incarnation).catch((error: Error) => {
+    throw usage(
+      `cannot ask ${others.join(', ')} whether ${id} is still a member (${error.message}). ${data} may hold the last ` +
+        'copy of some data: save it with `concord-node recover`. To reset the node anyway, add --force',
+    );
+  });
+  if (!isMember) return '';
+  throw usage(`${id} is still a member: run \`concord remove ${id}\` first, so that its replicas move to other nodes`);
+}
+
+async function isStillMember(config: NodeConfig, nodes: string[], incarnation: string): Promise<boolean> {
+  const env = { ...realEnv(), network: new TlsNetwork(readCredentials(config)) };
+  await using cluster = await connect({ nodes, env, timeout_ms: ASK_MS });
+  const { rows } = await listMembers(cluster);
+  return rows.some(([, , known, state]) => known === incarnation && state !== 'removed');
+}
+
+function usage(message: string): ConcordError {
+  return new ConcordError('USAGE', message);
+}

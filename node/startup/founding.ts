@@ -1,0 +1,89 @@
+/**
+ * Keeps a node with an empty data directory from bootstrapping its cluster a second time. The Raft handshake protects a
+ * cluster with several first members (network/bootstrap.ts). A node that bootstraps alone needs no other node's consent,
+ * so the evidence of its first start must be outside the data directory.
+ */
+import { appendFileSync, existsSync, readFileSync, statSync } from 'node:fs';
+import { ConcordError } from '../../protocol/errors.js';
+import type { NodeConfig, Told } from '../config.js';
+import { identityPath } from '../storage/identity.js';
+
+/** The start of a settings file from `concord-node setup`. Release 0.2.0 wrote it too, but no `bootstrap: false`. */
+export const SETUP_HEADER = '# Written by `concord-node setup`.';
+
+type Place = Pick<NodeConfig, 'id' | 'data'>;
+
+/** True if starting with these settings would bootstrap a cluster, or take part in its bootstrap. */
+export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
+  return (peers.has(id) || from !== '') && !existsSync(identityPath(data));
+}
+
+/** @throws ConcordError BAD_CONFIG if the node would bootstrap a cluster that was bootstrapped before */
+export function checkBootstrap({ config, origins }: Pick<Told, 'config' | 'origins'>): void {
+  if (!wouldBootstrap(config)) return;
+  const isFromSetup = [origins.peers, origins.from].some((origin) => readIfPossible(origin).startsWith(SETUP_HEADER));
+  if (isFromSetup && (origins.bootstrap === 'default' || !config.bootstrap))
+    throw lostDataError(config, 'its cluster was already bootstrapped by `concord-node setup`');
+  if (!config.bootstrap) throw lostDataError(config, 'the setting `bootstrap` is false');
+  if (config.from !== '' && wasRestored(config)) {
+    const again = `To restore the backup again as a new cluster, delete ${receiptPath(config.from)}.`;
+    throw lostDataError(config, `${config.from} was already restored there`, again);
+  }
+}
+
+/** The error of a node that has lost its data. `evidence` says why the node is not new. */
+export function lostDataError({ id, data }: Place, evidence: string, advice?: string): ConcordError {
+  const lines = [
+    `${id} has no data in ${data}, and ${evidence}. If its disk is not mounted, mount it. If the data is lost:`,
+    `  1. On another node, run \`concord remove ${id} --force --yes\`.`,
+    '  2. On a machine from `concord-node setup`, run `concord-node reset --yes`, and then the line that `concord invite`',
+    '     prints on another node. In a container, restart the node. Otherwise, start it with an empty data directory,',
+    '     a new --id, and --join instead of --peers or --from.',
+    'If no majority is left, see `concord-node recover --help`, or restore a backup.',
+  ];
+  return new ConcordError('BAD_CONFIG', [...lines, ...(advice === undefined ? [] : [advice])].join('\n'));
+}
+
+/** Adds the replacement procedure to an error with which the cluster rejected a node that lost its data. */
+export function explainLostData(error: Error, place: Place): Error {
+  if (!(error instanceof ConcordError)) return error;
+  const isLost = error.code === 'NAME_TAKEN' || (error.code === 'UNKNOWN_MEMBER' && /was lost/.test(error.message));
+  return isLost ? lostDataError(place, `the cluster rejects it (${error.message})`) : error;
+}
+
+/**
+ * Records beside the backup that this node was restored from it, in case `from` stays in the settings.
+ * Returns false if the record cannot be written, as on a read-only volume.
+ */
+export function recordRestore(config: Place & Pick<NodeConfig, 'from'>): boolean {
+  try {
+    // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.
+    const isFile = statSync(config.from, { throwIfNoEntry: false })?.isFile() === true;
+    if (!isFile || /^\/(dev\/(stdin|fd\/)|proc\/)/.test(config.from) || wasRestored(config)) return true;
+    appendFileSync(receiptPath(config.from), receiptLine(config), { flush: true });
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function wasRestored(config: Place & Pick<NodeConfig, 'from'>): boolean {
+  return readIfPossible(receiptPath(config.from)).includes(receiptLine(config));
+}
+
+function receiptPath(backup: string): string {
+  return `${backup}.restored`;
+}
+
+function receiptLine({ id, data }: Place): string {
+  return `${JSON.stringify({ id, data })}\n`;
+}
+
+/** Reads a regular file. Returns '' for anything else, because reading a pipe could block. */
+function readIfPossible(path: string): string {
+  try {
+    return statSync(path).isFile() ? readFileSync(path, 'utf8') : '';
+  } catch {
+    return '';
+  }
+}
