@@ -4,8 +4,8 @@
 export const KINDS = ['queue', 'lock', 'sem', 'key', 'file'] as const;
 export type Kind = (typeof KINDS)[number];
 
-/** `operate` is everything. `join` is what an invitation may do, and nothing else. */
-export const LEVELS = ['read', 'write', 'operate', 'join'] as const;
+/** `operate` is everything. `join` is what an invitation may do, and nothing else. `backup` only takes backups. */
+export const LEVELS = ['read', 'write', 'operate', 'join', 'backup'] as const;
 export type Level = (typeof LEVELS)[number];
 
 /** A right: `write` includes `read`. */
@@ -25,13 +25,14 @@ export type Need =
   | { readonly level: 'read' | 'write'; readonly kind: Kind; readonly name: null }
   /** `read` of everything: lists, and the state of nodes. */
   | { readonly level: 'read'; readonly kind: 'all' }
-  | { readonly level: 'operate' | 'join' }
+  | { readonly level: 'operate' | 'join' | 'backup' }
   /** That the session is the user's own. */
   | { readonly session: number };
 
 /** For operations of which every logged in user may have his own. */
 export const NOTHING: readonly Need[] = [];
 export const OPERATE: readonly Need[] = [{ level: 'operate' }];
+export const TAKE_BACKUPS: readonly Need[] = [{ level: 'backup' }];
 export const READ_ALL: readonly Need[] = [{ level: 'read', kind: 'all' }];
 
 /** What an operation needs: always the same; what the name in its envelope says; or what its argument does, which then has to be read. */
@@ -78,7 +79,7 @@ export function readRights(words: readonly string[]): readonly Right[] | string 
   let level: 'read' | 'write' | null = null;
   let isOpen = false;
   for (const word of words) {
-    if (word === 'operate') rights.push({ level: 'operate', kind: '', names: '' });
+    if (word === 'operate' || word === 'backup') rights.push({ level: word, kind: '', names: '' });
     else if (word === 'read' || word === 'write') {
       if (isOpen) return `${level} of what? Name it, as in \`${level} queue=jobs*\`, or say \`${level} all\``;
       level = word;

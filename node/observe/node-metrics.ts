@@ -17,6 +17,7 @@ import type { RaftSettings } from '../raft/types.js';
 import { READS_MAX, type Replica } from '../replicas/replica.js';
 import { type Commands, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/commands.js';
 import type { Reads } from '../requests/reads.js';
+import { LastBackup } from '../services/last-backup.js';
 import type { HoldingName } from '../services/machine.js';
 import type { Messages } from '../services/messages/messages.js';
 import { CHUNKS_IN_FLIGHT_MAX, SENDING_MAX } from '../snapshots/sender.js';
@@ -218,6 +219,8 @@ function addDisk(metrics: Metrics, { disk, log, keeper }: Parts): void {
 
 function addKept(metrics: Metrics, { groups, keeper }: Parts): void {
   const { store, budgets, checkpoints, sender, receiver, damaged } = keeper;
+  const lastBackup = () => groups.coordination.machine.service(LastBackup)?.time ?? 0;
+  metrics.add('last_backup_time_seconds', {}, () => Math.floor(lastBackup() / 1000));
   metrics.histogram('checkpoint_seconds', {}, checkpoints.times);
   metrics.histogram('checkpoint_bytes', {}, checkpoints.sizes);
   for (const replica of groups.replicas()) {

@@ -93,7 +93,7 @@ function textOf(value: unknown): string {
 }
 
 function isPrivileged(need: Need): boolean {
-  return 'level' in need && (need.level === 'operate' || need.level === 'join');
+  return 'level' in need && (need.level === 'operate' || need.level === 'join' || need.level === 'backup');
 }
 
 /** Permissions that depend on the argument cannot be computed from an empty body, and throw. */

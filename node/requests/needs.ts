@@ -3,7 +3,7 @@ import { decodeEnvelope } from '../../protocol/envelope.js';
 import { readFence } from '../../protocol/fence.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import { operationOf } from '../../protocol/operations.js';
-import { type Need, OPERATE, READ_ALL, reads, writes } from '../../protocol/rights.js';
+import { type Need, OPERATE, READ_ALL, reads, TAKE_BACKUPS, writes } from '../../protocol/rights.js';
 import type { Asked } from '../network/client.js';
 
 /** Bytes of files belong to no name: whoever knows their hash may have them, who may read any file. */
@@ -79,10 +79,16 @@ function ofWord({ word, argument }: MessageOf<'admin'>): readonly Need[] {
   const key = word === 'lines' ? (argument as { key?: unknown } | null)?.key : undefined;
   if (typeof key === 'string' && key !== '') return [reads('key', key)];
   if (word === INVITED) return [{ level: 'join' }];
+  if (word === 'backup' || (word === 'cache' && isFullFlush(argument))) return TAKE_BACKUPS;
   // The times of his own requests, and of entries, whose indexes tell nothing of what is in them.
   if (word === 'trace') return [];
   const isLooking = LOOKING.has(word) || (word === 'cache' && Object.keys(argument ?? {}).length === 0);
   return isLooking ? READ_ALL : OPERATE;
+}
+
+/** A backup begins by flushing every cache. Any further argument of `cache` would change a setting. */
+function isFullFlush(argument: unknown): boolean {
+  return Object.keys(argument ?? {}).length === 1 && (argument as { flush?: unknown }).flush === true;
 }
 
 /** The word by which a new node gets what it needs. */

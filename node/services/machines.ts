@@ -8,6 +8,7 @@ import { Fences } from './fences.js';
 import { type FileLimits, Files, type Forgotten } from './files/files.js';
 import { GroupMachine } from './group-machine.js';
 import type { LaneLimits } from './lanes.js';
+import { LastBackup } from './last-backup.js';
 import { LockCounts } from './locks/counts.js';
 import type { LockLimits } from './locks/limits.js';
 import { Locks } from './locks/locks.js';
@@ -72,7 +73,7 @@ export function coordinationMachine(
   const cluster = new ClusterMap(tables, limits.members);
   const files = new Files(tables, () => cluster.members(), limits.files, forgotten);
   const users = new Users(tables, sessions, limits.users, userChanged);
-  const services = [sessions, locks, semaphores, cluster, files, users];
+  const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
   const machine = new GroupMachine(COORDINATION, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };
 }

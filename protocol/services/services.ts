@@ -1,4 +1,5 @@
 /** All services. Whoever adds one writes its declaration and names it here: the catalogues and the tables of the pages follow. */
+import { BACKUPS } from './backups.js';
 import { CACHE } from './cache.js';
 import { CLUSTER } from './cluster.js';
 import { FILES } from './files.js';
@@ -9,7 +10,7 @@ import { SEMAPHORES } from './semaphores.js';
 import { SESSIONS } from './sessions.js';
 import { USERS } from './users.js';
 
-export const SERVICES = [SESSIONS, LANES, QUEUES, LOCKS, SEMAPHORES, CLUSTER, CACHE, FILES, USERS] as const;
+export const SERVICES = [SESSIONS, LANES, QUEUES, LOCKS, SEMAPHORES, CLUSTER, CACHE, FILES, USERS, BACKUPS] as const;
 
 type Service = (typeof SERVICES)[number];
 /** Of a choice of types, one that is all of them. */

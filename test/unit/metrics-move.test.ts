@@ -449,6 +449,13 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
   },
+  'a client records a complete backup': {
+    happens: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.result(client.command('backup.done', [cluster.date]));
+    },
+    grows: ['last_backup_time_seconds'],
+  },
   'somebody is let in': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));

@@ -60,6 +60,7 @@ export const USER_WORDS = {
           read: { help: 'queue=jobs*, lock=, sem=, key=, file=, or all', effect: 'changes', needs: 'names, or all' },
           write: { help: 'the same, and read it too', effect: 'changes', needs: 'names, or all' },
           operate: { help: 'everything: members, faults, users, locks of others', effect: 'changes' },
+          backup: { help: 'take backups, which contain all data', effect: 'changes' },
           secret: { help: 'another secret; the one before goes on until `forget`', effect: 'changes' },
           forget: { help: 'the older secret ends', effect: 'changes' },
           remove: { help: 'it may do nothing any more', effect: 'destroys' },
@@ -78,7 +79,7 @@ export const USER_WORDS = {
     returns: '{user, may, secrets, secret, authority}',
     help: 'let a program or a person in, and say what it may do',
     text: 'What is not named is refused. A new user gets a secret, shown once: nobody can look it up. Said again, it may do what is said then. A program shows its secret as CONCORD_SECRET, or from a file.',
-    examples: ['user resizer write queue=jobs* key=img:* read key=conf:*', 'user ann operate', 'user resizer secret'],
+    examples: ['user resizer write queue=jobs* key=img:* read key=conf:*', 'user ann operate', 'user nightly backup', 'user resizer secret'],
     shown: {
       is: 'what it may do, and its secret if there is a new one',
       text: (answer: UserAnswer) => userText(answer),
@@ -123,7 +124,7 @@ async function changeUser(
       'INVALID',
       'nobody is asked who he is here: users are of clusters whose nodes have a certificate',
     );
-  if (what.length > 0 && action !== 'read' && action !== 'write' && action !== 'operate')
+  if (what.length > 0 && !['read', 'write', 'operate', 'backup'].includes(action))
     throw new ConcordError('USAGE', `user ${name} ${action} takes nothing more`);
   if (authority !== undefined && action !== 'secret')
     throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
@@ -158,9 +159,20 @@ async function changeUser(
   const rights = action === 'forget' ? null : readRights([action, ...what]);
   if (typeof rights === 'string') throw new ConcordError('USAGE', rights);
   const stay = action === 'forget' ? BOTH - 1 : BOTH;
-  const receipt = await cluster.command('user.set', [name, rights && packRights(rights), stay, null, 0], asking);
+  const receipt = await cluster
+    .command('user.set', [name, rights && packRights(rights), stay, null, 0], asking)
+    .catch((error: unknown) => {
+      throw explainUnknownPermission(error, rights ?? []);
+    });
   const row = rowOf(receipt);
   return row.secrets === 0 && action !== 'forget' ? issue(true) : answerOf(receipt, row);
+}
+
+/** Until all nodes run 0.3.0, a cluster rejects the `backup` permission as a malformed argument. */
+function explainUnknownPermission(error: unknown, rights: readonly Right[]): unknown {
+  const isMalformed = error instanceof ConcordError && error.message.includes('user.set has other arguments');
+  if (!isMalformed || !rights.some(({ level }) => level === 'backup')) return error;
+  return new ConcordError('UNKNOWN_COMMAND', 'the `backup` permission needs release 0.3.0 on all nodes: upgrade them');
 }
 
 /** @throws ConcordError INVALID if a node accepts only the secret that `forget` would end */

@@ -27,6 +27,7 @@ import {
   result,
   type Service,
 } from '../machine.js';
+import { malformed } from '../operations.js';
 import { Page } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
 import type { Sessions } from '../sessions.js';
@@ -186,6 +187,8 @@ export class Users implements Service<typeof USERS> {
   }
 
   private set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
+    // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
+    if (at.rules < RULES_V4 && packed?.some(([level]) => level === 'backup')) return malformed('user.set');
     const known = this.table.get(name);
     if (!USER_NAME.test(name)) return refusal('INVALID', `the name of a user is ${USER_RULE}`);
     if (hash !== null && hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', 'a SHA-256 has 32 bytes');

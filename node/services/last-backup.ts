@@ -1,0 +1,36 @@
+/** Stores when the last complete backup finished. */
+import { encode } from '../../protocol/codec.js';
+import { BACKUPS } from '../../protocol/services/backups.js';
+import { numberKey } from './keys.js';
+import { type Handlers, type Holdings, result, type Service } from './machine.js';
+import { numberRow } from './stored-table.js';
+import type { Table } from './table.js';
+import type { Tables } from './tables.js';
+
+const KEY = 0;
+
+export class LastBackup implements Service<typeof BACKUPS> {
+  readonly declaration = BACKUPS;
+  readonly #table: Table<number, number>;
+  readonly handlers: Handlers<typeof BACKUPS> = {
+    'backup.done': ([clientTime], _command, { wall = 0 }) => {
+      // A client whose clock is ahead would hide missed backups from the alert, so its time is only a fallback.
+      const time = Math.min(Math.floor(wall) || clientTime, Number.MAX_SAFE_INTEGER);
+      this.#table.put(KEY, time);
+      return result(encode(time));
+    },
+  };
+
+  constructor(tables: Tables) {
+    this.#table = tables.open('backups.last', numberKey, { ...numberRow, since: 5 });
+  }
+
+  /** Milliseconds since 1970; 0 if no backup was recorded. */
+  get time(): number {
+    return this.#table.get(KEY) ?? 0;
+  }
+
+  holdings(): Holdings {
+    return {};
+  }
+}

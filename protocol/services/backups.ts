@@ -1,0 +1,29 @@
+/** The time of the last complete backup. It is replicated, so that every node can report it after a restart. */
+import { identifier } from '../bounds.js';
+import { named, tuple, u53 } from '../fields.js';
+import { gauge } from '../metric.js';
+import { TAKE_BACKUPS } from '../rights.js';
+import { command } from './service.js';
+
+export const BACKUPS = {
+  home: 'c',
+  limits: {},
+  metrics: {
+    last_backup_time_seconds: gauge(
+      'seconds',
+      [],
+      'When the last complete backup finished, Unix time; 0 if there was none.',
+    ),
+  },
+  operations: {
+    'backup.done': command(182, {
+      since: 4,
+      needs: TAKE_BACKUPS,
+      argument: tuple(identifier('client_time', u53)),
+      result: named('recorded time', u53),
+      meaning:
+        "`[the client's time, ms since 1970]` -> the recorded time: records that a complete backup has been written. The cluster's own time is recorded if it is known.",
+      text: () => 'backup completed',
+    }),
+  },
+} as const;
