@@ -180,3 +180,23 @@ describe('rights', () => {
       expect(readRights(wrong.split(' ')), wrong).to.be.a('string');
   });
 });
+
+describe('the backup permission', () => {
+  const isAllowed = (message: Message) => answer('backup', message) === undefined;
+
+  it('allows every request that a backup makes', () => {
+    const requests = [
+      admin('cache', { flush: true }),
+      ...[{ probe: 's0' }, { group: 's0' }, { reading: 1 }, { chunk: HASH }].map((one) => admin('backup', one)),
+      command('backup.done', [0]),
+    ];
+    expect(requests.filter((request) => !isAllowed(request))).to.deep.equal([]);
+  });
+
+  it('allows nothing else but keeping its own session', () => {
+    const allowed = TABLE.filter(([, message]) => isAllowed(message)).map(([what]) => what);
+    expect(allowed).to.deep.equal(['to empty the cache of a node', 'to keep its own session']);
+    expect(isAllowed(admin('cache', { flush: true, capacity: 1 }))).to.equal(false);
+    expect(isAllowed(admin('certificate'))).to.equal(false);
+  });
+});

@@ -62,6 +62,19 @@ describe('users', () => {
     expect(users.knows('nobody', first)).to.equal(false);
   });
 
+  it('can have the backup permission only after the switch to the rules of 0.3.0', () => {
+    const { machine: fresh } = coordinationMachine();
+    const apply = (at: number, version: number, session: number, name: OperationName, argument: unknown) => {
+      const place = { group: 'c', session, lane: at - 1, confirmed: 0, deadline_ms: 0, name: '', fence: '' };
+      const envelope = { ...place, principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
+      return fresh.applyEntry(commandEntry(encodeEnvelope(envelope)), { index: at, term: 1, time: 0, version }).outcome;
+    };
+    const nightly = ['nightly', [['backup', '', '']], 0, null, 0];
+    apply(1, 3, 0, 'session.open', ['operator', 10_000]);
+    expect(apply(2, 3, 1, 'user.set', nightly)).to.deep.equal(apply(3, 3, 1, 'user.set', ['malformed']));
+    expect(apply(4, 4, 1, 'user.set', nightly)?.form).to.equal('result');
+  });
+
   it('are refused without rights, with a bad name, and with what is no hash', () => {
     expect(run('user.set', ['new', null, 0, first, 0])).to.equal('NO_SUCH_USER');
     expect(run('user.set', ['a@b', [], 0, first, 0])).to.equal('INVALID');
