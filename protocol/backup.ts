@@ -6,12 +6,13 @@
  *   a record: u8 kind · u32 length of body · u32 crc of kind and body · body
  *
  * First comes the record `cluster`, then for each group one `group` with its `rows`, the coordinating group last, then the `chunk`s of files, then `end`.
+ * A shard that could not be read has a `missing` record instead. Readers ignore records of unknown kinds.
  */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { decode, encode } from './codec.js';
 import { ConcordError } from './errors.js';
-import { text, tuple, u32 } from './fields.js';
+import { text, tuple, u32, u53 } from './fields.js';
 import { LIMITS } from './limits.js';
 
 /** What a record holds. */
@@ -26,6 +27,10 @@ export const KIND = {
   chunk: 4,
   /** The SHA-256 of everything before this record. */
   end: 5,
+  /** MessagePack of [when the backup began, ms since 1970]. Absent in recovered backups and in those of 0.2.0. */
+  date: 6,
+  /** MessagePack of [name of a shard that the backup lacks]. */
+  missing: 7,
 } as const;
 
 export interface BackupRecord {
@@ -41,6 +46,24 @@ const RECORD_HEAD_BYTES = 9;
 const BODY_BYTES_MAX = LIMITS.frame_bytes_max;
 
 const CLUSTER = tuple(text(LIMITS.name_length_max), u32);
+const DATE = tuple(u53);
+const MISSING = tuple(text(LIMITS.group_length_max));
+
+/** What a trial restore found in a backup. */
+export interface BackupContents {
+  /** ISO 8601. For a backup without a `date` record, the date of its newest entry; null if that is unknown too. */
+  readonly date: string | null;
+  readonly bytes: number;
+  readonly shards: number;
+  readonly queues: number;
+  /** Excludes dead letters. */
+  readonly messages: number;
+  readonly keys: number;
+  readonly files: number;
+  readonly users: number;
+  readonly missing_shards: readonly string[];
+  readonly missing_chunks: number;
+}
 
 /** Makes the bytes of a backup, to be written in this order: `begin`, any number of `add`, `end`. */
 export class BackupWriter {
@@ -58,6 +81,15 @@ export class BackupWriter {
     const bytes = recordOf(kind, body);
     this.#hash.update(bytes);
     return bytes;
+  }
+
+  /** `time`: ms since 1970. */
+  addDate(time: number): Buffer {
+    return this.add(KIND.date, encode([time]));
+  }
+
+  addMissing(shard: string): Buffer {
+    return this.add(KIND.missing, encode([shard]));
   }
 
   end(): Buffer {
@@ -95,6 +127,16 @@ export function clusterIn({ kind, body }: BackupRecord): { readonly cluster: str
   if (kind !== KIND.cluster) throw unfit('does not begin with its cluster');
   const [cluster, shards] = CLUSTER.check(decode(body));
   return { cluster, shards };
+}
+
+/** The time in a `date` record, ms since 1970. */
+export function decodeDate({ body }: BackupRecord): number {
+  return DATE.check(decode(body))[0];
+}
+
+/** The shard that a `missing` record names. */
+export function decodeMissing({ body }: BackupRecord): string {
+  return MISSING.check(decode(body))[0];
 }
 
 function recordOf(kind: number, body: Buffer): Buffer {

@@ -31,7 +31,7 @@ export interface NewCluster {
   readonly lowestToken: number;
 }
 
-type Row = readonly [key: Buffer, value: Buffer];
+export type Row = readonly [key: Buffer, value: Buffer];
 /** Gets a row without the name of its table; null drops it. */
 type Change = (key: Buffer, value: Buffer) => Row | null;
 
@@ -59,6 +59,15 @@ export function* firstRows(
     return;
   }
   yield rowOf('floor', stringKey.encode('floor'), encode(LEAP));
+  yield rowOf('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
+}
+
+/**
+ * The rows of a shard that the backup lacks. Its message ids and key versions are unknown, and include a leap for each
+ * earlier restore. So does the index of `c`, which is why the new ones begin at `lowestToken`.
+ */
+export function* emptyShardRows({ lowestToken }: NewCluster): IterableIterator<Row> {
+  yield rowOf('floor', stringKey.encode('floor'), encode(lowestToken));
   yield rowOf('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 

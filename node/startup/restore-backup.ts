@@ -2,14 +2,12 @@
  * Begins a new cluster with a backup: fills an empty data folder as if its node had been the only member, with all that the backup holds. The identity is
  * written last, so a folder that was not filled to the end belongs to no node.
  */
-import { createReadStream } from 'node:fs';
-import { type BackupRecord, backupRecords, clusterIn, KIND } from '../../protocol/backup.js';
+import { type BackupRecord, clusterIn, decodeDate, decodeMissing, KIND } from '../../protocol/backup.js';
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { bytes, text, tuple } from '../../protocol/fields.js';
 import { COORDINATION, groupsOf } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { systemMessage } from '../../protocol/system-message.js';
 import { ChunkStore } from '../files/chunk-store.js';
 import { nameOf } from '../files/chunks.js';
 import { describeRun, type FoundRun } from '../groups/group-core.js';
@@ -23,15 +21,16 @@ import { type OpenedLog, openLog } from '../storage/log.js';
 import { eachPackedRow, RowPacker } from '../world/packed-rows.js';
 import type { StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
+import { BackupSource } from './backup-source.js';
 import { called } from './join.js';
-import { changesFor, firstRows, LEAP, type NewCluster, newHead } from './new-cluster.js';
+import { changesFor, emptyShardRows, firstRows, LEAP, type NewCluster, newHead, type Row } from './new-cluster.js';
 import { drawIncarnation, startError } from './own-identity.js';
+import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
 
 /** Bytes of rows in one transaction. */
 const WRITE_BYTES = 4 << 20;
 /** Chunks that are written at a time. */
 const CHUNKS_MAX = 16;
-const READ_BYTES = 1 << 20;
 const USERS = prefixOf('users');
 
 const GROUP = tuple(text(LIMITS.group_length_max), bytes(LIMITS.frame_bytes_max));
@@ -44,7 +43,7 @@ export interface RestoreOptions {
   readonly address: string;
   /** Absolute path of the data folder. */
   readonly data: string;
-  /** The backup. */
+  /** The backup: a file, a pipe, or `-` for standard input. */
   readonly from: string;
 }
 
@@ -52,12 +51,20 @@ export interface RestoreOptions {
 export interface Restored {
   /** Names of all users, those among them that were removed since the backup. */
   readonly users: readonly string[];
+  /** Shards that the backup lacks. They are empty in the new cluster. */
+  readonly missingShards: readonly string[];
+  /** When the backup began, ms since 1970; null if it does not record that. */
+  readonly date: number | null;
+  /** The size of the backup. */
+  readonly bytes: number;
 }
 
 /** Tells people what they have to think of now. */
-export function restoredText({ users }: Restored): string {
+export function restoredText({ users, missingShards }: Restored): string {
   const back = users.length === 0 ? '' : `; users as of the backup, also those removed since: ${users.join(', ')}`;
-  return `the backup is restored as a new cluster of one node${back}`;
+  const lost =
+    missingShards.length === 0 ? '' : `; shards missing from the backup, and now empty: ${missingShards.join(', ')}`;
+  return `the backup is restored as a new cluster of one node${lost}${back}`;
 }
 
 /**
@@ -65,52 +72,60 @@ export function restoredText({ users }: Restored): string {
  * @throws ConcordError START_FAILED, or LOCAL_FILE when the backup is not whole: then the folder is still empty
  */
 export async function restoreBackup(world: World, options: RestoreOptions): Promise<Restored | null> {
-  const { data, from } = options;
-  if ((await called<Identity | null>((done) => readIdentity(world.files, data, done))) !== null) return null;
-  for (const part of ['base', 'log', 'files'])
-    if ((await called<string[]>((done) => world.files.list(`${data}/${part}`, done)).catch(() => [])).length > 0)
-      throw startError(`${data} is neither empty nor a node's: empty it, and the backup can be restored there`);
-  const { shards, lowestToken } = await check(from);
-  const identity = identityOf(world, options, shards);
-  const { cluster, node, incarnation } = identity;
-  const users: string[] = [];
-  const heads = await fill(
-    world,
-    options,
-    { cluster, node, incarnation, address: options.address, lowestToken },
-    users,
-  );
-  await beginLog(world, data, heads);
-  await called<void>((done) => writeIdentity(world.files, data, identity, done));
-  return { users };
+  const { files } = world;
+  const { data } = options;
+  if ((await called<Identity | null>((done) => readIdentity(files, data, done))) !== null) return null;
+  await requireRestorable(files, data);
+  const source = new BackupSource(options.from, data);
+  try {
+    const summary = await check(source);
+    await markRestoring(files, data);
+    const identity = identityOf(world, options, summary.shards);
+    const { cluster, node, incarnation } = identity;
+    const lowestToken = summary.coordination.index + LEAP;
+    const newCluster = { cluster, node, incarnation, address: options.address, lowestToken };
+    const users: string[] = [];
+    try {
+      await beginLog(world, data, await fill(world, data, source, summary, newCluster, users));
+      await unmarkRestoring(files, data);
+    } catch (error) {
+      // If this fails too, the marker remains, and the first error is the one to report.
+      await discardRestore(files, data).catch(() => {});
+      throw error;
+    }
+    await called<void>((done) => writeIdentity(files, data, identity, done));
+    return { users, missingShards: summary.missingShards, date: summary.date, bytes: source.bytes };
+  } finally {
+    await source.close();
+  }
 }
 
-async function* recordsIn(path: string): AsyncGenerator<BackupRecord, void, undefined> {
-  const file = createReadStream(path, { highWaterMark: READ_BYTES });
-  try {
-    yield* backupRecords(file);
-  } catch (error) {
-    if (error instanceof ConcordError) throw new ConcordError('LOCAL_FILE', `${path}: ${error.message}`);
-    throw new ConcordError('LOCAL_FILE', `${path} cannot be read: ${systemMessage(error)}`);
-  }
+/** What the first pass learns about a backup. */
+interface Summary extends Pick<Restored, 'missingShards' | 'date'> {
+  readonly shards: number;
+  readonly coordination: CheckpointHead;
 }
 
 /** Reads all of it before anything is written. @throws ConcordError LOCAL_FILE */
-async function check(path: string): Promise<{ readonly shards: number; readonly lowestToken: number }> {
+async function check(source: BackupSource): Promise<Summary> {
   let shards: number | undefined;
-  let lowestToken = 0;
+  let date: number | null = null;
+  let last: ReturnType<typeof groupIn> | undefined;
   const groups: string[] = [];
-  for await (const record of recordsIn(path)) {
+  const missingShards: string[] = [];
+  for await (const record of source.records()) {
     shards ??= clusterIn(record).shards;
+    if (record.kind === KIND.date) date = decodeDate(record);
+    if (record.kind === KIND.missing) missingShards.push(decodeMissing(record));
     if (record.kind !== KIND.group) continue;
-    const { group, head } = groupIn(record);
-    groups.push(group);
-    if (group === COORDINATION) lowestToken = head.index + LEAP;
+    last = groupIn(record);
+    groups.push(last.group);
   }
+  const named = [...groups, ...missingShards];
   const wanted = groupsOf(shards ?? 0);
-  if (groups.at(-1) !== COORDINATION || groups.length !== wanted.length || !wanted.every((one) => groups.includes(one)))
-    throw new ConcordError('LOCAL_FILE', `${path}: the backup lacks a part of its cluster`);
-  return { shards: shards ?? 0, lowestToken };
+  if (last?.group !== COORDINATION || named.length !== wanted.length || !wanted.every((one) => named.includes(one)))
+    throw new ConcordError('LOCAL_FILE', `${source.name}: the backup lacks a part of its cluster`);
+  return { shards: shards ?? 0, coordination: last.head, missingShards, date };
 }
 
 /** The identity of a node that has just begun a cluster by itself. */
@@ -123,7 +138,9 @@ function identityOf({ random }: World, { cluster, id }: RestoreOptions, shards: 
 /** Writes rows and chunks. Returns the head of each group, and adds the names of users to `users`. */
 async function fill(
   world: World,
-  { data, from }: RestoreOptions,
+  data: string,
+  source: BackupSource,
+  { coordination, missingShards }: Summary,
   cluster: NewCluster,
   users: string[],
 ): Promise<Map<string, CheckpointHead>> {
@@ -134,7 +151,7 @@ async function fill(
   const writes = new Set<Promise<void>>();
   let group: GroupWriter | null = null;
   try {
-    for await (const record of recordsIn(from)) {
+    for await (const record of source.records()) {
       if (record.kind === KIND.rows) await group?.add(record.body);
       else {
         await group?.end();
@@ -144,11 +161,13 @@ async function fill(
         const { group: name, head: before } = groupIn(record);
         const head = newHead(before, cluster, heads.size + 1);
         heads.set(name, head);
-        group = new GroupWriter(store, name, head, cluster, users);
+        group = new GroupWriter(store, name, head, cluster, users, firstRows(name, cluster));
       }
       if (record.kind === KIND.chunk) {
         const { body } = record;
         const write = called<void>((done) => chunks.write(nameOf(body), body, done));
+        // A failure surfaces when the batch is awaited; until then it must not count as an unhandled rejection.
+        write.catch(() => {});
         writes.add(write);
         if (writes.size === CHUNKS_MAX) {
           await Promise.all(writes);
@@ -158,6 +177,11 @@ async function fill(
     }
     await group?.end();
     await Promise.all(writes);
+    for (const shard of missingShards) {
+      const head = newHead(coordination, cluster, heads.size + 1);
+      heads.set(shard, head);
+      await new GroupWriter(store, shard, head, cluster, users, emptyShardRows(cluster)).end();
+    }
   } finally {
     await Promise.allSettled(writes);
     await new Promise<void>((resolve) => chunks.close(resolve));
@@ -177,13 +201,20 @@ class GroupWriter {
 
   readonly #users: string[];
 
-  constructor(store: StateStore, group: string, head: CheckpointHead, cluster: NewCluster, users: string[]) {
+  constructor(
+    store: StateStore,
+    group: string,
+    head: CheckpointHead,
+    cluster: NewCluster,
+    users: string[],
+    first: Iterable<Row>,
+  ) {
     this.#users = users;
     this.#store = store;
     this.#group = group;
     this.#head = head;
     this.#change = changesFor(cluster, head.index);
-    for (const [key, value] of firstRows(group, cluster)) this.#packer.put(key, value);
+    for (const [key, value] of first) this.#packer.put(key, value);
   }
 
   async add(packed: Buffer): Promise<void> {

@@ -1,0 +1,97 @@
+/**
+ * The archive of a restore, which reads it twice: to check it, and to write its contents. A pipe can be read only once,
+ * so the first pass copies it to a file that has no name and therefore cannot outlive the process.
+ */
+import { randomBytes } from 'node:crypto';
+import { type FileHandle, open, unlink } from 'node:fs/promises';
+import { type BackupRecord, backupRecords } from '../../protocol/backup.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { isStandardInput } from '../../protocol/standard-paths.js';
+import { systemMessage } from '../../protocol/system-message.js';
+
+const READ_BYTES = 1 << 20;
+
+export class BackupSource {
+  /** For messages. */
+  readonly name: string;
+  /** The size of the archive, once a pass has ended. */
+  bytes = 0;
+  readonly #path: string;
+  readonly #spoolDirectory: string;
+  /** The archive itself if it is a regular file, or else its copy. Null before the first pass. */
+  #seekable: FileHandle | null = null;
+
+  constructor(path: string, spoolDirectory: string) {
+    this.name = path === '-' ? 'standard input' : path;
+    this.#path = path;
+    this.#spoolDirectory = spoolDirectory;
+  }
+
+  /** A pass can begin only after the previous one has ended. @throws ConcordError LOCAL_FILE */
+  async *records(): AsyncGenerator<BackupRecord, void, undefined> {
+    const pieces = this.#pieces();
+    try {
+      yield* backupRecords(pieces);
+    } catch (error) {
+      if (error instanceof ConcordError) throw new ConcordError('LOCAL_FILE', `${this.name}: ${error.message}`);
+      throw new ConcordError('LOCAL_FILE', `${this.name} cannot be read: ${systemMessage(error)}`);
+    } finally {
+      await pieces.return();
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.#seekable?.close();
+  }
+
+  async *#pieces(): AsyncGenerator<Buffer, void, undefined> {
+    this.bytes = 0;
+    for await (const piece of this.#seekable === null ? this.#firstPass() : readPieces(this.#seekable, 0)) {
+      this.bytes += piece.length;
+      yield piece;
+    }
+  }
+
+  async *#firstPass(): AsyncGenerator<Buffer, void, undefined> {
+    if (isStandardInput(this.#path)) {
+      if (process.stdin.isTTY) throw new ConcordError('LOCAL_FILE', 'it is a terminal: pipe the backup into it');
+      return yield* this.#spool(process.stdin);
+    }
+    const handle = await open(this.#path);
+    if ((await handle.stat()).isFile()) {
+      this.#seekable = handle;
+      return yield* readPieces(handle, 0);
+    }
+    try {
+      yield* this.#spool(readPieces(handle, null));
+    } finally {
+      await handle.close();
+    }
+  }
+
+  async *#spool(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
+    const failed = (error: unknown): never => {
+      const reason = `a copy cannot be stored in ${this.#spoolDirectory}: ${systemMessage(error)}`;
+      throw new ConcordError('LOCAL_FILE', reason);
+    };
+    const path = `${this.#spoolDirectory}/.backup-${randomBytes(6).toString('hex')}`;
+    const copy = await open(path, 'ax+', 0o600).catch(failed);
+    this.#seekable = copy;
+    await unlink(path).catch(failed);
+    for await (const piece of pieces) {
+      await copy.appendFile(piece).catch(failed);
+      yield piece;
+    }
+  }
+}
+
+/** `start`: the offset of the first byte, or null for a pipe. */
+async function* readPieces(handle: FileHandle, start: number | null): AsyncGenerator<Buffer, void, undefined> {
+  const buffer = Buffer.allocUnsafeSlow(READ_BYTES);
+  for (let position = start; ; ) {
+    const { bytesRead } = await handle.read(buffer, 0, READ_BYTES, position);
+    if (bytesRead === 0) return;
+    if (position !== null) position += bytesRead;
+    yield Buffer.from(buffer.subarray(0, bytesRead));
+  }
+}
