@@ -2,6 +2,7 @@
  * Reads the state of groups for a backup. Each group is as it was at one instant, when its reading began, with everything that was acknowledged before. Whoever
  * makes the backup asks for one part after the other.
  */
+import type { FileRoot } from '../../protocol/backup-chunks.js';
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupId } from '../raft/types.js';
@@ -40,6 +41,8 @@ interface Reading {
   /** The rows of files, and those behind them. */
   readonly files: RowReader;
   heardAt: number;
+  /** The number of parts that were returned. */
+  parts: number;
 }
 
 export class Backups {
@@ -66,15 +69,23 @@ export class Backups {
         chunks: new Chunks(this.#store.read(head.space, null)),
         files: this.#store.read(head.space, FILES),
         heardAt: this.#host.now(),
+        parts: 0,
       });
       done(null, this.#last, encodeHead(head));
     });
   }
 
-  /** @throws ConcordError INVALID when there is no such reading any more, STOPPING when the rows are damaged */
-  next(id: number): BackupPart {
+  /**
+   * `part`: the number of parts that the client has received; null for a client of 0.2.0.
+   * @throws ConcordError INVALID when there is no such reading any more, STOPPING when the rows are damaged
+   */
+  next(id: number, part: number | null = null): BackupPart {
     const reading = this.#readings.get(id);
     if (reading === undefined) throw new ConcordError('INVALID', 'the backup was given up here: begin it anew');
+    // A resent request, or a request of another client, would otherwise leave a gap in a backup with a valid checksum.
+    if (part !== null && part !== reading.parts)
+      throw new ConcordError('INVALID', 'a part of the backup was lost on its way: run `backup` again');
+    reading.parts++;
     reading.heardAt = this.#host.now();
     try {
       return this.#take(id, reading);
@@ -116,6 +127,16 @@ export class Backups {
 }
 
 const NOTHING = Buffer.alloc(0);
+
+/** The versions of all files in the rows of `c`. */
+export function* fileRoots(store: StateStore, space: number): IterableIterator<FileRoot> {
+  const reader = store.read(space, FILES);
+  try {
+    for (let files = filesIn(reader); files.length > 0; files = filesIn(reader)) yield* files;
+  } finally {
+    reader.close();
+  }
+}
 
 /** The versions of the next files; none when there are no more. */
 function filesIn(reader: RowReader): (readonly [Buffer, number])[] {

@@ -1,6 +1,6 @@
 /** The admin word `backup`: the leader of a group gives its state, part by part, and any node the bytes of files. */
 import { ConcordError } from '../../protocol/errors.js';
-import { bytes, text, u53 } from '../../protocol/fields.js';
+import { bytes, orNull, text, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
 import type { Backups } from '../checkpoints/backups.js';
@@ -25,25 +25,30 @@ export class BackupWord {
     this.#host = host;
   }
 
-  /** `{group}` begins, `{reading}` goes on, `{chunk}` is about a file. @throws FieldError, ConcordError */
+  /** `{probe}` checks that a group is available, `{group}` begins, `{reading}` goes on, `{chunk}` is about a file. @throws FieldError, ConcordError */
   answer(
-    { group, reading, chunk }: Readonly<Record<string, unknown>>,
+    { probe, group, reading, part, chunk }: Readonly<Record<string, unknown>>,
     deadline: number,
     done: (error: Error | null, value: unknown) => void,
   ): void {
-    if (group !== undefined) this.#begin(groupText.check(group), deadline, done);
+    if (probe !== undefined) this.#confirm(groupText.check(probe), deadline, (error) => done(error, null));
+    else if (group !== undefined) this.#begin(groupText.check(group), deadline, done);
     else if (chunk !== undefined) this.#host.chunk(hash.check(chunk), done);
-    else done(null, this.#backups.next(u53.check(reading)));
+    else done(null, this.#backups.next(u53.check(reading), orNull(u53).check(part ?? null)));
   }
 
   #begin(group: string, deadline: number, done: (error: Error | null, value: unknown) => void): void {
+    this.#confirm(group, deadline, (refused, applied) => {
+      if (refused !== null) done(refused, null);
+      else this.#backups.begin(group, applied, (error, id, head) => done(error, { reading: id, head }));
+    });
+  }
+
+  /** `done` gets an applied index that covers every command which was acknowledged before the call. */
+  #confirm(group: string, deadline: number, done: (error: Error | null, applied: number) => void): void {
     const replica = this.#host.replica(group);
     if (replica === undefined) throw new ConcordError('NO_SUCH_GROUP', `no group ${group} here`);
     if (!replica.raft.leads) throw this.#host.notLeader(replica);
-    // Whatever was acknowledged until now is applied here by then.
-    replica.confirm(deadline, (refused) => {
-      if (refused !== null) done(refused, null);
-      else this.#backups.begin(group, replica.applied, (error, id, head) => done(error, { reading: id, head }));
-    });
+    replica.confirm(deadline, (refused) => done(refused, replica.applied));
   }
 }

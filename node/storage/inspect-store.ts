@@ -5,9 +5,13 @@ import type { Done } from '../world/world.js';
 
 const PROBE = fileURLToPath(new URL('./store-probe.js', import.meta.url));
 
-/** `done` gets false when a row is damaged, or when the process that reads it dies. The state store must not be open. */
-export function inspectStore(folder: string, done: Done<boolean>): void {
-  const probe = spawn(process.execPath, [PROBE, folder], { stdio: 'ignore' });
+/**
+ * `done` gets false when a row is damaged, or when the process that reads it dies. The state store must not be open.
+ * `space`: reads only the rows of that space. Default: all rows.
+ */
+export function inspectStore(folder: string, done: Done<boolean>, space?: number): void {
+  const only = space === undefined ? [] : [String(space)];
+  const probe = spawn(process.execPath, [PROBE, folder, ...only], { stdio: 'ignore' });
   let told = false;
   const tell: Done<boolean> = (error, sound) => {
     if (!told) done(error, sound);

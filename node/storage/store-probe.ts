@@ -5,11 +5,11 @@ import { lmdbStores } from './lmdb-store.js';
 /** Bytes of rows that are read at once. */
 const SLICE_BYTES = 1 << 20;
 
-const [, , folder = ''] = process.argv;
+const [, , folder = '', only] = process.argv;
 
 lmdbStores(realFiles).open(folder, (error, store) => {
   if (store === null) throw error;
-  for (const space of store.spaces()) {
+  for (const space of only === undefined ? store.spaces() : [Number(only)]) {
     const rows = store.read(space, null);
     while (rows.next(SLICE_BYTES).length > 0);
     rows.close();

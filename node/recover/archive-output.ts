@@ -1,0 +1,83 @@
+/** Where `recover` writes its archive: standard output, a pipe, or a file that appears only when it is complete. */
+import { createWriteStream, existsSync, realpathSync, statSync } from 'node:fs';
+import { open, rename } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { basename, dirname, join, relative, sep } from 'node:path';
+import type { Writable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
+import { isatty } from 'node:tty';
+import { isBackup } from '../../protocol/backup.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { isStandardOutput } from '../../protocol/standard-paths.js';
+import { systemMessage } from '../../protocol/system-message.js';
+
+const HEAD_BYTES = 16;
+
+export class ArchiveOutput {
+  readonly isStandardOutput: boolean;
+  /** The regular file to create or replace, with links resolved; null for a stream. */
+  readonly file: string | null;
+  readonly #path: string;
+
+  /** @throws if the directory of `path` does not exist */
+  constructor(path: string) {
+    this.#path = path;
+    this.isStandardOutput = isStandardOutput(path);
+    const found = this.isStandardOutput ? undefined : statSync(path, { throwIfNoEntry: false });
+    if (found?.isDirectory()) throw new ConcordError('USAGE', `--output must name a file, but ${path} is a directory`);
+    if (this.isStandardOutput || found?.isFile() === false) this.file = null;
+    else this.file = found === undefined ? join(realpathSync(dirname(path)), basename(path)) : realpathSync(path);
+  }
+
+  /** Where temporary files go. Next to the output file they need no second disk, and a rename completes the output. */
+  get scratchParent(): string {
+    return this.file === null ? tmpdir() : dirname(this.file);
+  }
+
+  /** @throws ConcordError USAGE for a terminal, for a file that is not a backup, and inside a data directory */
+  async check(dataDirectories: readonly string[]): Promise<void> {
+    if (this.isStandardOutput && isatty(1)) throw terminalError();
+    const scratch = realpathSync(this.scratchParent);
+    const isInside = (directory: string) => relative(realpathSync(directory), scratch).split(sep)[0] !== '..';
+    const around = dataDirectories.find((directory) => existsSync(`${directory}/identity.json`) && isInside(directory));
+    if (around !== undefined)
+      throw new ConcordError(
+        'USAGE',
+        `recover does not write to the data directory ${around}: choose another --output`,
+      );
+    if (this.file === null || !existsSync(this.file)) return;
+    const handle = await open(this.file);
+    const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEAD_BYTES)).finally(() => handle.close());
+    if (bytesRead > 0 && !isBackup(buffer))
+      throw new ConcordError('USAGE', `${this.#path} exists and is not a backup: choose another --output`);
+  }
+
+  /** `scratch`: a directory in `scratchParent`. @throws ConcordError LOCAL_FILE */
+  async write(archive: AsyncIterable<Buffer>, scratch: string): Promise<void> {
+    const part = join(scratch, 'archive');
+    try {
+      await pipeline(archive, await this.#open(part));
+      if (this.file !== null) await rename(part, this.file);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).syscall === undefined) throw error;
+      const name = this.isStandardOutput ? 'standard output' : this.#path;
+      throw new ConcordError('LOCAL_FILE', `the backup cannot be written to ${name}: ${systemMessage(error)}`);
+    }
+  }
+
+  async #open(part: string): Promise<Writable> {
+    if (this.file !== null) return createWriteStream(part, { flags: 'wx', mode: 0o600, flush: true });
+    if (this.isStandardOutput) {
+      const isFile = statSync('/dev/fd/1', { throwIfNoEntry: false })?.isFile();
+      // `process.stdout` ignores a partial write to a file, which a full disk causes.
+      return isFile ? createWriteStream('', { fd: 1, autoClose: false }) : process.stdout;
+    }
+    const handle = await open(this.#path, 'a');
+    if (isatty(handle.fd)) throw terminalError();
+    return handle.createWriteStream();
+  }
+}
+
+function terminalError(): ConcordError {
+  return new ConcordError('USAGE', 'a backup cannot be written to a terminal: name a file, or redirect the output');
+}

@@ -1,0 +1,52 @@
+/** Reads the file chunks of a stopped node. Unlike `ChunkStore`, it never repairs or removes a pack. */
+import { type ChunkName, isChunk } from '../files/chunks.js';
+import { headBytes, isPacked, PACK_BEGINNING, PACK_BYTES_MAX, type Packed, readHead } from '../files/pack.js';
+import { PackFiles } from '../files/pack-files.js';
+import { Places } from '../files/places.js';
+import { called } from '../startup/join.js';
+import { readOnlyFiles } from './read-only-files.js';
+
+export class ChunkReader {
+  readonly #packs: PackFiles;
+  readonly #places = new Places(() => {});
+
+  private constructor(directory: string) {
+    this.#packs = new PackFiles(readOnlyFiles, directory);
+  }
+
+  static async open(directory: string): Promise<ChunkReader> {
+    const reader = new ChunkReader(directory);
+    for (const pack of await called<readonly number[]>((done) => reader.#packs.list(done))) await reader.#index(pack);
+    return reader;
+  }
+
+  /** Returns null if the chunk is missing or corrupt. */
+  async read(chunk: ChunkName): Promise<Buffer | null> {
+    const parts: Buffer[] = [];
+    for (const { place, length } of this.#places.piecesOf(chunk))
+      parts.unshift(await this.#readBytes(place.pack.number, place.offset, length));
+    const data = Buffer.concat(parts);
+    return isChunk(chunk, data) ? data : null;
+  }
+
+  close(): Promise<void> {
+    return new Promise((resolve) => this.#packs.close(resolve));
+  }
+
+  async #index(pack: number): Promise<void> {
+    const length = headBytes(await this.#readBytes(pack, 0, PACK_BEGINNING));
+    if (length === 0 || length > PACK_BYTES_MAX) return;
+    const usable: Packed[] = [];
+    for (const packed of readHead(await this.#readBytes(pack, 0, length)) ?? []) {
+      // A crash while packs are merged can leave a torn second copy, which must not hide the intact one.
+      const isCopy = this.#places.get(packed.chunk) !== undefined;
+      if (!isCopy || isPacked(packed, await this.#readBytes(pack, packed.offset, packed.length))) usable.push(packed);
+    }
+    if (usable.length > 0) this.#places.add(pack, usable);
+  }
+
+  /** Returns no bytes after a read error, so that the chunk counts as corrupt and another node's copy is used. */
+  #readBytes(pack: number, offset: number, length: number): Promise<Buffer> {
+    return called<Buffer>((done) => this.#packs.read(pack, offset, length, done)).catch(() => Buffer.alloc(0));
+  }
+}

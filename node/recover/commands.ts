@@ -1,0 +1,81 @@
+/** The subcommands of `concord-node` that start no node: `recover`, and `verify-backup` for `concord backup --verify`. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { constants } from 'node:os';
+import { join } from 'node:path';
+import { Command } from 'commander';
+import { ConcordError } from '../../protocol/errors.js';
+import { realWorld } from '../world-real.js';
+import { ArchiveOutput } from './archive-output.js';
+import { ClusterRecovery } from './recovery.js';
+import { reportText } from './report.js';
+import { trialRestore } from './trial-restore.js';
+
+const EXIT_FAILED = 1;
+const EXIT_USAGE = 2;
+
+/** Runs the subcommand, and sets the exit code. Never rejects. */
+export async function runOffline(word: 'recover' | 'verify-backup', words: readonly string[]): Promise<void> {
+  try {
+    await (word === 'recover' ? recoverCluster(words) : verifyBackup(words));
+  } catch (error) {
+    process.stderr.write(`concord-node ${word}: ${(error as Error).message}\n`);
+    process.exitCode = error instanceof ConcordError && error.code === 'USAGE' ? EXIT_USAGE : EXIT_FAILED;
+  }
+}
+
+async function recoverCluster(words: readonly string[]): Promise<void> {
+  const program = parse(
+    new Command('concord-node recover')
+      .description(
+        'Build a backup from the data directories of stopped nodes, after a cluster has lost its majority. The directories are not modified. Restore the backup with `concord-node setup --from`.',
+      )
+      .argument('<data-directory...>', 'the data directory of each surviving node, or a copy of it')
+      .requiredOption('--output <file>', 'where to write the backup; - for standard output')
+      .option('--allow-missing-shards', 'leave out shards that have no surviving replica; they are restored empty'),
+    words,
+  );
+  const directories = program.args;
+  const { output: path, allowMissingShards = false } = program.opts<{ output: string; allowMissingShards?: true }>();
+  const output = new ArchiveOutput(path);
+  await output.check(directories);
+  const scratch = makeScratch(output.scratchParent);
+  const warn = (text: string) => void process.stderr.write(`warning: ${text}\n`);
+  const recovery = new ClusterRecovery(realWorld(), { directories, scratch, allowMissingShards, warn });
+  try {
+    await recovery.prepare();
+    await output.write(recovery.archive(), scratch);
+  } finally {
+    await recovery.close();
+  }
+  const report = reportText(recovery, output.file === null ? null : path);
+  (output.isStandardOutput ? process.stderr : process.stdout).write(report);
+}
+
+/** Prints the contents of the backup as JSON. */
+async function verifyBackup(words: readonly string[]): Promise<void> {
+  const program = new Command('concord-node verify-backup')
+    .description('Restore a backup on trial. Use `concord backup --verify`, which runs this command.')
+    .argument('<file>', 'the backup; - for standard input')
+    .argument('<directory>', 'an empty directory to restore into');
+  const [from = '', data = ''] = parse(program, words).args;
+  process.stdout.write(`${JSON.stringify(await trialRestore(realWorld(), from, data))}\n`);
+}
+
+function parse(program: Command, words: readonly string[]): Command {
+  return program
+    .configureOutput({ writeErr: () => {} })
+    .exitOverride((error) => {
+      if (error.exitCode === 0) process.exit(0);
+      throw new ConcordError('USAGE', `${error.message.replace(/^error: /, '')}: see \`${program.name()} --help\``);
+    })
+    .parse([...words], { from: 'user' });
+}
+
+/** Creates a private directory that is removed when the process ends, because it holds the data of the cluster. */
+function makeScratch(parent: string): string {
+  const scratch = mkdtempSync(join(parent, '.concord-recover-'));
+  process.once('exit', () => rmSync(scratch, { recursive: true, force: true }));
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+    process.once(signal, () => process.exit(128 + constants.signals[signal]));
+  return scratch;
+}

@@ -1,0 +1,57 @@
+/** Checks the directories that an operator has named for a recovery. */
+import { statSync } from 'node:fs';
+import { ConcordError } from '../../protocol/errors.js';
+import { isFolderLocked } from '../../protocol/folder-lock.js';
+import { called } from '../startup/join.js';
+import { type Identity, readIdentity } from '../storage/identity.js';
+import type { FileError } from '../world/world.js';
+import { readOnlyFiles } from './read-only-files.js';
+import { isDamage } from './survivor.js';
+
+export interface DataDirectory {
+  readonly directory: string;
+  readonly identity: Identity;
+}
+
+/**
+ * Returns the directories that belong to a member, and calls `warn` for the others.
+ * @throws ConcordError USAGE if one is no data directory or is in use, or if they belong to different clusters
+ */
+export async function identifyDirectories(
+  directories: readonly string[],
+  warn: (text: string) => void,
+): Promise<DataDirectory[]> {
+  const members: DataDirectory[] = [];
+  for (const directory of new Set(directories)) {
+    if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true)
+      throw new ConcordError('USAGE', `${directory} is not a directory`);
+    await requireStopped(directory);
+    let identity: Identity | null;
+    try {
+      identity = await called<Identity | null>((done) => readIdentity(readOnlyFiles, directory, done));
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      warn(`${directory} is not used, because its cluster is unknown: ${(error as Error).message}`);
+      continue;
+    }
+    if (identity === null)
+      throw new ConcordError('USAGE', `${directory} is not the data directory of a node: it has no identity.json`);
+    if (identity.bootstrapped) members.push({ directory, identity });
+    else warn(`${directory} is not used: its node has never been a member of a cluster`);
+  }
+  if (new Set(members.map(({ identity }) => identity.cluster)).size > 1) {
+    const list = members.map(({ directory, identity }) => `${directory} (${identity.cluster})`).join(', ');
+    throw new ConcordError('USAGE', `the directories belong to different clusters: ${list}. Name those of one cluster`);
+  }
+  return members;
+}
+
+/** @throws ConcordError USAGE if a node runs on the directory */
+export async function requireStopped(directory: string): Promise<void> {
+  const isRunning = await isFolderLocked(directory, 'node').catch((error: FileError) => {
+    // Connecting to the lock's socket needs write permission, which a read-only copy lacks.
+    if (error.code === 'EACCES' || error.code === 'EROFS') return false;
+    throw error;
+  });
+  if (isRunning) throw new ConcordError('USAGE', `${directory} is in use by a running node: stop that node first`);
+}

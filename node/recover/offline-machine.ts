@@ -1,0 +1,79 @@
+/** The state machine of one Raft group outside a node, on the rows of a state store that this process may write. */
+import { decode } from '../../protocol/codec.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import { restore } from '../checkpoints/restore.js';
+import { GroupRows, type RowReads } from '../groups/group-rows.js';
+import { VALUES_TABLE, Values } from '../services/cache/entries.js';
+import { prefixOf } from '../services/cut.js';
+import type { GroupMachine } from '../services/group-machine.js';
+import { coordinationMachine, shardMachine } from '../services/machines.js';
+import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
+import { ReadBudget } from '../services/read-cache.js';
+import { Tables } from '../services/tables.js';
+import { called } from '../startup/join.js';
+import type { CheckpointHead } from '../storage/checkpoint-head.js';
+import { rowsBehind, type StateStore } from '../world/state-store.js';
+import type { World } from '../world/world.js';
+
+/** The limit for each of the caches: rows of paged tables, message bodies, and values of keys. */
+const CACHE_BYTES = 8 << 20;
+const SLICE_BYTES = 1 << 20;
+
+export class OfflineMachine {
+  readonly machine: GroupMachine;
+  readonly #store: StateStore;
+  readonly #space: number;
+  readonly #tables: Tables;
+  readonly #bodies: readonly Messages[] = [];
+
+  private constructor(store: StateStore, group: string, space: number) {
+    this.#store = store;
+    this.#space = space;
+    if (group === COORDINATION) {
+      this.#tables = new Tables();
+      this.machine = coordinationMachine(this.#tables).machine;
+      return;
+    }
+    const reads: RowReads = {
+      row: (_, key) => store.get(space, key),
+      rowsBehind: (_, key) => rowsBehind(store, space, key),
+    };
+    const budget = new ReadBudget(CACHE_BYTES);
+    const rowsOf = (table: string) => new GroupRows(reads, group, prefixOf(table), budget);
+    const [messageRows, valueRows] = [rowsOf(MESSAGES_TABLE), rowsOf(VALUES_TABLE)];
+    const messages = new Messages((key) => messageRows.get(key));
+    const values = new Values((key) => valueRows.get(key));
+    this.#bodies = [messages, values];
+    this.#tables = new Tables(undefined, rowsOf);
+    this.machine = shardMachine(group, this.#tables, {}, messages, values);
+  }
+
+  /** Loads a checkpoint as a starting node does. Index 0 stands for a group without one. @throws BadRow, StorageError */
+  static async load(world: World, store: StateStore, group: string, head: CheckpointHead): Promise<OfflineMachine> {
+    const loaded = new OfflineMachine(store, group, head.space);
+    const source = { scheduler: world.scheduler, store, closed: () => false };
+    if (head.index > 0) await called<void>((done) => restore(source, loaded.machine, head, done));
+    return loaded;
+  }
+
+  /** Decodes the stored rows of all tables. Loading skips those of paged tables. @throws if a row does not decode */
+  decodeRows(): void {
+    for (const { key, value } of rowsBehind(this.#store, this.#space, Buffer.alloc(0))) {
+      const end = key.indexOf(0);
+      const { form } = this.#tables.describe(key.toString('utf8', 0, end));
+      // The empty key holds the table's row count.
+      if (end < key.length - 1) form?.row.unpack(decode(value), form.key.decode(key.subarray(end + 1)));
+    }
+  }
+
+  /** Writes the changed rows to the state store. */
+  async flush(): Promise<void> {
+    const cut = this.machine.cut();
+    const write = this.#store.begin();
+    for (let rows = cut.next(SLICE_BYTES); rows !== null; rows = cut.next(SLICE_BYTES))
+      if (rows.length > 0) write.add(this.#space, rows);
+    await called<void>((done) => write.commit(null, done));
+    cut.flushed();
+    for (const bodies of this.#bodies) bodies.shrink(CACHE_BYTES);
+  }
+}

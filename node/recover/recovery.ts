@@ -1,0 +1,144 @@
+/** Builds a backup from the data directories of stopped nodes, for a cluster that has lost its majority. */
+import { BackupWriter, KIND } from '../../protocol/backup.js';
+import { readChunks } from '../../protocol/backup-chunks.js';
+import { encode } from '../../protocol/codec.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import { groupsOfShards } from '../../protocol/shards.js';
+import { fileRoots } from '../checkpoints/backups.js';
+import { errorText, isContainable } from '../replicas/stop.js';
+import { ClusterMap } from '../services/cluster/cluster-map.js';
+import { hashText } from '../services/files/rows.js';
+import type { LogPosition } from '../services/machine.js';
+import { Chunks } from '../snapshots/chunks.js';
+import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
+import type { World } from '../world/world.js';
+import { ChunkReader } from './chunk-reader.js';
+import { identifyDirectories, requireStopped } from './directories.js';
+import { type Replayed, replay } from './replay.js';
+import { isCurrentReplica, rankReplicas } from './selection.js';
+import { isDamage, type SurvivingReplica, Survivor } from './survivor.js';
+
+export interface RecoveryOptions {
+  readonly directories: readonly string[];
+  /** An empty directory for copies of the state stores. */
+  readonly scratch: string;
+  readonly allowMissingShards: boolean;
+  readonly warn: (text: string) => void;
+}
+
+export interface RecoveredGroup {
+  readonly group: string;
+  readonly survivor: Survivor;
+  readonly head: CheckpointHead;
+  /** When the last entry was logged, ms since 1970; 0 if that is unknown. */
+  readonly date: number;
+}
+
+/** Call `prepare`, then consume `archive`, and `close` in every case. */
+export class ClusterRecovery {
+  /** The first is `c`. */
+  readonly groups: RecoveredGroup[] = [];
+  readonly missingShards: string[] = [];
+  /** Chunks of files that no survivor has intact. Known once the archive is written. */
+  missingChunks = 0;
+  readonly #world: World;
+  readonly #options: RecoveryOptions;
+  readonly #survivors: Survivor[] = [];
+  readonly #chunkReaders: ChunkReader[] = [];
+
+  constructor(world: World, options: RecoveryOptions) {
+    this.#world = world;
+    this.#options = options;
+  }
+
+  /** Replays every group, so that a recovery that cannot succeed fails before it writes. @throws ConcordError */
+  async prepare(): Promise<void> {
+    const { directories, scratch, allowMissingShards, warn } = this.#options;
+    for (const [i, { directory, identity }] of (await identifyDirectories(directories, warn)).entries()) {
+      const survivor = new Survivor(this.#world, directory, identity, `${scratch}/${i}`);
+      this.#survivors.push(survivor);
+      await survivor.open();
+      for (const problem of survivor.problems) warn(`${directory}: ${problem}`);
+      this.#chunkReaders.push(await ChunkReader.open(`${directory}/files`));
+    }
+    const map = (await this.#recoverGroup(COORDINATION, () => true))?.machine.service(ClusterMap);
+    if (map?.facts === undefined)
+      throw new ConcordError(
+        'INVALID',
+        'no directory has an undamaged replica of c, which holds the cluster map, the users and the file names: add the directory of another node, or restore a backup',
+      );
+    for (const shard of groupsOfShards(map.facts.shards)) {
+      const isCurrent = ({ survivor, configuration }: SurvivingReplica) =>
+        isCurrentReplica(survivor.identity.node, configuration, map.placement(shard));
+      if ((await this.#recoverGroup(shard, isCurrent)) === null) this.missingShards.push(shard);
+    }
+    // A service manager may have restarted a node meanwhile.
+    for (const { directory } of this.#survivors) await requireStopped(directory);
+    if (this.missingShards.length === 0 || allowMissingShards) return;
+    const shards = this.missingShards.map((shard) => `${shard} (on ${map.placement(shard)?.replicas.join(' ')})`);
+    throw new ConcordError(
+      'INVALID',
+      `these shards have no current, undamaged replica in the directories: ${shards.join(', ')}. Add the directory of one of those nodes, or pass --allow-missing-shards to give up their queues and keys`,
+    );
+  }
+
+  async *archive(): AsyncGenerator<Buffer, void, undefined> {
+    const writer = new BackupWriter();
+    const [coordination, ...shards] = this.groups as [RecoveredGroup, ...RecoveredGroup[]];
+    yield writer.begin('concord', shards.length + this.missingShards.length);
+    for (const shard of this.missingShards) yield writer.addMissing(shard);
+    for (const { group, survivor, head } of [...shards, coordination]) {
+      yield writer.add(KIND.group, encode([group, encodeHead(head)]));
+      const chunks = new Chunks(survivor.store.read(head.space, null));
+      try {
+        for (let rows = chunks.take(); rows !== null; rows = chunks.take()) yield writer.add(KIND.rows, rows);
+      } finally {
+        chunks.close();
+      }
+    }
+    const files = fileRoots(coordination.survivor.store, coordination.head.space);
+    for await (const chunk of readChunks(files, (hash) => this.#readChunk(hash))) {
+      if (chunk === null) this.missingChunks++;
+      else yield writer.add(KIND.chunk, chunk);
+    }
+    yield writer.end();
+  }
+
+  async close(): Promise<void> {
+    for (const one of [...this.#chunkReaders, ...this.#survivors]) await one.close();
+  }
+
+  /** Replays the best replica that proves to be undamaged. Returns null if there is none. */
+  async #recoverGroup(group: string, isCurrent: (replica: SurvivingReplica) => boolean): Promise<Replayed | null> {
+    const { warn } = this.#options;
+    // A node that was down during a skip does not know of it.
+    const skipped = this.#survivors.flatMap(({ identity }) => identity.skipped ?? []).filter(([of]) => of === group);
+    const isSkipped = (at: LogPosition) => skipped.some(([, index, term]) => index === at.index && term === at.term);
+    const candidates = rankReplicas(this.#survivors.flatMap(({ replicas }) => replicas.get(group) ?? []));
+    // A former replica qualifies only if its log is at least as recent as that of a current one.
+    for (const replica of candidates.slice(0, candidates.findLastIndex(isCurrent) + 1)) {
+      const { survivor } = replica;
+      try {
+        const replayed = await replay(this.#world, replica, isSkipped);
+        const { head, machine, faults } = replayed;
+        for (const { index, operation, error } of faults)
+          warn(`entry ${index} of ${group} (${operation}) is skipped, because it hit a bug in Concord: ${error}`);
+        this.groups.push({ group, survivor, head, date: machine.dates.wallAt(head.time) });
+        return replayed;
+      } catch (error) {
+        if (!isContainable(error) && !isDamage(error)) throw error;
+        warn(`${survivor.directory}: the replica of ${group} is damaged, and not used: ${errorText(error)}`);
+      }
+    }
+    return null;
+  }
+
+  async #readChunk(hash: Buffer): Promise<Buffer | null> {
+    for (const reader of this.#chunkReaders) {
+      const data = await reader.read(hashText(hash));
+      if (data !== null) return data;
+    }
+    return null;
+  }
+}

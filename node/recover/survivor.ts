@@ -1,0 +1,183 @@
+/**
+ * The data directory of a stopped node, which is only read. Replaying a log writes rows, so the state store is copied to
+ * a scratch directory first.
+ */
+import { constants } from 'node:fs';
+import { chmod, copyFile, mkdir, readdir, rm } from 'node:fs/promises';
+import { groupsOf } from '../../protocol/groups.js';
+import { describeRun, type FoundRun } from '../groups/group-core.js';
+import type { Configuration } from '../raft/types.js';
+import { ROWS_VERSION } from '../services/part.js';
+import { called } from '../startup/join.js';
+import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
+import { StorageError } from '../storage/errors.js';
+import type { Identity } from '../storage/identity.js';
+import { inspectStore } from '../storage/inspect-store.js';
+import { DATA_FILE } from '../storage/lmdb.js';
+import { decodeRecord, type LogPlace, RECORD } from '../storage/record.js';
+import { type Recovery, recover } from '../storage/recover.js';
+import type { Recovered, RecoveredRun } from '../storage/replay.js';
+import { parseSegmentName, segmentPath } from '../storage/segment.js';
+import { SegmentFiles } from '../storage/segment-files.js';
+import type { StateStore } from '../world/state-store.js';
+import type { FileError, World } from '../world/world.js';
+import { readOnlyFiles } from './read-only-files.js';
+
+/** No checkpoint uses this space, so inspecting it only opens the state store. */
+const NO_SPACE = 0;
+
+/** What a survivor has of one Raft group. */
+export interface SurvivingReplica {
+  readonly survivor: Survivor;
+  readonly group: string;
+  /** Has index 0 if the replica has no checkpoint. */
+  readonly checkpoint: CheckpointHead;
+  /** The log after the checkpoint, committed or not. */
+  readonly runs: readonly RecoveredRun<FoundRun>[];
+  readonly lastTerm: number;
+  readonly lastIndex: number;
+  /** The newest configuration in the log. */
+  readonly configuration: Configuration;
+}
+
+export class Survivor {
+  readonly directory: string;
+  readonly identity: Identity;
+  /** The undamaged replicas that have at least one entry, by group. */
+  readonly replicas = new Map<string, SurvivingReplica>();
+  /** What cannot be used, and why. */
+  readonly problems: string[] = [];
+  readonly #world: World;
+  readonly #scratch: string;
+  readonly #segments: SegmentFiles;
+  #store: StateStore | null = null;
+
+  /** `scratch`: a directory that does not exist yet. */
+  constructor(world: World, directory: string, identity: Identity, scratch: string) {
+    this.directory = directory;
+    this.identity = identity;
+    this.#world = world;
+    this.#scratch = scratch;
+    this.#segments = new SegmentFiles(readOnlyFiles, `${directory}/log`);
+  }
+
+  /** The copy of the state store. */
+  get store(): StateStore {
+    if (this.#store === null) throw new Error(`the state store of ${this.directory} is not open`);
+    return this.#store;
+  }
+
+  /** Finds the replicas. Damage is recorded in `problems`. @throws for an unknown format or a missing permission */
+  async open(): Promise<void> {
+    const { shards, repairing } = this.identity;
+    const groups = groupsOf(shards).filter((group) => !repairing.includes(group));
+    if (repairing.length > 0) this.problems.push(`${describeGroups(repairing)} under repair, and not used`);
+    if (groups.length === 0) return;
+    const corrupt = await this.#openStore();
+    const heads = headsOf(this.store);
+    const recovered = await this.#readLog(heads);
+    if (recovered === null) return;
+    // Spaces that no head names hold snapshots that were not received completely.
+    let space = Math.max(NO_SPACE, ...this.store.spaces(), ...[...heads.values()].map((head) => head.space));
+    for (const group of groups.filter((one) => !corrupt.includes(one))) {
+      const checkpoint = heads.get(group) ?? this.#emptyCheckpoint(++space);
+      const runs = recovered.get(group)?.runs ?? [];
+      const last = runs.at(-1);
+      const lastIndex = last === undefined ? checkpoint.index : last.first + last.count - 1;
+      if (lastIndex === 0) continue;
+      const configuration = runs.findLast((run) => run.configuration)?.configuration ?? checkpoint.configuration;
+      const lastTerm = (last ?? checkpoint).term;
+      this.replicas.set(group, { survivor: this, group, checkpoint, runs, lastTerm, lastIndex, configuration });
+    }
+  }
+
+  /** @throws StorageError ROT */
+  async readRun({ segment, offset, length }: LogPlace): Promise<Buffer> {
+    const bytes = await called<Buffer>((done) => this.#segments.read(segment, offset, length, done));
+    const record = decodeRecord(bytes, segment, offset);
+    if (record?.kind === RECORD.run) return record.body;
+    throw new StorageError('ROT', segmentPath(`${this.directory}/log`, segment), offset, 'a run is corrupt');
+  }
+
+  async close(): Promise<void> {
+    await new Promise<void>((resolve) => this.#segments.close(resolve));
+    await this.#closeStore();
+  }
+
+  /** Opens a copy of the state store, or an empty store if it is unreadable. Returns the groups with corrupt rows. */
+  async #openStore(): Promise<string[]> {
+    await mkdir(this.#scratch);
+    const isCopied = await this.#copyStore();
+    // A corrupt page can crash the process that reads it, so a child process reads all rows first.
+    const isIntact = (space?: number) => called<boolean>((done) => inspectStore(this.#scratch, done, space));
+    const open = async () => {
+      this.#store = await called<StateStore | null>((done) => this.#world.stores.open(this.#scratch, done));
+    };
+    const corrupt: string[] = [];
+    if (!isCopied || !(await isIntact())) {
+      if (isCopied && (await isIntact(NO_SPACE))) {
+        await open();
+        const heads = headsOf(this.store);
+        await this.#closeStore();
+        for (const [group, { space }] of heads) if (!(await isIntact(space))) corrupt.push(group);
+        if (corrupt.length > 0) this.problems.push(`${describeGroups(corrupt)} corrupt, and not used`);
+      } else {
+        this.problems.push('the state store is missing or corrupt; the log is used only if it begins at entry 1');
+        await rm(this.#scratch, { recursive: true });
+      }
+    }
+    await open();
+    return corrupt;
+  }
+
+  async #copyStore(): Promise<boolean> {
+    const copy = `${this.#scratch}/${DATA_FILE}`;
+    try {
+      await copyFile(`${this.directory}/base/${DATA_FILE}`, copy, constants.COPYFILE_FICLONE);
+    } catch (error) {
+      if (isDamage(error)) return false;
+      throw error;
+    }
+    await chmod(copy, 0o600);
+    return true;
+  }
+
+  async #closeStore(): Promise<void> {
+    const store = this.#store;
+    this.#store = null;
+    if (store !== null) await new Promise<void>((resolve) => store.close(resolve));
+  }
+
+  /** Returns null if the log is missing or corrupt. A torn last batch was never acknowledged, and is dropped. */
+  async #readLog(checkpoints: ReadonlyMap<string, CheckpointHead>): Promise<Recovered<FoundRun> | null> {
+    const folder = `${this.directory}/log`;
+    const { scheduler } = this.#world;
+    try {
+      if (!(await readdir(folder)).some((name) => parseSegmentName(name)?.finished))
+        throw new StorageError('ROT', folder, 0, 'the log is empty');
+      const options = { files: readOnlyFiles, scheduler, folder, checkpoints, describe: describeRun };
+      const log = (await called<Recovery<FoundRun> | null>((done) => recover(options, done))) as Recovery<FoundRun>;
+      for (const segment of [log.current, log.spare])
+        if (segment !== null) await called<void>((done) => segment.file.close(done));
+      return log.recovered;
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      this.problems.push(`the log is damaged, so no replica is used: ${(error as Error).message}`);
+      return null;
+    }
+  }
+
+  #emptyCheckpoint(space: number): CheckpointHead {
+    const configuration = { voters: this.identity.firstMembers, outgoing: [], learners: [] };
+    return { space, index: 0, term: 0, time: 0, configuration, rows: ROWS_VERSION.oldest };
+  }
+}
+
+/** True if data is lost or corrupt. The operator can cure other errors, which therefore must not cost a replica. */
+export function isDamage(error: unknown): boolean {
+  return ['ROT', 'ENOENT', 'EIO'].includes((error as FileError).code ?? '');
+}
+
+function describeGroups(groups: readonly string[]): string {
+  return groups.length === 1 ? `the replica of ${groups[0]} is` : `the replicas of ${groups.join(', ')} are`;
+}

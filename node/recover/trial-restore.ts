@@ -1,0 +1,70 @@
+/** Proves that a backup restores: restores it into a scratch directory, and loads the result as a node would. */
+import type { BackupContents } from '../../protocol/backup.js';
+import { readChunks } from '../../protocol/backup-chunks.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import { fileRoots } from '../checkpoints/backups.js';
+import { errorText } from '../replicas/stop.js';
+import { hashText } from '../services/files/rows.js';
+import { called } from '../startup/join.js';
+import { restoreBackup } from '../startup/restore-backup.js';
+import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
+import type { StateStore } from '../world/state-store.js';
+import type { World } from '../world/world.js';
+import { ChunkReader } from './chunk-reader.js';
+import { OfflineMachine } from './offline-machine.js';
+
+/** `data`: an empty directory, which the caller removes. @throws ConcordError LOCAL_FILE */
+export async function trialRestore(world: World, from: string, data: string): Promise<BackupContents> {
+  const restored = await restoreBackup(world, { id: 'n1', cluster: 'trial', address: '127.0.0.1:1', data, from });
+  if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
+  const store = (await called<StateStore | null>((done) => world.stores.open(`${data}/base`, done))) as StateStore;
+  try {
+    const heads = headsOf(store);
+    const counts = { queues: 0, messages: 0, keys: 0, files: 0, users: 0 };
+    let newest = 0;
+    for (const [group, head] of heads) {
+      const machine = await loadGroup(world, store, group, head);
+      const { queues, queue_messages, cache_keys, files, users } = machine.holdings();
+      counts.queues += queues?.held ?? 0;
+      counts.messages += queue_messages?.held ?? 0;
+      counts.keys += cache_keys?.held ?? 0;
+      counts.files += files?.held ?? 0;
+      counts.users += users?.held ?? 0;
+      newest = Math.max(newest, machine.dates.wallAt(head.time));
+    }
+    const date = new Date(restored.date ?? newest);
+    return {
+      date: date.getTime() > 0 ? date.toISOString() : null,
+      bytes: restored.bytes,
+      shards: heads.size - 1,
+      ...counts,
+      missing_shards: restored.missingShards,
+      missing_chunks: await countMissingChunks(store, heads.get(COORDINATION) as CheckpointHead, `${data}/files`),
+    };
+  } finally {
+    await new Promise<void>((resolve) => store.close(resolve));
+  }
+}
+
+async function loadGroup(world: World, store: StateStore, group: string, head: CheckpointHead) {
+  try {
+    const offline = await OfflineMachine.load(world, store, group, head);
+    offline.decodeRows();
+    return offline.machine;
+  } catch (error) {
+    throw new ConcordError('LOCAL_FILE', `the state of ${group} in the backup does not load: ${errorText(error)}`);
+  }
+}
+
+async function countMissingChunks(store: StateStore, head: CheckpointHead, directory: string): Promise<number> {
+  const reader = await ChunkReader.open(directory);
+  let missing = 0;
+  try {
+    for await (const chunk of readChunks(fileRoots(store, head.space), (hash) => reader.read(hashText(hash))))
+      if (chunk === null) missing++;
+  } finally {
+    await reader.close();
+  }
+  return missing;
+}
