@@ -14,6 +14,7 @@ const GONE: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
 export class Output {
   readonly #stream: Writable;
   #closed = false;
+  #isUsed = false;
   #unwritten: Unwritten | null = null;
 
   constructor(stream: Writable) {
@@ -24,6 +25,11 @@ export class Output {
   /** True when nothing more is written: nobody reads any more, or the stream has failed. */
   get closed(): boolean {
     return this.#closed;
+  }
+
+  /** True once anything has been written. */
+  get isUsed(): boolean {
+    return this.#isUsed;
   }
 
   /** What the stream did not take; null while all is well, and when its reader has only seen enough (`| head`). */
@@ -39,6 +45,7 @@ export class Output {
   /** Writes a text or bytes as they are. `told` is what is said of bytes that cannot be written. */
   raw(data: string | Uint8Array, told: () => string = () => ''): Promise<void> {
     if (this.#closed) return Promise.resolve();
+    this.#isUsed ||= data.length > 0;
     return new Promise((resolve) =>
       this.#stream.write(data, (error) => {
         if (error) this.#end(error, typeof data === 'string' ? data : told());

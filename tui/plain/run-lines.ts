@@ -64,6 +64,7 @@ export async function runLines(mode: LineMode): Promise<number> {
     ...(mode.proof ? { meter: meterOn(mode.notes) } : {}),
   };
   const lines = iterate(mode.lines);
+  let replies = mode.out;
   try {
     for (;;) {
       if (mode.interactive) await mode.notes.raw(PROMPT);
@@ -77,10 +78,14 @@ export async function runLines(mode: LineMode): Promise<number> {
       if (typeof next.value === 'string' && isBlank(next.value)) continue;
       running = new AbortController();
       const command = parsed(next.value, mode);
-      const reply = 'word' in command ? await run(command, context, running.signal) : command;
+      const ownsOutput = 'word' in command && wordOf(command.word).ownsOutput?.(command) === true;
+      // Any later text would corrupt the stream too.
+      if (ownsOutput && !mode.terminal) replies = mode.notes;
+      const [given, within] = ownsOutput ? withOwnOutput(command, mode, context) : [command, context];
+      const reply = 'word' in given ? await run(given, within, running.signal) : given;
       running = null;
       code = Math.max(code, exitCodeOf(reply));
-      await answer(reply, 'word' in command ? command : null, mode);
+      await answer(reply, 'word' in command ? command : null, { ...mode, out: replies });
       if ('word' in command && command.word === 'exit') break;
       if (mode.out.closed || code === EXIT.interrupted || (mode.stopOnError && exitCodeOf(reply) !== EXIT.ok)) break;
     }
@@ -94,6 +99,17 @@ export async function runLines(mode: LineMode): Promise<number> {
     void lines.return?.()?.catch(() => {});
   }
   return code;
+}
+
+/** Gives standard output to a command, even with --json. The command gets none if that is a terminal or has text. */
+function withOwnOutput(
+  command: ParsedCommand,
+  { out, terminal }: LineMode,
+  context: Context,
+): [ParsedCommand, Context] {
+  const { json: _, ...flags } = command.flags;
+  const streams = { input: () => null, output: terminal || out.isUsed ? null : out };
+  return [{ ...command, flags } as ParsedCommand, { ...context, streams }];
 }
 
 /** One line of a terminal that is written again and again. */

@@ -38,6 +38,8 @@ export interface WordRow<A extends readonly Argument[], F extends readonly Flag[
   screen?(result: NonNullable<R>): unknown;
   /** The command may wait. When it is given up, what it was granted meanwhile is given back, so it has had no effect. */
   readonly waits?: true;
+  /** True if the command writes a binary stream to standard output. Its reply then goes to standard error. */
+  ownsOutput?(command: Command<A, F>): boolean;
   /** True when the command takes its result out of a queue, so that nobody else has it any more. */
   isOnlyCopy?(flags: ParsedFlags<F>): boolean;
   /** Receipts of the messages that this terminal has taken by the command, and has to settle. */

@@ -79,7 +79,12 @@ export const USER_WORDS = {
     returns: '{user, may, secrets, secret, authority}',
     help: 'let a program or a person in, and say what it may do',
     text: 'What is not named is refused. A new user gets a secret, shown once: nobody can look it up. Said again, it may do what is said then. A program shows its secret as CONCORD_SECRET, or from a file.',
-    examples: ['user resizer write queue=jobs* key=img:* read key=conf:*', 'user ann operate', 'user nightly backup', 'user resizer secret'],
+    examples: [
+      'user resizer write queue=jobs* key=img:* read key=conf:*',
+      'user ann operate',
+      'user nightly backup',
+      'user resizer secret',
+    ],
     shown: {
       is: 'what it may do, and its secret if there is a new one',
       text: (answer: UserAnswer) => userText(answer),

@@ -1,0 +1,189 @@
+/** Reads the state of a running cluster, and turns it into the bytes of a backup. */
+import { createHash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { BackupWriter, KIND } from '../../protocol/backup.js';
+import { type FileRoot, readChunks } from '../../protocol/backup-chunks.js';
+import type { Cluster, Receipt } from '../../protocol/client/index.js';
+import { encode } from '../../protocol/codec.js';
+import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
+import { COORDINATION } from '../../protocol/groups.js';
+import type { Call } from '../session/call.js';
+import { Meter } from './meter.js';
+
+/** Bytes a second: commands come first. */
+const BYTES_PER_S_MAX = 24 << 20;
+/** Pause before a group is asked again that has no leader now, ms. */
+const AGAIN_MS = 100;
+const UNAVAILABLE: ReadonlySet<ErrorCode> = new Set([
+  'NOT_LEADER',
+  'NO_LEADER',
+  'MOVED',
+  'UNREACHABLE',
+  'STOPPING',
+  'DEADLINE',
+  'TIMEOUT',
+]);
+/** A probe that gets no response is repeated after this time, because another node may have become the leader. */
+const PROBE_MS = 2000;
+
+/** The answers of a node to `backup`. */
+interface Begun {
+  readonly reading: number;
+  readonly head: Buffer;
+}
+interface Part {
+  readonly rows: Buffer;
+  readonly files: readonly FileRoot[];
+}
+
+export class BackupReader {
+  bytes = 0;
+  groups = 0;
+  chunks = 0;
+  /** Chunks that a file version names and no node could supply. */
+  missingChunks = 0;
+  readonly missingShards: string[] = [];
+  /** Nodes whose caches could not be flushed. */
+  readonly unflushed: string[] = [];
+  readonly #cluster: Cluster;
+  readonly #call: Call;
+  readonly #allowsMissingShards: boolean;
+  readonly #writer = new BackupWriter();
+  readonly #date = Date.now();
+  #since = performance.now();
+  readonly #meter = new Meter(this.#since);
+
+  constructor(cluster: Cluster, call: Call, allowsMissingShards: boolean) {
+    this.#cluster = cluster;
+    this.#call = call;
+    this.#allowsMissingShards = allowsMissingShards;
+  }
+
+  /**
+   * Flushes the caches and probes all groups at once, so that a backup that cannot succeed fails within one timeout,
+   * before it has written anything. @throws ConcordError NO_LEADER
+   */
+  async prepare(): Promise<void> {
+    const { groups, members } = this.#cluster;
+    const [isAvailable] = await Promise.all([
+      Promise.all(groups.map((group) => this.#isAvailable(group))),
+      Promise.all(members.map(({ id }) => this.#flush(id))),
+    ]);
+    this.unflushed.sort();
+    this.#leaveOut(groups.filter((_, i) => !isAvailable[i]));
+  }
+
+  async *pieces(): AsyncGenerator<Buffer, void, undefined> {
+    this.#since = performance.now();
+    const shards = this.#cluster.groups.filter((group) => group !== COORDINATION);
+    yield await this.#paced(this.#writer.begin('concord', shards.length));
+    yield await this.#paced(this.#writer.addDate(this.#date));
+    const files: FileRoot[] = [];
+    // What shards hold may name sessions and locks, which then have to be known: so those who know them come last.
+    for (const group of [...shards, COORDINATION])
+      for await (const piece of this.#group(group, files)) yield await this.#paced(piece);
+    for await (const chunk of readChunks(files, (hash) => this.#chunk(hash))) {
+      if (chunk === null) this.missingChunks++;
+      else {
+        yield await this.#paced(this.#writer.add(KIND.chunk, chunk));
+        this.chunks++;
+      }
+    }
+    yield await this.#paced(this.#writer.end());
+  }
+
+  /** Has what is only in the memory of a cache written down. */
+  async #flush(node: string): Promise<void> {
+    await this.#cluster.admin('cache', { flush: true }, this.#call.asking(node)).catch((error: unknown) => {
+      if (!(error instanceof ConcordError) || error.code === 'CANCELLED' || error.code === 'FORBIDDEN') throw error;
+      this.unflushed.push(node);
+    });
+  }
+
+  async #isAvailable(group: string): Promise<boolean> {
+    try {
+      return (await this.#askLeader(group, { probe: group }, PROBE_MS)) !== null;
+    } catch (error) {
+      // Release 0.2.0 has no probes. An unavailable group is then found when its turn comes.
+      if (error instanceof ConcordError && error.code === 'INVALID') return true;
+      throw error;
+    }
+  }
+
+  /** @throws ConcordError NO_LEADER unless the backup may lack these groups */
+  #leaveOut(groups: readonly string[]): void {
+    const hasCoordination = groups.includes(COORDINATION);
+    if (!hasCoordination && (groups.length === 0 || this.#allowsMissingShards)) {
+      this.missingShards.push(...groups);
+      return;
+    }
+    const next = hasCoordination
+      ? 'A backup needs c: start the nodes that are down, or use `concord-node recover` if they are lost'
+      : 'Start the nodes that are down, or pass --allow-missing-shards to back up the other shards';
+    const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${next}`;
+    throw new ConcordError('NO_LEADER', message, { details: { groups } });
+  }
+
+  async *#group(group: string, files: FileRoot[]): AsyncGenerator<Buffer, void, undefined> {
+    const isMissing = this.missingShards.includes(group);
+    const begun = isMissing ? null : await this.#askLeader(group, { group }, this.#call.timeout_ms);
+    if (begun === null) {
+      if (!isMissing) this.#leaveOut([group]);
+      yield this.#writer.addMissing(group);
+      return;
+    }
+    const { reading, head } = begun.value as Begun;
+    yield this.#writer.add(KIND.group, encode([group, head]));
+    for (let part = 0; ; part++) {
+      const { rows, files: named } = (await this.#ask({ reading, part }, begun.node)) as Part;
+      if (rows.length > 0) yield this.#writer.add(KIND.rows, rows);
+      else if (named.length === 0) break;
+      files.push(...named);
+    }
+    this.groups++;
+  }
+
+  /** Follows leader changes. Returns null if no leader has responded within the command's timeout. */
+  async #askLeader(group: string, argument: object, attempt_ms: number): Promise<Receipt | null> {
+    const end = performance.now() + this.#call.timeout_ms;
+    for (let left = this.#call.timeout_ms; left > 0; left = Math.floor(end - performance.now())) {
+      const asking = this.#call.asking(this.#cluster.leaderOf(group) || undefined);
+      try {
+        return await this.#cluster.admin('backup', argument, { ...asking, timeout_ms: Math.min(left, attempt_ms) });
+      } catch (error) {
+        if (!(error instanceof ConcordError) || !UNAVAILABLE.has(error.code)) throw error;
+      }
+      await sleep(AGAIN_MS);
+    }
+    return null;
+  }
+
+  /** Null if no node has the chunk. A node can be cut off from the node that has it, so all members are asked. */
+  async #chunk(hash: Buffer): Promise<Buffer | null> {
+    const members = this.#cluster.members.filter(({ connected }) => connected).map(({ id }) => id);
+    for (const node of [undefined, ...members]) {
+      const data = (await this.#ask({ chunk: hash }, node).catch((error: unknown) => {
+        if (error instanceof ConcordError && error.code === 'NO_COPY') return null;
+        throw error;
+      })) as Buffer | null;
+      if (data === null) continue;
+      if (createHash('sha256').update(data).digest().equals(hash)) return data;
+      throw new ConcordError('NO_COPY', `the chunk ${hash.toString('hex')} came damaged: back up once more`);
+    }
+    return null;
+  }
+
+  async #ask(argument: object, node: string | undefined): Promise<unknown> {
+    return (await this.#cluster.admin('backup', argument, this.#call.asking(node))).value;
+  }
+
+  /** The same piece, not before its time. */
+  async #paced(piece: Buffer): Promise<Buffer> {
+    this.bytes += piece.length;
+    const early = (this.bytes / BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#since);
+    if (early > 1) await sleep(early);
+    const text = this.#meter.at(performance.now(), { bytes: this.bytes, total: null });
+    if (text !== null) this.#call.meter(text);
+    return piece;
+  }
+}

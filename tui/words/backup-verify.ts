@@ -1,0 +1,97 @@
+/** `backup --verify`: a trial restore. The restore code belongs to the node, so it runs in a child process. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import type { BackupContents } from '../../protocol/backup.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { isStandardInput } from '../../protocol/standard-paths.js';
+import { systemMessage } from '../../protocol/system-message.js';
+import { NODE_PROGRAM } from '../cluster/attach.js';
+import type { Call } from '../session/call.js';
+
+/** The child inherits an opened file under this name: a path such as /dev/fd/63 means nothing in another process. */
+const INHERITED = '/dev/fd/3';
+const ERROR_PREFIX = 'concord-node verify-backup: ';
+
+/** @throws ConcordError LOCAL_FILE if the backup does not restore */
+export async function verifyBackup(file: string, call: Call): Promise<BackupContents> {
+  const failed = (what: string) => (error: unknown) => {
+    throw new ConcordError('LOCAL_FILE', `${what}: ${systemMessage(error)}`);
+  };
+  const input = isStandardInput(file) ? takeInput(call) : null;
+  const handle = input === null ? await open(file).catch(failed(`${file} cannot be read`)) : null;
+  try {
+    const scratch = await mkdtemp(join(resolve(tmpdir()), 'concord-verify-')).catch(
+      failed(`the trial restore cannot write to ${tmpdir()} (set TMPDIR to change it)`),
+    );
+    try {
+      // Opening a FIFO a second time would wait for a writer that may be gone, so its bytes are passed on instead.
+      const isFile = (await handle?.stat())?.isFile() === true;
+      const source = handle === null || isFile ? (input ?? handle) : handle.createReadStream({ autoClose: false });
+      return await restoreInChild(file, source as Readable | FileHandle, scratch, call);
+    } finally {
+      await rm(scratch, { recursive: true, force: true });
+    }
+  } finally {
+    // Not awaited: closing waits for a read from a pipe whose writer is silent.
+    void handle?.close().catch(() => {});
+  }
+}
+
+function takeInput(call: Call): Readable {
+  const input = call.takeInput();
+  if (input !== null && !('isTTY' in input && input.isTTY)) return input;
+  throw new ConcordError(
+    'USAGE',
+    'standard input has no backup: name a file, or pipe one into `concord backup --verify -`',
+  );
+}
+
+async function restoreInChild(
+  file: string,
+  source: Readable | FileHandle,
+  scratch: string,
+  call: Call,
+): Promise<BackupContents> {
+  const isStream = 'pipe' in source;
+  const child = spawn(process.execPath, [NODE_PROGRAM, 'verify-backup', isStream ? '-' : INHERITED, scratch], {
+    stdio: isStream ? ['pipe', 'pipe', 'pipe'] : ['ignore', 'pipe', 'pipe', source.fd],
+  });
+  const ended = once(child, 'close');
+  const { stdin } = child;
+  let readError: Error | undefined;
+  if (isStream && stdin !== null) {
+    // The child stops reading at the first corrupt record, and reports that itself.
+    stdin.on('error', () => {});
+    source.pipe(stdin);
+    source.on('error', (error) => {
+      readError = error;
+      stdin.end();
+    });
+  }
+  try {
+    const output = Promise.all([text(child.stdout as Readable), text(child.stderr as Readable), ended]);
+    const [json, errors, [code, signal]] = await call.untilAborted(output, true);
+    if (readError !== undefined)
+      throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${systemMessage(readError)}`);
+    if (code === 0) return JSON.parse(json) as BackupContents;
+    const reason = errors
+      .trim()
+      .replace(ERROR_PREFIX, '')
+      .replace(/^(\/dev\/fd\/3|standard input): /, '');
+    const name = isStandardInput(file) ? 'standard input' : file;
+    throw new ConcordError(
+      'LOCAL_FILE',
+      `${name} does not restore: ${reason || `the trial ended with ${signal ?? code}`}`,
+    );
+  } finally {
+    if (isStream) source.destroy();
+    // The scratch directory can be removed only once the child has stopped writing to it.
+    child.kill('SIGKILL');
+    await ended;
+  }
+}
