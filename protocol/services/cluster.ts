@@ -2,10 +2,11 @@
  * The map of the cluster: who its members are, and where its shards shall live. Who votes in a group stands in the configuration of that group, which
  * follows the map (node/README.md).
  */
-import { clamped } from '../bounds.js';
+import { clamped, ranged } from '../bounds.js';
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
+import { REPLICAS_MAX, ZONE_LENGTH_MAX } from '../replication.js';
 import { OPERATE, READ_ALL } from '../rights.js';
 import { command, read } from './service.js';
 
@@ -55,6 +56,16 @@ export const CLUSTER = {
         '`[id, address, incarnation]` -> what a node has to know to take part: the full name of the cluster, how many shards there are, the ids of the first members, with which the log of every group begins, all members, and as of which entry that is so. Makes a node a member. Said again, it changes nothing; with another address, the member has moved there; one that was told to leave stays. A name belongs to one incarnation for ever: another one is refused with NAME_TAKEN.',
       text: ([of, at]) => `join ${of} at ${at}`,
     }),
+    'member.move': command(176, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(id, address, incarnation),
+      takes: 'move takes the id, address and incarnation of a member',
+      result: flag,
+      meaning:
+        '`[id, address, incarnation]` -> whether the node is a member. Records the new address of a member. Unlike `member.join`, it never admits a node and never cancels a removal. Nodes send it when their address has changed.',
+      text: ([of, at]) => `move ${of} to ${at}`,
+    }),
     'member.leave': command(65, {
       since: 1,
       needs: OPERATE,
@@ -82,6 +93,24 @@ export const CLUSTER = {
       result: tuple(MEMBER_ROWS, named('more', flag)),
       meaning: '`[id after which to begin, most]` -> `[rows of member.list, whether more members follow]`.',
       text: () => 'member.page',
+    }),
+    'member.zone': command(170, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(id, named('zone', text(ZONE_LENGTH_MAX))),
+      result: named('changed', flag),
+      meaning:
+        '`[id, zone]` -> whether the zone of the member has changed; `""` is no zone. A node sends it whenever the map differs from its `zone` setting. UNKNOWN_NODE if the node is not a member.',
+      text: ([of, zone]) => (zone === '' ? `${of} has no zone` : `${of} is in zone ${zone}`),
+    }),
+    'shard.replicas': command(171, {
+      since: 4,
+      needs: OPERATE,
+      argument: tuple(ranged('replicas', u32, 1, REPLICAS_MAX)),
+      result: named('previous', u32),
+      meaning:
+        '`[replicas]` -> the previous replication factor. Sets the replication factor. The shards then move in the background, each to that many members or to all members if there are fewer: see `shard.map`.',
+      text: ([replicas]) => `replicas ${replicas}`,
     }),
     'shard.map': read(67, {
       since: 1,
