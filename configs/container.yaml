@@ -3,6 +3,7 @@ version: 1
 listen: 0.0.0.0:7101
 http: 0.0.0.0:7180
 data: /data
+log_file: stdout
 # A container cannot change its id. After its volume is lost and the node is removed, it joins as ID-r2.
 rejoin: true
 cert: /certs/cert.pem

@@ -9,16 +9,21 @@ import { CACHE_SETTINGS } from './cache/settings.js';
 import { readTold, surroundings, type Told, toldText } from './config.js';
 import { breakableWorld } from './faults/world.js';
 import { watchHeap } from './heap.js';
-import { openNodeLog } from './observe/log.js';
+import { type NodeLog, openNodeLog } from './observe/log.js';
 import { optimizeAfterStart } from './optimizing.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { CertificateKeeper, readCertificates } from './startup/certificate-files.js';
+import { checkBootstrap, explainLostData, recordRestore, wouldBootstrap } from './startup/founding.js';
 import { describeLockout } from './startup/lockout.js';
+import { MemberAddressWriter } from './startup/member-addresses.js';
 import { Restarts, type RestartsHandlers } from './startup/restarts.js';
+import { checkSecondCluster, type Membership, watchForFormerCluster } from './startup/second-cluster.js';
 import { realWorld } from './world-real.js';
 
 /** Longest duration of a clean stop, ms. Then the process ends anyway, before the keeper would kill it. */
 const STOP_MS_MAX = 4500;
+/** Exit code for wrong settings or lost data, which no restart can fix: systemd does not start the node again. */
+const BAD_CONFIG_CODE = 2;
 /** Exit code of a node that was removed from its cluster: systemd does not start it again then. */
 const REMOVED_CODE = 3;
 /** Size of the log's cache, as a share of the memory budget. It comes in addition to the budget. */
@@ -34,22 +39,37 @@ async function main(words: readonly string[]): Promise<void> {
   try {
     told = readTold(words, version, surroundings());
     credentials = await readCertificates(told.config);
+    // Before the log is opened, which would create the data directory. With `rejoin`, the cluster is asked first.
+    if (!told.check && !told.config.rejoin) checkBootstrap(told);
+    if (!told.check) checkSecondCluster(told.config);
   } catch (error) {
     process.stderr.write(`concord-node: ${(error as Error).message}\n`);
-    process.exitCode = 2;
+    process.exitCode = BAD_CONFIG_CODE;
     return;
   }
-  const { config, strange } = told;
+  const { strange } = told;
+  let { config } = told;
   if (strange.length > 0) process.stderr.write(`concord-node: no settings, and of no effect: ${strange.join(', ')}\n`);
+  for (const warning of told.warnings) process.stderr.write(`concord-node: ${warning}\n`);
   if (told.check) {
     process.stdout.write(toldText(told) + (credentials === null ? '' : certificateText(credentials)));
     return;
   }
-  const log = openNodeLog(config.data, config.id);
+  let log: NodeLog;
+  try {
+    log = openNodeLog(config.data, config.id, config);
+  } catch (error) {
+    process.stderr.write(`concord-node: ${(error as Error).message}\n`);
+    process.exitCode = exitCodeOf(error as Error);
+    return;
+  }
+  process.on('SIGHUP', () => log.reopen());
   const keeper = config.keeper_fd === null ? null : new KeeperPipe(config.keeper_fd);
   let node: Restarts | null = null;
 
-  const fail = (error: Error): void => {
+  const fail = (cause: Error): void => {
+    // The keeper of a local cluster has its own procedure for a node that lost its data.
+    const error = keeper === null ? explainLostData(cause, config) : cause;
     // Somebody removed the node on purpose, so this is no error.
     if (error instanceof ConcordError && error.code === 'REMOVED') log.event('removed', { reason: error.message });
     else log.error(error, 'the node cannot go on');
@@ -58,7 +78,7 @@ async function main(words: readonly string[]): Promise<void> {
     keeper?.tell({
       error: { code: error instanceof ConcordError ? error.code : codeOf(error), message: error.message },
     });
-    process.exit(error instanceof ConcordError && error.code === 'REMOVED' ? REMOVED_CODE : 1);
+    process.exit(exitCodeOf(error));
   };
   process.on('uncaughtException', fail);
   // Standard error may be a file on a full disk. That is no reason to end.
@@ -89,7 +109,6 @@ async function main(words: readonly string[]): Promise<void> {
   const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max } = config;
   const options = {
     ...rest,
-    members: config.peers,
     raft: { ...DEFAULT_RAFT_SETTINGS, election_ms, heartbeat_ms, log_cache_bytes_max: logCacheOf(memory_budget) },
     budgets: { memory_budget, log_budget },
     cache: { ...CACHE_SETTINGS, flush_ms, lines_max, bytes_max },
@@ -128,9 +147,32 @@ async function main(words: readonly string[]): Promise<void> {
       });
     }
     const certified = credentials && (await certifiedOf(credentials));
-    const outside = realWorld(certified);
+    let outside = realWorld(certified);
+    if (config.rejoin) {
+      config = await (await import('./startup/rejoin.js')).resolveRejoin(outside, config);
+      if (config.id !== told.config.id) log.event('replacement id', { id: config.id });
+      checkBootstrap({ ...told, config });
+    }
+    let membership: Membership | undefined;
+    // A restore is meant to replace a cluster whose nodes may still run.
+    if (keeper === null && config.from === '' && wouldBootstrap(config))
+      outside = watchForFormerCluster(outside, config, () => membership, fail);
+    const resolved = { ...options, id: config.id, members: config.peers, join: config.join };
+    const addresses = new MemberAddressWriter(
+      config.cert,
+      () => node?.node?.state().members.map(({ address }) => address) ?? [],
+    );
     const handlers: RestartsHandlers = {
-      event: (event, facts) => log.event(event, facts),
+      event: (event, facts) => {
+        log.event(event, facts);
+        addresses.onEvent(event);
+        if (event === 'member')
+          membership = {
+            node: config.id,
+            cluster: String(facts['cluster']),
+            incarnation: String(facts['incarnation']),
+          };
+      },
       listening: (address) => keeper?.tell({ ready: address, pid: process.pid }),
       portFailed: (listenError) => fail(portError(config.listen, listenError)),
       fatal: fail,
@@ -138,9 +180,9 @@ async function main(words: readonly string[]): Promise<void> {
     const start = () => {
       if (stopping) return;
       if (faults) {
-        const breakable = breakableWorld(outside, { ...options, hold });
-        node = new Restarts(breakable.world, { ...options, faults: breakable.faults }, handlers);
-      } else node = new Restarts(outside, options, handlers);
+        const breakable = breakableWorld(outside, { ...resolved, hold });
+        node = new Restarts(breakable.world, { ...resolved, faults: breakable.faults }, handlers);
+      } else node = new Restarts(outside, resolved, handlers);
       node.start();
     };
     if (config.from !== '') {
@@ -150,6 +192,10 @@ async function main(words: readonly string[]): Promise<void> {
       const restored = await restoreBackup(outside, { id, cluster, data, from, address });
       log.event(restored === null ? 'backup not restored: there is a node already' : 'backup restored', { from });
       if (restored !== null) process.stderr.write(`concord-node ${id}: ${restoredText(restored)}\n`);
+      if (!recordRestore(config)) {
+        const risk = `if ${data} is lost, ${from} is restored again as a second cluster`;
+        process.stderr.write(`concord-node ${id}: replace the setting \`from\` with \`join\` now: ${risk}\n`);
+      }
       start();
     } else if (config.join.length === 0) start();
     else {
@@ -224,16 +270,24 @@ function portError(listen: string, error: Error): Error {
     : new ConcordError('START_FAILED', `cannot listen on ${listen}: ${error.message}`);
 }
 
+function exitCodeOf(error: Error): number {
+  const code = error instanceof ConcordError ? error.code : undefined;
+  if (code === 'REMOVED') return REMOVED_CODE;
+  return code === 'BAD_CONFIG' ? BAD_CONFIG_CODE : 1;
+}
+
 function codeOf(error: Error): string {
   return (error as NodeJS.ErrnoException).code ?? 'INTERNAL';
 }
 
 const [word, ...words] = process.argv.slice(2);
-if (word === 'setup')
-  import('./setup/setup.js')
-    .then(({ setUp }) => setUp(words, version, main))
-    .catch((error: Error) => {
-      process.stderr.write(`concord-node setup: ${error.message}\n`);
-      process.exit(1);
-    });
+if (word === 'recover' || word === 'verify-backup')
+  void import('./recover/commands.js').then(({ runOffline }) => runOffline(word, words));
+else if (word === 'setup') import('./setup/setup.js').then(({ setUp }) => setUp(words, main)).catch(failCommand);
+else if (word === 'reset') import('./setup/reset.js').then(({ reset }) => reset(words)).catch(failCommand);
 else void main(process.argv.slice(2));
+
+function failCommand(error: Error): never {
+  process.stderr.write(`concord-node ${word}: ${error.message}\n`);
+  process.exit(exitCodeOf(error));
+}

@@ -47,7 +47,10 @@ export class Invited {
     const { reach, id } = argument;
     if (certificate === undefined) done(new ConcordError('INVALID', 'nodes without a certificate invite nobody'), null);
     else if (typeof id === 'string' && this.#groups.map.names().includes(id))
-      done(new ConcordError('NAME_TAKEN', `${id} is or was a member, and ids are never reused: choose another --id`), null);
+      done(
+        new ConcordError('NAME_TAKEN', `${id} is or was a member, and ids are never reused: choose another --id`),
+        null,
+      );
     else if (reach === undefined) done(null, this.#given(certificate));
     else if (typeof reach !== 'string' || reach.length > LIMITS.address_length_max || !isAddress(reach))
       done(new ConcordError('INVALID', 'reach is host:port'), null);

@@ -11,7 +11,8 @@ import type { Owner } from './files.js';
 /** Directories with a node's state, including those that it has quarantined. */
 const STATE = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
 /** The other entries that a node creates. */
-const OTHER = /^(identity\.json(\.tmp)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster)$/;
+const OTHER =
+  /^(identity\.json(\.tmp)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
 
 export function readStoredIdentity(data: string): Promise<Identity | null> {
   return called<Identity | null>((done) => readIdentity(realFiles, data, done));
@@ -40,7 +41,8 @@ export function chownData(data: string, { uid, gid }: Owner): void {
   const chownAll = (path: string, isDirectory: boolean) => {
     lchownSync(path, uid, gid);
     if (!isDirectory) return;
-    for (const entry of readdirSync(path, { withFileTypes: true })) chownAll(join(path, entry.name), entry.isDirectory());
+    for (const entry of readdirSync(path, { withFileTypes: true }))
+      chownAll(join(path, entry.name), entry.isDirectory());
   };
   // The dot follows a symbolic link to the directory itself.
   lchownSync(`${data}/.`, uid, gid);

@@ -23,7 +23,8 @@ export async function install({ config, settings, certificate }: Plan, from: str
   const { data } = config;
   const isFirst = 'peers' in settings;
   const user = hasSystemd() ? SERVICE_USER : 'root';
-  for (const directory of [data, dirname(NODE_FILE), ...(hasSystemd() ? [dirname(UNIT)] : [])]) checkWritable(directory);
+  for (const directory of [data, dirname(NODE_FILE), ...(hasSystemd() ? [dirname(UNIT)] : [])])
+    checkWritable(directory);
   await checkStopped(data);
   const stored = await readStoredIdentity(data);
   if (stored === null) checkUnused(data, findUser(user)?.uid);

@@ -14,7 +14,9 @@ export type SetupOptions = { readonly [Name in (typeof SETTING_OPTIONS)[number] 
 
 export function readOptions(words: readonly string[]): SetupOptions {
   const command = new Command('concord-node setup')
-    .description('Set up a node on this machine. It joins the cluster of the invitation on standard input, or starts one.')
+    .description(
+      'Set up a node on this machine. It joins the cluster of the invitation on standard input, or starts one.',
+    )
     .option('--id <name>', 'name of the node (default: n1, or the next unused number)')
     .option('--advertise <host:port>', 'address at which others reach the node (default: the only one of this machine)')
     .option('--listen <host:port>', `address to listen on (default: all addresses, port ${DEFAULT_PORT})`)

@@ -36,6 +36,8 @@ export interface Plan {
 /** Plans the first node of a new cluster. @throws ConcordError */
 export async function planFirstNode(options: SetupOptions): Promise<Plan> {
   const { cluster } = validate(options);
+  if (options.from !== undefined && options.replicas !== undefined)
+    throw usage('a restored cluster keeps its replication factor: omit --replicas, and use `concord replicas N` later');
   const badName = (why: string) => usage(`--cluster ${cluster} cannot be the name in a certificate: ${why}`);
   if (!CLUSTER_NAME.test(cluster)) throw badName('use ASCII letters, digits, - and _, with single dots between them');
   const certificate = selfSigned(cluster);

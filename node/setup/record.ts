@@ -4,6 +4,7 @@
  */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
 import { NODE_FILE } from '../../protocol/settings.js';
 import { pemPaths } from '../../protocol/tls/certificate-files.js';
 import { checkStopped, clearData } from './data-directory.js';
@@ -37,7 +38,8 @@ export async function undoSetup({ data, directories, createsUser }: Omit<SetupRe
     await checkStopped(data);
     clearData(data);
   }
-  for (const path of Object.values(pemPaths(CERTIFICATES))) rmSync(path, { force: true });
+  const addresses = [MEMBER_ADDRESSES_FILE, `${MEMBER_ADDRESSES_FILE}.draft`];
+  for (const path of [...Object.values(pemPaths(CERTIFICATES)), ...addresses]) rmSync(path, { force: true });
   for (const directory of directories) removeIfEmpty(directory);
   // Files that remain must not pass to whichever user gets the same uid next.
   if (createsUser && data !== null && !existsSync(data)) removeServiceUser();

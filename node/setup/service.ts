@@ -98,5 +98,8 @@ function runTool(tool: string, ...words: string[]): void {
   const { error, status } = spawnSync(tool, words, { env, stdio: ['ignore', 'inherit', 'inherit'] });
   if (status === 0) return;
   const cause = error?.message ?? `exit code ${status}`;
-  throw new ConcordError('START_FAILED', `\`${tool} ${words.join(' ')}\` failed (${cause}): fix that and run this again`);
+  throw new ConcordError(
+    'START_FAILED',
+    `\`${tool} ${words.join(' ')}\` failed (${cause}): fix that and run this again`,
+  );
 }

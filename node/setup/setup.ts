@@ -8,7 +8,9 @@ import { type Cluster, connect } from '../../protocol/client/index.js';
 import { invitationAdvice, invitationText, invite } from '../../protocol/client/invitation.js';
 import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
+import type { NodeState } from '../../protocol/node-state.js';
 import type { ResultOf } from '../../protocol/operations.js';
+import { REPLICAS_DEFAULT } from '../../protocol/replication.js';
 import { decodeText } from '../../protocol/secret-text.js';
 import { NODE_FILE } from '../../protocol/settings.js';
 import { realEnv } from '../../protocol/tcp.js';
@@ -139,7 +141,10 @@ async function invitationIn(input: NodeJS.ReadStream): Promise<string> {
   const line = decodeText(bytes).trim().split(/\r?\n/)[0] ?? '';
   // `echo $INVITATION` with an unset variable must not start a new cluster.
   if (line === '' && bytes.length > 0)
-    throw new ConcordError('USAGE', 'the invitation on standard input is blank. To start a new cluster, add </dev/null');
+    throw new ConcordError(
+      'USAGE',
+      'the invitation on standard input is blank. To start a new cluster, add </dev/null',
+    );
   return line;
 }
 
@@ -151,7 +156,6 @@ async function introduced(config: NodeConfig, isFirst: boolean): Promise<string>
   await using cluster = await connected(credentials, address);
   const common = { tls_name: credentials.name, root: credentials.root };
   const known = await introduce(cluster, common, caller(), { id, cluster: name, address });
-  const members = cluster.members.length;
   if (isFirst)
     return [
       `✓ ${id} at ${address} began the cluster ${name}`,
@@ -160,8 +164,13 @@ async function introduced(config: NodeConfig, isFirst: boolean): Promise<string>
         .map((line) => `  ${line}`),
       `  look at it:  concord --connect ${known}`,
     ].join('\n');
-  const safety = members < 3 ? 'With a third machine any one may be lost' : await spread(cluster);
-  return `✓ ${id} at ${address} is a member. ${safety}`;
+  return `✓ ${id} at ${address} is a member. ${await describeSafety(cluster)}`;
+}
+
+async function describeSafety(cluster: Cluster): Promise<string> {
+  const { replicas = REPLICAS_DEFAULT } = (await cluster.admin('status', {})).value as NodeState;
+  if (replicas < 3) return `With a replication factor of ${replicas}, no machine may be lost: see \`concord replicas\``;
+  return cluster.members.length < 3 ? 'With a third machine any one may be lost' : await spread(cluster);
 }
 
 /** Waits until three nodes have each shard, so that any one of them may be lost. That takes seconds in a new cluster, and longer in a large one. */

@@ -22,7 +22,8 @@ const TEMPORARY = ['/tmp', '/var/tmp'];
 /** @throws ConcordError USAGE if a path cannot be written into a unit */
 export function renderUnit({ program, user, writable, readable = [], hasLowPort = false }: UnitOptions): string {
   const paths = [...program, ...writable, ...readable];
-  const uses = (roots: readonly string[]) => paths.some((path) => roots.some((root) => `${path}/`.startsWith(`${root}/`)));
+  const uses = (roots: readonly string[]) =>
+    paths.some((path) => roots.some((root) => `${path}/`.startsWith(`${root}/`)));
   const capabilities = hasLowPort ? 'CAP_NET_BIND_SERVICE' : '';
   return `# Written by \`concord-node setup\`. Keep your own changes in a drop-in: systemctl edit concord-node
 [Unit]

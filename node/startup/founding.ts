@@ -20,9 +20,12 @@ export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
 
 /** @throws ConcordError BAD_CONFIG if the node would bootstrap a cluster that was bootstrapped before */
 export function checkBootstrap({ config, origins }: Pick<Told, 'config' | 'origins'>): void {
+  if (existsSync(identityPath(config.data))) return;
+  const isFromSetup = (origin: string) => readIfPossible(origin).startsWith(SETUP_HEADER);
+  if (isFromSetup(origins.data) && !existsSync(config.data))
+    throw lostDataError(config, 'that directory, which `concord-node setup` created, is missing');
   if (!wouldBootstrap(config)) return;
-  const isFromSetup = [origins.peers, origins.from].some((origin) => readIfPossible(origin).startsWith(SETUP_HEADER));
-  if (isFromSetup && (origins.bootstrap === 'default' || !config.bootstrap))
+  if ([origins.peers, origins.from].some(isFromSetup) && (origins.bootstrap === 'default' || !config.bootstrap))
     throw lostDataError(config, 'its cluster was already bootstrapped by `concord-node setup`');
   if (!config.bootstrap) throw lostDataError(config, 'the setting `bootstrap` is false');
   if (config.from !== '' && wasRestored(config)) {

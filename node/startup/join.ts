@@ -5,10 +5,9 @@
  */
 
 import { connect } from '../../protocol/client/index.js';
-import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
+import { ConcordError } from '../../protocol/errors.js';
 import { FieldError } from '../../protocol/fields.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { ownValue } from '../../protocol/records.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import type { World } from '../world/world.js';
@@ -18,9 +17,6 @@ import { keepIdentity, type Own, type OwnOptions, ownIdentity } from './own-iden
 const JOIN_MS = 60_000;
 /** Longest wait for a connection, ms: the members may be starting at the same time. */
 const CONNECT_MS = 20_000;
-
-/** Errors of a cluster that cannot answer, maybe because it waits for this very member. */
-const SILENT: ReadonlySet<ErrorCode> = new Set(['UNREACHABLE', 'TIMEOUT', 'NO_LEADER']);
 
 /** The node that joins, and the members that it asks. */
 export interface JoinOptions extends OwnOptions {
@@ -32,8 +28,7 @@ export interface JoinOptions extends OwnOptions {
 }
 
 /**
- * Makes the node a member. Does nothing when it is one already and others know its present address, or when it has no others. Afterwards it can be booted
- * without a list of members.
+ * Makes the node a member. Does nothing if it is one already. Afterwards it can be booted without a list of members.
  * @throws ConcordError START_FAILED, or the reason why the cluster refuses it
  */
 export async function join(world: World, options: JoinOptions): Promise<void> {
@@ -42,14 +37,8 @@ export async function join(world: World, options: JoinOptions): Promise<void> {
   // Save the identity before others learn of it.
   const found = own.stored ?? own.identity;
   if (own.stored === null) await called<Identity | null>((done) => keepIdentity(world.files, options.data, own, done));
-  const isAlone = Object.keys(found.members).length === 0;
-  if (isComplete(found) && (isAlone || ownValue(found.addresses, found.node) === addressOf(options))) return;
-  try {
-    await askToJoin(world, options, found);
-  } catch (error) {
-    // A node that is a member already starts anyway: without it, the others may lack the majority that is needed to answer.
-    if (!isComplete(found) || !(error instanceof ConcordError) || !SILENT.has(error.code)) throw error;
-  }
+  // A member must not wait for the cluster, which may need it for a majority. It reports a new address once it runs.
+  if (!isComplete(found)) await askToJoin(world, options, found);
 }
 
 async function askToJoin(world: World, options: JoinOptions, found: Identity): Promise<void> {

@@ -10,7 +10,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { readHello } from '../../protocol/hello.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import type { NodeConfig } from '../config.js';
-import { clusterName, isComplete } from '../network/bootstrap.js';
+import { clusterName } from '../network/bootstrap.js';
 import type { Identity } from '../storage/identity.js';
 import type { World } from '../world/world.js';
 import { lostDataError } from './founding.js';
@@ -21,6 +21,8 @@ const LENGTH_BYTES = 4;
 export const SECOND_CLUSTER_FILE = 'second-cluster';
 
 type Place = Pick<NodeConfig, 'id' | 'data'>;
+/** The identity of a node that has bootstrapped. */
+export type Membership = Pick<Identity, 'node' | 'incarnation' | 'cluster'>;
 type Hello = MessageOf<'hello'>;
 
 /** @throws ConcordError BAD_CONFIG if an earlier start found that the data directory holds a second cluster */
@@ -32,14 +34,14 @@ export function checkSecondCluster(place: Place): void {
 export function watchForFormerCluster(
   world: World,
   place: Place,
-  identity: () => Identity | undefined,
+  membership: () => Membership | undefined,
   stop: (error: Error) => void,
 ): World {
   const { network, scheduler } = world;
   const end = scheduler.now() + WATCH_MS;
   const inspect = (chunk: Buffer) => {
     const hello = helloIn(chunk);
-    const own = identity();
+    const own = membership();
     if (hello === null || own === undefined || !isFromFormerCluster(hello, own)) return;
     // Without this file, a supervisor's restart would find an identity and serve the second cluster for good.
     writeFileSync(`${place.data}/${SECOND_CLUSTER_FILE}`, `${hello.id} at ${hello.address}\n`, { flush: true });
@@ -65,11 +67,11 @@ export function watchForFormerCluster(
 /** True if the sender is a member of another cluster of the same name, and has this node as a fellow member. */
 export function isFromFormerCluster(
   hello: Pick<Hello, 'role' | 'to' | 'bootstrapped' | 'recorded' | 'cluster'>,
-  own: Pick<Identity, 'node' | 'incarnation' | 'cluster'>,
+  own: Membership,
 ): boolean {
   const knowsOtherData = hello.to === own.node && hello.recorded !== '' && hello.recorded !== own.incarnation;
   const isNamesake = hello.cluster !== own.cluster && clusterName(hello.cluster) === clusterName(own.cluster);
-  return hello.role === 'peer' && hello.bootstrapped && isComplete(own) && knowsOtherData && isNamesake;
+  return hello.role === 'peer' && hello.bootstrapped && knowsOtherData && isNamesake;
 }
 
 function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void): SocketHandlers {

@@ -1,13 +1,18 @@
 /** What `concord-node setup` writes for the machine and for the person who calls it. */
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
+import { explainNativeError, GLIBC_MIN, GLIBCXX_MIN } from '../../node/native-error.js';
 import { checkSetting } from '../../node/setting-values.js';
-import { fileText, unitText } from '../../node/setup/files.js';
+import { checkUnused, clearData } from '../../node/setup/data-directory.js';
+import { fileText } from '../../node/setup/files.js';
 import { withCluster } from '../../node/setup/operator.js';
+import { chooseAddress, validate } from '../../node/setup/plan.js';
+import { renderUnit, type UnitOptions } from '../../node/setup/unit.js';
+import { invitationAdvice } from '../../protocol/client/invitation.js';
 import { SETTINGS } from '../../protocol/settings.js';
 
 const ANALYZE = '/usr/bin/systemd-analyze';
@@ -32,25 +37,106 @@ describe('concord-node setup', () => {
       expect(checkSetting(SETTINGS[name], stored[name]), name).to.equal(null);
   });
 
-  it('has systemd start the node again after a crash, but not with wrong settings or once it was removed', () => {
-    const lines = unitText(['/usr/bin/node', '/opt/main.js'], 'concord', '/data').split('\n');
-    expect(lines).to.include.members([
+  it('rejects invalid options before it knows the rest of the settings', () => {
+    expect(() => validate({ advertise: '10.0.0.1' })).to.throw(/advertise/);
+    expect(() => validate({ advertise: '0.0.0.0:7101' })).to.throw(/no address that others can connect to/);
+    expect(() => validate({ listen: '127.0.0.1:0' })).to.throw(/needs a fixed port/);
+    expect(() => validate({ id: '1st' })).to.throw(/id: /);
+    expect(() => validate({ replicas: '0' })).to.throw(/replicas: /);
+    expect(validate({ data: 'relative' }).data).to.equal(join(process.cwd(), 'relative'));
+  });
+
+  it('advertises the only IPv4 address, or else the only IPv6 address', () => {
+    expect(chooseAddress(undefined, ['10.0.0.1', 'fd00::1'])).to.equal('10.0.0.1:7101');
+    expect(chooseAddress(undefined, ['fd00::1'])).to.equal('[fd00::1]:7101');
+    expect(chooseAddress('10.0.0.2:7200', ['10.0.0.1'])).to.equal('10.0.0.2:7200');
+    expect(() => chooseAddress('[::]:7200', ['10.0.0.1', '10.0.0.2'])).to.throw('10.0.0.1:7200, 10.0.0.2:7200');
+  });
+
+  it('quotes an invitation only if a shell would expand it', () => {
+    expect(invitationAdvice('10.0.0.1:7101/j@c/x')).to.contain('echo 10.0.0.1:7101/j@c/x |');
+    expect(invitationAdvice('[fd00::1]:7101/j@c/x')).to.contain("echo '[fd00::1]:7101/j@c/x' |");
+  });
+
+  it('rejects a data directory with files of others, and deletes only the files of a node', () => {
+    const data = mkdtempSync(join(tmpdir(), 'concord-data-'));
+    for (const name of ['log', 'base.damaged-1', 'lost+found']) mkdirSync(join(data, name));
+    for (const name of ['identity.json', 'node.log', 'node.3.lock', 'notes.txt']) writeFileSync(join(data, name), '');
+    expect(() => checkUnused(data, process.getuid?.())).to.throw(/already contains (base|log)/);
+    clearData(data);
+    expect(readdirSync(data).sort()).to.deep.equal(['lost+found', 'notes.txt']);
+    expect(() => checkUnused(data, undefined)).to.throw(/already contains notes.txt/);
+    rmSync(data, { recursive: true });
+  });
+});
+
+describe('the systemd unit', () => {
+  const plain: UnitOptions = { program: ['/usr/bin/node', '/opt/main.js'], user: 'concord', writable: ['/data'] };
+  const linesOf = (options: Partial<UnitOptions>) => renderUnit({ ...plain, ...options }).split('\n');
+
+  it('restarts the node forever, except after a configuration error or its removal', () => {
+    expect(linesOf({})).to.include.members([
       'User=concord',
       'ExecStart=/usr/bin/node /opt/main.js --config /etc/concord/node.yaml',
-      'ReadWritePaths=/data /etc/concord/certificates',
-      'Restart=on-failure',
+      'ReadWritePaths=-/data',
+      'Restart=always',
+      'StartLimitIntervalSec=0',
       'RestartPreventExitStatus=2 3',
     ]);
   });
 
-  // Where there is systemd.
+  it('quotes paths with spaces', () => {
+    expect(linesOf({ program: ['/usr/bin/node', '/my tools/main.js'], writable: ['/my data'] })).to.include.members([
+      'ExecStart=/usr/bin/node "/my tools/main.js" --config /etc/concord/node.yaml',
+      'ReadWritePaths="-/my data"',
+    ]);
+  });
+
+  it('rejects paths with characters that systemd interprets', () => {
+    for (const character of '%$"\'\\\n') expect(() => linesOf({ writable: [`/a${character}b`] })).to.throw(/special/);
+  });
+
+  it('relaxes only the restrictions that the node would violate', () => {
+    expect(linesOf({})).to.include.members(['ProtectHome=yes', 'PrivateTmp=yes', 'AmbientCapabilities=']);
+    expect(linesOf({ program: ['/home/ann/.nvm/node', '/opt/main.js'] })).to.include('ProtectHome=read-only');
+    expect(linesOf({ writable: ['/var/tmp/data'] })).to.include('PrivateTmp=no');
+    expect(linesOf({ hasLowPort: true })).to.include('AmbientCapabilities=CAP_NET_BIND_SERVICE');
+  });
+
   if (existsSync(ANALYZE))
-    it('writes a unit in which systemd finds nothing wrong', () => {
+    it('is valid, and has an exposure of at most 3 even with every relaxation', function () {
       const folder = mkdtempSync(join(tmpdir(), 'concord-unit-'));
       const unit = join(folder, 'concord-node.service');
-      writeFileSync(unit, unitText([process.execPath, '/opt/main.js'], 'root', '/data'));
-      const { status, stderr } = spawnSync(ANALYZE, ['verify', unit], { encoding: 'utf8' });
+      const program = [process.execPath, '/home/my tools/main.js'];
+      writeFileSync(unit, renderUnit({ ...plain, program, writable: ['/tmp/my data'], hasLowPort: true }));
+      const analyze = (...words: string[]) => spawnSync(ANALYZE, [...words, unit], { encoding: 'utf8' });
+      const [verified, scored] = [analyze('verify'), analyze('security', '--offline=true', '--threshold=30')];
       rmSync(folder, { recursive: true });
-      expect({ status, stderr }).to.deep.equal({ status: 0, stderr: '' });
+      expect({ status: verified.status, stderr: verified.stderr }).to.deep.equal({ status: 0, stderr: '' });
+      // systemd has --offline since version 250.
+      if (/unrecognized option/.test(scored.stderr)) this.skip();
+      expect(scored.status, scored.stdout).to.equal(0);
     });
+});
+
+describe('the native binary of lmdb', () => {
+  const binary = new URL('../../../node_modules/@lmdb/lmdb-linux-x64/node.napi.glibc.node', import.meta.url);
+
+  if (existsSync(binary))
+    it('needs exactly the library versions that Concord states', () => {
+      const text = readFileSync(binary, 'latin1');
+      const newest = (library: string) =>
+        [...text.matchAll(new RegExp(`${library}_(\\d[\\d.]*)`, 'g'))]
+          .map(([, version = '']) => version)
+          .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+          .at(-1);
+      expect([newest('GLIBC'), newest('GLIBCXX')]).to.deep.equal([GLIBC_MIN, GLIBCXX_MIN]);
+    });
+
+  it('has its load errors explained', () => {
+    const old = { code: 'ERR_DLOPEN_FAILED', message: "/lib/libc.so.6: version `GLIBC_2.33' not found" };
+    expect(explainNativeError(old)).to.contain('needs glibc 2.34');
+    expect(explainNativeError(new Error('No native build was found for'), 'linux-s390x')).to.contain('linux-s390x');
+    expect(explainNativeError(new Error('another error'))).to.equal(null);
+  });
 });

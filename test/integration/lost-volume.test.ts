@@ -1,0 +1,84 @@
+/** Nodes that lose their data and are restarted with unchanged settings, as a supervisor does it. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { connect } from '../../protocol/client/index.js';
+import { listMembers } from '../../protocol/client/listings.js';
+import { freeAddresses } from '../../tui/cluster/ports.js';
+import { Program } from './program.js';
+
+const NODE = fileURLToPath(new URL('../../node/main.js', import.meta.url));
+const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+
+describe('a node that has lost its data', () => {
+  const running = new Map<string, Program>();
+  let folder = '';
+  beforeEach(() => {
+    folder = mkdtempSync(join(tmpdir(), 'concord-lost-'));
+  });
+  afterEach(async () => {
+    await Promise.all([...running.keys()].map(kill));
+    rmSync(folder, { recursive: true });
+  });
+
+  function start(id: string, listen: string, ...flags: string[]): Program {
+    const program = new Program(NODE, '--id', id, '--listen', listen, '--data', join(folder, id), ...flags);
+    running.set(id, program);
+    return program;
+  }
+
+  async function kill(id: string): Promise<void> {
+    running.get(id)?.process.kill('SIGKILL');
+    await running.get(id)?.ended;
+  }
+
+  async function wipe(id: string): Promise<void> {
+    await kill(id);
+    rmSync(join(folder, id), { recursive: true });
+  }
+
+  /** Returns the current members once the node at `address` serves requests. */
+  async function membersAt(address: string): Promise<string[]> {
+    await using cluster = await connect({ nodes: [address], timeout_ms: 30_000 });
+    return (await listMembers(cluster)).rows.filter(([, , , state]) => state === 'member').map(([id]) => id);
+  }
+
+  async function expectRefusal(program: Program, text: string): Promise<void> {
+    expect(await program.ended, program.complaints).to.equal(2);
+    expect(program.complaints).to.contain(text);
+  }
+
+  it('stops for good if it bootstraps alone and a member of its first cluster connects @long', async () => {
+    const [first = '', second = ''] = await freeAddresses(2);
+    const startFirst = () => start('n1', first, '--peers', `n1=${first}`);
+    startFirst();
+    start('n2', second, '--join', first);
+    expect(await membersAt(second)).to.deep.equal(['n1', 'n2']);
+    await wipe('n1');
+    await expectRefusal(startFirst(), 'began a second cluster');
+    await kill('n2');
+    await expectRefusal(startFirst(), 'began a second cluster');
+  });
+
+  it('rejoins under a new id after its removal, and keeps that id @long', async function () {
+    this.timeout(120_000);
+    const addresses = await freeAddresses(3);
+    const [first = '', second = ''] = addresses;
+    const peers = addresses.map((address, i) => `pod-${i}=${address}`).join(',');
+    const startPod = (i: number) => start(`pod-${i}`, addresses[i] ?? '', '--peers', peers, '--rejoin');
+    for (const i of [0, 1, 2]) startPod(i);
+    for (const address of addresses) await membersAt(address);
+    await wipe('pod-0');
+    await membersAt(second);
+    await expectRefusal(startPod(0), 'concord remove pod-0 --force --yes');
+    const removal = new Program(TERMINAL, '--connect', second, 'remove', 'pod-0', '--force', '--yes');
+    expect(await removal.ended, removal.said + removal.complaints).to.equal(0);
+    for (let starts = 0; starts < 2; starts++) {
+      startPod(0);
+      expect(await membersAt(first)).to.deep.equal(['pod-0-r2', 'pod-1', 'pod-2']);
+      await kill('pod-0');
+    }
+  });
+});
