@@ -277,6 +277,7 @@ export class Node {
         isUp: (id) => this.#network.peers.isUp(id),
         heard: (id) => this.#network.members.receivedFrom(id),
         understands: (id) => this.#network.members.understands(id, WITH_STOPS),
+        zoneOf: (id) => this.groups.map.zoneOf(id),
         suffice: (ids) => this.groups.suffice(ids),
         send: (to, message) => this.#network.peers.send(to, message),
       },
@@ -303,6 +304,7 @@ export class Node {
         nodes: () => [this.#network.own],
         isCut: (node) => this.#network.members.cutOff(node) !== null,
         members: () => [...this.groups.map.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
+        quorumOf: (members) => this.groups.files.quorumOf(members),
         everyone: () => [...this.groups.map.members()].map(({ id }) => id),
         names: () => (this.groups.coordination.suspended ? null : this.groups.files),
         time: () => this.groups.coordination.machine.time,
@@ -366,6 +368,7 @@ export class Node {
     const known = {
       repairs: (id: string) => this.#keeper.repairs(id),
       mustNotLead: (id: string) => this.cache.isStopping(id) || this.integrity.stops.hasStoppedReplica(id),
+      command: (operation: number, body: Buffer, done: () => void) => this.cache.host.order(operation, body, done),
     };
     this.#layout = new Layout(options.id, options, this.groups, this.#network, known, now);
     this.#redirects = new Redirects(options.id, this.groups, this.#network);
@@ -674,6 +677,7 @@ export class Node {
       version: this.#options.version,
       pid: this.#options.pid,
       members: this.#redirects.members(),
+      heardSince: this.#world.scheduler.now() - this.#options.raft.election_ms,
       integrityOf: (replica) => this.integrity.statusOf(replica),
       cache: this.cache.state,
       cached: this.cache.served,

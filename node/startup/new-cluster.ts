@@ -31,7 +31,7 @@ export interface NewCluster {
   readonly lowestToken: number;
 }
 
-type Row = readonly [key: Buffer, value: Buffer];
+export type Row = readonly [key: Buffer, value: Buffer];
 /** Gets a row without the name of its table; null drops it. */
 type Change = (key: Buffer, value: Buffer) => Row | null;
 
@@ -62,6 +62,15 @@ export function* firstRows(
   yield rowOf('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
+/**
+ * The rows of a shard that the backup lacks. Its message ids and key versions are unknown, and include a leap for each
+ * earlier restore. So does the index of `c`, which is why the new ones begin at `lowestToken`.
+ */
+export function* emptyShardRows({ lowestToken }: NewCluster): IterableIterator<Row> {
+  yield rowOf('floor', stringKey.encode('floor'), encode(lowestToken));
+  yield rowOf('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
+}
+
 /** Returns what becomes of each row of a group; null: it is dropped. `index`: that of the new head. */
 export function changesFor(cluster: NewCluster, index: number): (key: Buffer, value: Buffer) => Row | null {
   const { node, lowestToken } = cluster;
@@ -75,6 +84,8 @@ export function changesFor(cluster: NewCluster, index: number): (key: Buffer, va
       changed: index,
     })),
     'cluster.members': () => null,
+    // Each node of the new cluster reports its own zone. The replication factor is in the facts, and stays.
+    'cluster.zones': () => null,
     'cluster.shards': changed(stringKey, PLACEMENT_ROW, ({ group, epoch }) => {
       return { group, replicas: [node], leader: '', epoch: epoch + 1, settled: true };
     }),
