@@ -8,6 +8,7 @@ import { Fences } from './fences.js';
 import { type FileLimits, Files, type Forgotten } from './files/files.js';
 import { GroupMachine } from './group-machine.js';
 import type { LaneLimits } from './lanes.js';
+import { LastBackup } from './last-backup.js';
 import { LockCounts } from './locks/counts.js';
 import type { LockLimits } from './locks/limits.js';
 import { Locks } from './locks/locks.js';
@@ -70,9 +71,9 @@ export function coordinationMachine(
   // The floor is asked for while an entry is applied, after `advance`: so holds that have ended by then are already gone.
   const fences = new Fences(tables, limits.fence_marks_max, (index) => locks.floor(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
-  const files = new Files(tables, () => cluster.members(), limits.files, forgotten);
+  const files = new Files(tables, () => cluster.members(), limits.files, forgotten, cluster);
   const users = new Users(tables, sessions, limits.users, userChanged);
-  const services = [sessions, locks, semaphores, cluster, files, users];
+  const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
   const machine = new GroupMachine(COORDINATION, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };
 }
