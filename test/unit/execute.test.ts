@@ -96,8 +96,17 @@ describe('the words about the cluster', () => {
     const keeper = new FakeKeeper();
     keeper.become('n3', { state: 'killed', pid: null });
     const context = contextOf(new FakeCluster({ status: statusBut('n3') }), keeper);
-    const none = { role: null, term: null, commit: null, applied: null, leads: null, missing: null, since: null };
-    const up = { state: 'up', term: 3, commit: 40, applied: 40, lag: 0, missing: [], since: 1500 };
+    const none = {
+      role: null,
+      term: null,
+      commit: null,
+      applied: null,
+      leads: null,
+      missing: null,
+      since: null,
+      zone: null,
+    };
+    const up = { state: 'up', term: 3, commit: 40, applied: 40, lag: 0, missing: [], since: 1500, zone: null };
     expect(await result(context, 'nodes')).to.deep.equal([
       { id: 'n1', address: '127.0.0.1:7101', ...up, role: 'leader', leads: 2 },
       { id: 'n2', address: '127.0.0.1:7102', ...up, role: 'follower', leads: 0 },
@@ -142,7 +151,7 @@ describe('the words about the cluster', () => {
   it('status has it all on one page and names what would stop', async () => {
     const context = contextOf(new FakeCluster({ status: statusBut('n3') }));
     const page = (await result(context, 'status')) as Record<string, unknown>;
-    expect(Object.keys(page)).to.deep.equal(['cluster', 'quorum', 'groups', 'nodes', 'warnings']);
+    expect(Object.keys(page)).to.deep.equal(['cluster', 'quorum', 'groups', 'nodes', 'warnings', 'tolerance']);
     expect(page).to.deep.include({
       cluster: 'local',
       quorum: { up: 2, needed: 2, of: 3 },

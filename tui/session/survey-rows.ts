@@ -2,6 +2,7 @@
 
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
+import { clusterMapIn } from './cluster-map.js';
 import { underWay } from './moves.js';
 import { absentFor, isUp, leaderIdIn, leaderIn, replicasIn, type Survey } from './survey.js';
 
@@ -19,11 +20,13 @@ export interface NodeRow {
   readonly leads: number | null;
   readonly missing: readonly string[] | null;
   readonly since: number | null;
+  readonly zone: string | null;
 }
 
 /** A row for each member, showing its part in `group`. */
 export function nodeRows(found: Survey, group: string): NodeRow[] {
   const leader = leaderIn(found, group);
+  const { zoneOf } = clusterMapIn(found);
   return found.members.map(({ id, address, condition, state }) => {
     const own = state?.groups[group];
     return {
@@ -38,6 +41,7 @@ export function nodeRows(found: Survey, group: string): NodeRow[] {
       leads: state?.leads ?? null,
       missing: state === null ? null : absentFor(id, state),
       since: own?.since_ms ?? null,
+      zone: zoneOf(id) || null,
     };
   });
 }

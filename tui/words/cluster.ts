@@ -10,13 +10,15 @@ import { listSessions } from '../session/sessions.js';
 import { settledSurvey } from '../session/settled-survey.js';
 import { leaderIdIn, leaderIn, type Survey, survey } from '../session/survey.js';
 import { groupRows, type NodeRow, nodeRows, quorumOf } from '../session/survey-rows.js';
+import { type Tolerance, toleranceOf } from '../session/tolerance.js';
 import { some } from '../spelling.js';
 import { add, remove } from './members.js';
 import { metricTable } from './metric-table.js';
 import { metricsOf } from './metrics.js';
 import { row } from './row.js';
-import { type StatusResult, statusPage } from './status-page.js';
+import { type StatusResult, statusPage, zonesIfAny } from './status-page.js';
 import { record, rowsText, type TableRow, table } from './table.js';
+import { toleranceLines } from './tolerance-text.js';
 
 const node = { name: 'node', kind: 'node', help: 'the id of a node' } as const;
 const group = { name: 'group', kind: 'group', help: 'show this group instead of the focus' } as const;
@@ -28,9 +30,9 @@ export const CLUSTER_WORDS = {
     arguments: [],
     flags: [],
     effect: 'reads',
-    returns: '{cluster, quorum, groups, nodes, warnings}',
+    returns: '{cluster, quorum, groups, nodes, warnings, tolerance}',
     help: 'the cluster on one page',
-    text: 'quorum is {up, needed, of}. Each node and group tells its own state: the rows are not of one instant.',
+    text: 'quorum is {up, needed, of}. tolerance is {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures}: the failures that the present placement survives with all nodes up, and how many are left now (null without a quorum). Each node and group tells its own state: the rows are not of one instant.',
     examples: ['status', 'status --json'],
     shown: { is: 'one line, and tables of nodes and groups', text: statusText },
     async run(_, call) {
@@ -41,6 +43,7 @@ export const CLUSTER_WORDS = {
         groups: groupRows(found, found.groups),
         nodes: nodeRows(found, await groupShown(undefined, call)),
         warnings: problemsOf(found),
+        tolerance: toleranceOf(found),
       };
       return { result, ...notesOn(found) };
     },
@@ -50,7 +53,12 @@ export const CLUSTER_WORDS = {
       return `${quorum.up} of ${some(quorum.of, 'node')} up; groups: ${led}`;
     },
     listed: true,
-    screen: (result) => ({ ...statusPage(result), warnings: result.warnings.map((warning) => ({ warning })) }),
+    screen: (result) => ({
+      ...statusPage(result),
+      nodes: zonesIfAny(result.nodes),
+      warnings: result.warnings.map((warning) => ({ warning })),
+      tolerance: toleranceLines(result.tolerance, result.nodes).map((tolerance) => ({ tolerance })),
+    }),
   }),
   health: row({
     section: 'cluster',
@@ -78,22 +86,23 @@ export const CLUSTER_WORDS = {
     arguments: [],
     flags: [group],
     effect: 'reads',
-    returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since}]',
+    returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}]',
     help: 'every node and its part in the group in focus',
     text: 'role: its part in that group: leader, follower, learner (gets all entries and has no vote), none without a replica of it. lag: committed entries the node has not been seen to hold. leads: groups it leads. missing: members it has no connection to. since: ms in its role.',
     examples: ['nodes', 'nodes --group c'],
-    shown: 'rows',
+    shown: { is: 'a table', text: (rows: readonly NodeRow[]) => rowsText(zonesIfAny(rows)) },
     async run({ flags }, call) {
       const group = await groupShown(flags.group, call);
       return { result: nodeRows(await survey(call), group), group };
     },
+    screen: (rows: readonly NodeRow[]) => zonesIfAny(rows),
   }),
   node: row({
     section: 'cluster',
     arguments: [node],
     flags: [group],
     effect: 'reads',
-    returns: '{id, address, state, role, term, commit, applied, lag, leads, missing, since}',
+    returns: '{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}',
     help: 'one node, as a row of `nodes`',
     text: '',
     examples: ['node n2'],
@@ -326,6 +335,7 @@ interface Status extends StatusResult {
   readonly quorum: { readonly up: number; readonly needed: number; readonly of: number };
   readonly nodes: readonly NodeRow[];
   readonly warnings: readonly string[];
+  readonly tolerance: Tolerance;
 }
 
 function statusText(result: Status): string {
@@ -333,7 +343,15 @@ function statusText(result: Status): string {
   const rows = typeof groups === 'string' ? [`groups ${groups}`, table(odd ?? [])] : [table(groups)];
   const head = `cluster ${escapeHidden(cluster)}  up ${quorum.up} of ${quorum.of}, ${quorum.needed} needed`;
   const places = machines === undefined ? [] : [`machines ${escapeHidden(machines)}`];
-  return [head, table(nodes), ...places, ...rows, ...warnings.map((warning) => `! ${escapeHidden(warning)}`)]
+  const tolerance = toleranceLines(result.tolerance, nodes).map(escapeHidden);
+  return [
+    head,
+    table(zonesIfAny(nodes)),
+    ...places,
+    ...rows,
+    ...tolerance,
+    ...warnings.map((warning) => `! ${escapeHidden(warning)}`),
+  ]
     .filter((part) => part !== '')
     .join('\n');
 }
