@@ -40,7 +40,7 @@ describe('the replication factor of a simulated cluster', () => {
     await cluster.result(client.files.put('before', Buffer.from('before')));
     for (const id of ['n1', 'n2']) cluster.retire(id);
     await useEverything(cluster, client);
-    expect(String(await cluster.result(client.files.get('before').buffer()))).to.equal('before');
+    expect(String(await cluster.result(client.files.get('before').toArray()))).to.equal('before');
   });
 
   it('can be lowered while two of five nodes are down, without losing a message @long', async () => {
@@ -81,7 +81,7 @@ describe('the zones of a simulated cluster', () => {
     await cluster.result(client.cache().set('recent', 1, { durability: 'memory' }));
     for (const id of ['n1', 'n2', 'n3']) cluster.retire(id);
     await useEverything(cluster, client);
-    expect(String(await cluster.result(client.files.get('before').buffer()))).to.equal('before');
+    expect(String(await cluster.result(client.files.get('before').toArray()))).to.equal('before');
     expect(await cluster.result(client.cache().get('recent'))).to.equal(1);
   });
 

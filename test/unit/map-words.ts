@@ -21,7 +21,7 @@ export const FIRST_MEMBERS = ['n1', 'n2', 'n3'];
 /** Group `c` and what its map says. */
 export class MapGroup {
   readonly group: LockGroup;
-  private readonly client: Party;
+  readonly client: Party;
 
   constructor(limits: MachineLimits = {}) {
     this.group = new LockGroup({}, limits);

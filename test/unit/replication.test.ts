@@ -76,7 +76,11 @@ describe('the backup of a cache with zones', () => {
   it('moves to another zone, and falls back to its own zone if no other is up', () => {
     const zones = new Map<string, string>();
     let up = ['n2', 'n3'];
-    const host = { ...HOST, alarms: new Alarms(new SimulatedTime().process('n1')), session: { id: 1, state: 'open' as const } };
+    const host = {
+      ...HOST,
+      alarms: new Alarms(new SimulatedTime().process('n1')),
+      session: { id: 1, state: 'open' as const },
+    };
     const keeping = new Keeping(host, {
       ...PEERS,
       self: 'n1',
@@ -114,7 +118,13 @@ describe('the failures that `status` says the cluster survives', () => {
     return {
       cluster: 'demo',
       groups: ['c', 's0'],
-      members: FIVE.map((id) => ({ id, address: '', condition: '', reason: '', state: down.includes(id) ? null : state })),
+      members: FIVE.map((id) => ({
+        id,
+        address: '',
+        condition: '',
+        reason: '',
+        state: down.includes(id) ? null : state,
+      })),
     };
   }
 
@@ -132,13 +142,20 @@ describe('the failures that `status` says the cluster survives', () => {
   });
 
   it('follow the actual voters, not the replication factor or the zone settings', () => {
-    expect(lines({ shard: 'n1 n2 n3', replicas: 5 })[0]).to.match(/^survives 1 node failure .*once the replicas have moved/);
+    expect(lines({ shard: 'n1 n2 n3', replicas: 5 })[0]).to.match(
+      /^survives 1 node failure .*once the replicas have moved/,
+    );
     expect(lines({ shard: FIVE.join(' '), replicas: 5 })[0]).to.equal(
       'survives 2 node failures (5 nodes, replication factor 5)',
     );
-    const zoneFailures = (shard: string, c: string) => toleranceOf(surveyOf({ shard, c, zones: 'aaabc' })).zone_failures;
+    const zoneFailures = (shard: string, c: string) =>
+      toleranceOf(surveyOf({ shard, c, zones: 'aaabc' })).zone_failures;
     const even = 'n1 n4 n5';
-    expect([zoneFailures(even, even), zoneFailures('n1 n2 n4', even), zoneFailures(even, FIVE.join(' '))]).to.deep.equal([1, 0, 0]);
+    expect([
+      zoneFailures(even, even),
+      zoneFailures('n1 n2 n4', even),
+      zoneFailures(even, FIVE.join(' ')),
+    ]).to.deep.equal([1, 0, 0]);
   });
 
   it('count the nodes that are down separately', () => {
