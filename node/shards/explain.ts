@@ -1,4 +1,5 @@
 /** Explains as data why a queue or a key is where it is: each step from its name to its nodes. */
+import { domainOf, NO_ZONES, type ZoneOf } from '../../protocol/replication.js';
 import { groupOfShard, hashedPart, hashOf, shardOf } from '../../protocol/shards.js';
 import type { Placement } from './plan.js';
 import { makeRing, nodesBehind } from './ring.js';
@@ -10,9 +11,9 @@ export interface Verdict {
   readonly load: number;
   /**
    * `full`: the node has at least as many as the nodes that were chosen further along. `room`: it has fewer, but the chosen nodes had the replica before, and
-   * moving it would gain too little or is still to be done.
+   * moving it would gain too little or is still to be done. `zone`: its zone has a replica already, and a node of another zone was chosen further along.
    */
-  readonly verdict: 'chosen' | 'full' | 'room';
+  readonly verdict: 'chosen' | 'full' | 'room' | 'zone';
 }
 
 /** The way from a name to its nodes. */
@@ -29,7 +30,12 @@ export interface Explanation {
 }
 
 /** Explains `name` by the `placements` of all shards, present or planned, and by the `nodes` that they were planned for. */
-export function explain(name: string, placements: readonly Placement[], nodes: readonly string[]): Explanation {
+export function explain(
+  name: string,
+  placements: readonly Placement[],
+  nodes: readonly string[],
+  zoneOf: ZoneOf = NO_ZONES,
+): Explanation {
   const shard = shardOf(name, placements.length);
   const group = groupOfShard(shard);
   const { replicas = [], leader = null } = placements[shard] ?? {};
@@ -41,17 +47,24 @@ export function explain(name: string, placements: readonly Placement[], nodes: r
     hashed: hashedPart(name),
     hash: hashOf(name),
     group,
-    replicas: judge(order, held, holds),
+    replicas: judge(order, held, holds, zoneOf),
     leader: judge(held, leader === null ? [] : [leader], leads),
   };
 }
 
-function judge(order: readonly string[], chosen: readonly string[], loadOf: (node: string) => number): Verdict[] {
+function judge(
+  order: readonly string[],
+  chosen: readonly string[],
+  loadOf: (node: string) => number,
+  zoneOf = NO_ZONES,
+): Verdict[] {
   const last = order.findLastIndex((node) => chosen.includes(node));
   return order.slice(0, last + 1).map((node, place) => {
     const load = loadOf(node);
     if (chosen.includes(node)) return { node, load, verdict: 'chosen' };
     const further = order.slice(place + 1).filter((other) => chosen.includes(other));
+    const sharesZone = (other: string) => domainOf(other, zoneOf) === domainOf(node, zoneOf);
+    if (chosen.some(sharesZone) && !further.some(sharesZone)) return { node, load, verdict: 'zone' };
     return { node, load, verdict: further.every((other) => loadOf(other) <= load) ? 'full' : 'room' };
   });
 }

@@ -7,7 +7,9 @@ export function whyInWords(name: string, { hashed, group, replicas, leader }: Ex
   const lives = `${hash} leads to ${group}, and the ring from there to ${named(replicas, 'chosen')}`;
   const full = named(replicas, 'full');
   const room = named(replicas, 'room');
+  const zone = named(replicas, 'zone');
   const past = [
+    ...(zone === '' ? [] : [`past ${zone}, whose zone has a replica already`]),
     ...(full === '' ? [] : [`past ${full}, full with others`]),
     ...(room === '' ? [] : [`past ${room}, where it was not before`]),
   ];

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { assign } from '../../node/shards/assignment.js';
+import { explain } from '../../node/shards/explain.js';
 import { planPlacements } from '../../node/shards/plan.js';
 import { votersAmong } from '../../node/shards/voters.js';
 import { zoneLimitOf } from '../../node/shards/zone-limit.js';
@@ -110,6 +111,15 @@ describe('the plan with zones', () => {
     const { held, led } = loads(planPlacements(founded(32, nodes), nodes, 3, [], zoneOf), nodes);
     expect(held).to.deep.equal([8, 8, 8, 8, 16, 16, 32]);
     expect(Math.max(...led) - Math.min(...led)).to.equal(1);
+  });
+
+  it('is explained by the zone where that made the ring pass a node', () => {
+    const { nodes, zoneOf } = layout('aaabc');
+    const planned = planPlacements(founded(8, nodes), nodes, 3, [], zoneOf);
+    const verdicts = (zoning: ZoneOf) =>
+      [...'abcdefgh'].flatMap((name) => explain(name, planned, nodes, zoning).replicas.map(({ verdict }) => verdict));
+    expect(verdicts(zoneOf)).to.include('zone');
+    expect(verdicts(NO_ZONES)).not.to.include('zone');
   });
 
   it('keeps the replicas in a zone that is down for a while', () => {
