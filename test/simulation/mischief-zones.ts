@@ -17,6 +17,11 @@ const LAYOUTS: readonly [string[], ...string[][]] = [
 /** No seed has more nodes. */
 const NODES_MAX = 9;
 
+/** Seeds in failed-seeds.ts that found their bug before seeds had zones. With zones they would no longer replay it. */
+const PREDATE_ZONES: ReadonlySet<number> = new Set([
+  1101, 1661, 3121, 3785, 17_562, 60_018, 401_307, 402_543, 403_116, 910_069,
+]);
+
 export const ZONE_MISCHIEF = {
   'a zone loses power': (stage) => {
     const ids = someZone(stage);
@@ -48,7 +53,8 @@ export const ZONE_MISCHIEF = {
 } satisfies Record<string, Mischief>;
 
 /** Draws whether a seed has zones. A frail node is excluded: other faults rely on knowing which groups depend on it. */
-export function drawZones(dice: Dice, swarm: Swarm): Swarm {
+export function drawZones(seed: number, dice: Dice, swarm: Swarm): Swarm {
+  if (PREDATE_ZONES.has(seed)) return swarm;
   if (swarm.newcomers === 0 || swarm.frail !== '' || !dice.happens(ZONED)) return swarm;
   const layout = dice.one(LAYOUTS);
   const zones = Array.from({ length: NODES_MAX }, (_, i) => [`n${i + 1}`, layout[i % layout.length] ?? '']);

@@ -134,7 +134,7 @@ export function swarmOf(seed: number, work?: WorkName): Swarm {
   const changed = drawChanges(dice(CHANGES_SALT), { ...swarm, workload, ...harm, ...files });
   const dated = drawDates(dice(DATES_SALT), { ...changed, compare_ms: drawComparisons(dice(COMPARISONS_SALT)) });
   const featured = isFeature(workload) ? drawFeatureSwarm(dice(FEATURE_SWARM_SALT), dated) : dated;
-  return drawZones(dice(ZONES_SALT), featured);
+  return drawZones(seed, dice(ZONES_SALT), featured);
 }
 
 /** Plays a seed to its end. `look` gets the cluster before anything has happened. @throws Broken */
