@@ -23,12 +23,16 @@ export interface NodeOptions {
   readonly shards: number;
   /** Replicas of each shard, if there are as many members. */
   readonly copies: number;
+  /** The failure domain of this node. Default, also for '': none. */
+  readonly zone?: string;
   /** Silence after which a member's replicas move to other members, ms. */
   readonly replace_ms: number;
   /** Interval between comparisons of each Raft group's replicas, ms. Default, also for 0: only on demand. */
   readonly compare_ms?: number;
   /** Addresses of members from the configuration. They take precedence over those that the cluster knows. */
   readonly members: ReadonlyMap<string, string>;
+  /** The `join` setting: addresses at which the node also looks for members that it cannot reach. */
+  readonly join?: readonly string[];
   readonly identity: Identity;
   readonly raft: RaftSettings;
   readonly version: string;

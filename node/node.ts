@@ -23,6 +23,7 @@ import type { IntegrityHost } from './integrity/host.js';
 import { Integrity } from './integrity/integrity.js';
 import { SkippedEntries } from './integrity/skipped-entries.js';
 import { stateCopier } from './integrity/state-copy.js';
+import { AddressReporter } from './network/address-reporter.js';
 import { clusterName } from './network/bootstrap.js';
 import type { ClientConnection } from './network/clients.js';
 import { Network } from './network/network.js';
@@ -91,6 +92,7 @@ export class Node {
   readonly integrity: Integrity;
   readonly #turn: Turn;
   readonly #network: Network;
+  readonly #addressReporter: AddressReporter;
   /** Public for tests and the simulator. */
   readonly groups: Groups;
   readonly metrics: Metrics;
@@ -273,8 +275,9 @@ export class Node {
         nodeOf: (session) => this.groups.sessions.nodeOf(session),
         up: () => [...this.#network.peers.ids()].filter((id) => this.#network.peers.isUp(id)).sort(),
         isUp: (id) => this.#network.peers.isUp(id),
-        heard: (id) => this.#network.peers.trafficOf(id).receivedFrames,
+        heard: (id) => this.#network.members.receivedFrom(id),
         understands: (id) => this.#network.members.understands(id, WITH_STOPS),
+        zoneOf: (id) => this.groups.map.zoneOf(id),
         suffice: (ids) => this.groups.suffice(ids),
         send: (to, message) => this.#network.peers.send(to, message),
       },
@@ -301,6 +304,7 @@ export class Node {
         nodes: () => [this.#network.own],
         isCut: (node) => this.#network.members.cutOff(node) !== null,
         members: () => [...this.groups.map.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
+        quorumOf: (members) => this.groups.files.quorumOf(members),
         everyone: () => [...this.groups.map.members()].map(({ id }) => id),
         names: () => (this.groups.coordination.suspended ? null : this.groups.files),
         time: () => this.groups.coordination.machine.time,
@@ -334,6 +338,12 @@ export class Node {
       up: (peer) => this.#peerUp(peer),
       down: (peer, reason) => this.#peerDown(peer, reason),
       refused: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
+      unreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
+      linkFailureChanged: () => {
+        this.#status.touch();
+        wake();
+      },
+      moved: () => this.#announce(),
       peerMessage: (peer, message) => this.#fromPeer(peer, message),
       clocksMoved: () => {
         this.groups.lookAtAll();
@@ -351,9 +361,14 @@ export class Node {
       },
       wasRemoved: (id) => this.groups.map.member(id)?.state === 'removed',
     });
+    this.#addressReporter = new AddressReporter(options, this.#network, {
+      map: () => this.groups.map,
+      order: (operation, body, done) => this.cache.host.order(operation, body, done),
+    });
     const known = {
       repairs: (id: string) => this.#keeper.repairs(id),
       mustNotLead: (id: string) => this.cache.isStopping(id) || this.integrity.stops.hasStoppedReplica(id),
+      command: (operation: number, body: Buffer, done: () => void) => this.cache.host.order(operation, body, done),
     };
     this.#layout = new Layout(options.id, options, this.groups, this.#network, known, now);
     this.#redirects = new Redirects(options.id, this.groups, this.#network);
@@ -625,6 +640,7 @@ export class Node {
     if (raft.leader !== '') {
       this.cache.turn(applied);
       this.files.turn();
+      if (!this.groups.coordination.suspended) this.#addressReporter.turn(now);
     }
     this.#commands.retry();
     this.#admin.turn(now);
@@ -661,6 +677,7 @@ export class Node {
       version: this.#options.version,
       pid: this.#options.pid,
       members: this.#redirects.members(),
+      heardSince: this.#world.scheduler.now() - this.#options.raft.election_ms,
       integrityOf: (replica) => this.integrity.statusOf(replica),
       cache: this.cache.state,
       cached: this.cache.served,

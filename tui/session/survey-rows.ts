@@ -2,8 +2,9 @@
 
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
+import { clusterMapIn } from './cluster-map.js';
 import { underWay } from './moves.js';
-import { absentFor, leaderIn, replicasIn, type Survey } from './survey.js';
+import { absentFor, isUp, leaderIdIn, leaderIn, replicasIn, type Survey } from './survey.js';
 
 /** One row of `nodes`. */
 export interface NodeRow {
@@ -19,11 +20,13 @@ export interface NodeRow {
   readonly leads: number | null;
   readonly missing: readonly string[] | null;
   readonly since: number | null;
+  readonly zone: string | null;
 }
 
 /** A row for each member, showing its part in `group`. */
 export function nodeRows(found: Survey, group: string): NodeRow[] {
   const leader = leaderIn(found, group);
+  const { zoneOf } = clusterMapIn(found);
   return found.members.map(({ id, address, condition, state }) => {
     const own = state?.groups[group];
     return {
@@ -38,6 +41,7 @@ export function nodeRows(found: Survey, group: string): NodeRow[] {
       leads: state?.leads ?? null,
       missing: state === null ? null : absentFor(id, state),
       since: own?.since_ms ?? null,
+      zone: zoneOf(id) || null,
     };
   });
 }
@@ -88,7 +92,7 @@ export function groupRows(found: Survey, groups: readonly string[]): GroupRow[] 
       group,
       replicas: newest?.voters ?? [],
       learners: newest?.learners ?? [],
-      leader: leader?.id ?? null,
+      leader: leaderIdIn(found, group),
       term: newest?.term ?? null,
       commit: newest?.commit ?? null,
       applied: newest?.applied ?? null,
@@ -98,8 +102,8 @@ export function groupRows(found: Survey, groups: readonly string[]): GroupRow[] 
   });
 }
 
-/** {up, needed, of}: members that answer, that a majority needs, and that there are. */
+/** {up, needed, of}: members that are up, that a majority needs, and that there are. */
 export function quorumOf({ members }: Survey): { up: number; needed: number; of: number } {
   const of = members.length;
-  return { up: members.filter(({ state }) => state !== null).length, needed: Math.floor(of / 2) + 1, of };
+  return { up: members.filter(isUp).length, needed: Math.floor(of / 2) + 1, of };
 }
