@@ -68,6 +68,8 @@ export class OfflineMachine {
 
   /** Writes the changed rows to the state store. */
   async flush(): Promise<void> {
+    // Derived tables leave memory only once rows are counted.
+    this.machine.countRows();
     const cut = this.machine.cut();
     const write = this.#store.begin();
     for (let rows = cut.next(SLICE_BYTES); rows !== null; rows = cut.next(SLICE_BYTES))

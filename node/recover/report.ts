@@ -15,7 +15,7 @@ export function reportText({ groups, missingShards, missingChunks }: ClusterReco
     lines.push(`File chunks that no directory has: ${missingChunks}. After the restore, run \`concord verify\`.`);
   lines.push(
     'Acknowledged commands may be missing, and unacknowledged commands may appear.',
-    'Keep all old nodes stopped, and start the new cluster on a machine that has no node:',
+    'Keep all old nodes stopped. Start the new cluster on a new machine, or on an old one after `concord-node reset`:',
     `  sudo concord-node setup --from ${file === null ? 'FILE' : shellQuote(file)}`,
   );
   return `${lines.join('\n')}\n`;

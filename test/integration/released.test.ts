@@ -18,6 +18,7 @@ import { freeAddresses } from '../../tui/cluster/ports.js';
 import { projectRoot } from '../mutations/source.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
 import { refusal } from './local-cluster.js';
+import { bash } from './shell.js';
 
 /** Of the local clusters whose data folders are kept: three nodes, of which two are a majority. */
 const MEMBERS = new Map([
@@ -110,6 +111,10 @@ describe('the data directories of release 0.2.0', () => {
 
 describe('the backup of release 0.2.0', () => {
   testContentsOfRelease020(restored('1c86feaa'));
+});
+
+describe('a backup that is recovered from a data directory of release 0.2.0 @long', () => {
+  testContentsOfRelease020(recovered('1c86feaa'));
 });
 
 describe('the recording of release 0.2.0', () => {
@@ -215,6 +220,19 @@ function restored(release: string): { readonly cluster: Cluster } {
     const data = join(folder, 'local', id);
     mkdirSync(data, { recursive: true });
     await restoreBackup(world, { id, cluster: 'local', address, data, from: fixture(`${release}.backup`) });
+  });
+}
+
+/** A one-node cluster, recovered from one data directory of that release before the tests around this call. */
+function recovered(release: string): { readonly cluster: Cluster } {
+  const [id, address] = ['n1', '127.0.0.1:7101'];
+  return clusterFixture(new Map([[id, address]]), [id], async (folder, world) => {
+    execFileSync('tar', ['xzf', fixture(`${release}-data.tar.gz`), '-C', folder, 'local/n2']);
+    const { code, err } = await bash(folder, 'concord-node recover --output recovered local/n2');
+    expect(code, err).to.equal(0);
+    const data = join(folder, 'local', id);
+    mkdirSync(data);
+    await restoreBackup(world, { id, cluster: 'local', address, data, from: join(folder, 'recovered') });
   });
 }
 

@@ -104,6 +104,19 @@ describe('a cluster with restricted users @long', () => {
     expect(audited().map(({ action }) => action)).not.to.include('forged');
   });
 
+  it('lets a user with the backup permission take and record a backup, and nothing else', async () => {
+    const [granted] = await run(admin, 'user nightly backup');
+    const { may, secret } = (granted?.result ?? {}) as { may: string; secret: string };
+    expect(may).to.equal('backup');
+    const others = ['read foreign', 'ls', 'users', 'transfer c n2', 'cache capacity 1'];
+    const [backup, ...refused] = await run(secret, `backup ${certified.cluster.folder}/all.backup`, ...others);
+    expect(backup).to.include({ ok: true });
+    expect(refused.filter(({ ok, result }) => ok && JSON.stringify(result) !== '[]')).to.deep.equal([]);
+    const isRecorded = ({ user, action, outcome }: Record<string, unknown>) =>
+      user === 'nightly' && action === 'backup.done' && outcome === 'ok';
+    await until('the backup is recorded', () => audited().some(isRecorded));
+  });
+
   it('logs operator actions, forbidden actions and failed logins once each', async () => {
     await run(admin, 'revoke foreign --yes', 'user team remove --yes');
     await run(await certified.user('guest', 'read all'), 'purge foreign --yes');

@@ -1,0 +1,178 @@
+/** Backups through pipes, their verification, and backups of a cluster with an unavailable shard. */
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { restoreBackup } from '../../node/startup/restore-backup.js';
+import { RowPacker } from '../../node/world/packed-rows.js';
+import { realWorld } from '../../node/world-real.js';
+import { BackupWriter, backupRecords, clusterIn, KIND } from '../../protocol/backup.js';
+import type { Cluster } from '../../protocol/client/index.js';
+import { projectRoot } from '../mutations/source.js';
+import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
+import { useClusters, useOneCluster } from './cluster.js';
+import { refusal } from './local-cluster.js';
+import { queuesByShard, withRestored } from './restored-node.js';
+import { bash } from './shell.js';
+import { until } from './until.js';
+
+async function lastBackupTime(client: Cluster, node: string): Promise<number> {
+  const { value } = await client.admin('metrics', { pattern: 'concord_last_backup_time_seconds' }, { node });
+  return (value as [string, unknown, number][])[0]?.[2] ?? Number.NaN;
+}
+
+describe('a backup through a pipe @long', function () {
+  this.timeout(120_000);
+  const running = useOneCluster({ shards: 2 });
+  const run = (line: string) => {
+    const { folder, addresses } = running().cluster;
+    return bash(folder, line.replace('CONNECT', `--connect ${addresses.join()}`), { TMPDIR: folder });
+  };
+  const path = (name: string) => join(running().cluster.folder, name);
+
+  before(async () => {
+    await running().client.queue('jobs').enqueue('precious');
+    // Larger than the buffer of a pipe.
+    await running().client.files.put('large', Buffer.alloc(400_000, 'large'));
+  });
+
+  it('fails on a broken pipe, and does not count as a backup', async () => {
+    for (const line of ['concord CONNECT backup - | head -c 100', 'concord CONNECT backup >(head -c 100)']) {
+      const { code, err } = await run(line);
+      expect(code, line).to.equal(1);
+      expect(err).to.include('LOCAL_FILE');
+    }
+    expect(await lastBackupTime(running().client, 'n1')).to.equal(0);
+  });
+
+  for (const line of [
+    'concord CONNECT backup - | cat > piped',
+    'concord CONNECT --json backup - > piped',
+    'concord CONNECT backup /dev/stdout --json | cat > piped',
+    'concord CONNECT backup /dev/fd/3 3>&1 | cat > piped',
+    'printf "backup -\\nsize jobs\\n" | concord CONNECT > piped',
+    'mkfifo fifo; cat fifo > piped & concord CONNECT backup fifo > /dev/null; wait',
+  ])
+    it(`restores after \`${line}\``, async () => {
+      const { out, err } = await run(`rm -f piped; ${line} && cat piped | concord backup --verify - --json`);
+      const { result } = JSON.parse(out || `"${err}"`);
+      expect(result, err).to.deep.include({ shards: 2, queues: 1, messages: 1, files: 1, missing_shards: [] });
+      expect(result.bytes).to.equal(readFileSync(path('piped')).length);
+      expect(Date.parse(result.date)).to.be.above(0);
+    });
+
+  it('is refused after other output, and on a terminal', async () => {
+    const mixed = await run('printf "size jobs\\nbackup -\\n" | concord CONNECT');
+    expect([mixed.code, mixed.out]).to.deep.equal([2, '1\n']);
+    for (const target of ['-', '/dev/tty']) {
+      const words = ['--connect', running().cluster.addresses.join(), 'backup', target];
+      const terminal = new PseudoTerminal(join(projectRoot(), 'dist/tui/main.js'), words, { columns: 200, rows: 10 });
+      await terminal.shows('is a terminal');
+      expect(await terminal.exited).to.equal(2);
+      await terminal.close();
+    }
+  });
+
+  it('leaves the data directory empty if the archive is truncated, so that the restore can be repeated', async () => {
+    const node = 'concord-node --id m1 --listen 127.0.0.1:1 --peers m1=127.0.0.1:1 --data cut';
+    await run('concord CONNECT backup whole');
+    for (const line of [`head -c -1 whole | ${node} --from -`, `${node} --from <(head -c -1 whole)`]) {
+      const { code, err } = await run(line);
+      expect(code, line).to.be.above(0);
+      expect(err).to.include('its end is missing');
+      expect(readdirSync(path('cut')).filter((name) => !name.startsWith('node.'))).to.deep.equal([]);
+    }
+    const writing = run('mkfifo whole.fifo; cat whole > whole.fifo');
+    await until('the FIFO exists', () => existsSync(path('whole.fifo')));
+    await withRestored(path(''), 'whole.fifo', async (client) => {
+      expect(await client.queue('jobs').size()).to.equal(1);
+    });
+    await writing;
+  });
+
+  it('discards an interrupted restore', async () => {
+    await run('concord CONNECT backup whole');
+    mkdirSync(path('interrupted'));
+    const options = {
+      id: 'm1',
+      cluster: 'test',
+      address: '127.0.0.1:1',
+      data: path('interrupted'),
+      from: path('whole'),
+    };
+    const world = realWorld();
+    const fail = (_: string, done: (error: Error) => void) => done(new Error('power cut'));
+    // The first removal is that of a temporary log segment, after all rows are written.
+    const failing = { ...world, files: { ...world.files, remove: fail } };
+    expect(await restoreBackup(failing, options).catch((error: Error) => error.message)).to.equal('power cut');
+    const started = await run('concord-node --id m1 --listen 127.0.0.1:1 --peers m1=127.0.0.1:1 --data interrupted');
+    expect(started.code).to.be.above(0);
+    expect(existsSync(path('interrupted/identity.json'))).to.equal(false);
+    expect(await restoreBackup(world, options)).to.include({ bytes: readFileSync(path('whole')).length });
+  });
+
+  it('does not verify if its checksums are valid but a row does not load', async () => {
+    await run('concord CONNECT backup whole');
+    const writer = new BackupWriter();
+    const packer = new RowPacker(1);
+    packer.put(Buffer.from('no such table\0key'), Buffer.of(1));
+    const pieces: Buffer[] = [];
+    for await (const record of backupRecords(asStream(readFileSync(path('whole'))))) {
+      const { kind, body } = record;
+      pieces.push(kind === KIND.cluster ? writer.begin('concord', clusterIn(record).shards) : writer.add(kind, body));
+      if (kind === KIND.group && packer.length > 0) pieces.push(writer.add(KIND.rows, packer.take()));
+    }
+    writeFileSync(path('wrong'), Buffer.concat([...pieces, writer.end()]));
+    const { code, err } = await run('concord backup --verify wrong');
+    expect(code).to.equal(1);
+    expect(err).to.include('the state of s0 in the backup does not load');
+    expect(readdirSync(path('')).filter((name) => name.startsWith('concord-verify'))).to.deep.equal([]);
+  });
+
+  it('rejects a request for a part that is out of sequence', async () => {
+    const { cluster, client } = running();
+    const node = await cluster.leader('s0');
+    const { reading } = (await client.admin('backup', { group: 's0' }, { node })).value as { reading: number };
+    await refusal(client.admin('backup', { reading, part: 1 }, { node }), 'INVALID');
+  });
+
+  it('sets the time of the last backup on every node, also after a restart of all nodes', async () => {
+    const { cluster, client } = running();
+    await run('concord CONNECT backup whole');
+    const time = await lastBackupTime(client, await cluster.leader('c'));
+    expect(time).to.be.above(0);
+    await cluster.kill();
+    await cluster.start();
+    const after = await cluster.client();
+    for (const id of cluster.nodes.keys())
+      await until(`${id} has the time`, async () => (await lastBackupTime(after, id).catch(() => 0)) === time);
+  });
+});
+
+describe('a backup with an unavailable shard @long', function () {
+  this.timeout(120_000);
+  const make = useClusters();
+
+  it('fails and names the shard, unless missing shards are allowed', async () => {
+    const cluster = await make({ shards: 2, flags: ['--faults'] });
+    await cluster.start();
+    const client = await cluster.client();
+    const queues = queuesByShard(client);
+    for (const queue of queues.values()) await client.queue(queue).enqueue('job');
+    const concord = `concord --connect ${cluster.addresses.join()} --timeout 2s`;
+    await bash(cluster.folder, `${concord} throw queue.produce; ${concord} produce ${queues.get('s1')} 1`);
+
+    const refused = await bash(cluster.folder, `${concord} backup -`);
+    expect([refused.code > 0, refused.out]).to.deep.equal([true, '']);
+    expect(refused.err).to.match(/unavailable: s1\..*--allow-missing-shards/);
+    const allowed = await bash(cluster.folder, `${concord} backup --allow-missing-shards partial`);
+    expect(allowed.code, allowed.err).to.equal(0);
+    const verified = await bash(cluster.folder, 'concord backup --verify partial');
+    expect(verified.out).to.match(/messages 1 .*missing_shards s1/);
+    for (const { err } of [allowed, verified]) expect(err).to.include('restored empty: s1');
+    expect(await lastBackupTime(client, await cluster.leader('c'))).to.equal(0);
+  });
+});
+
+async function* asStream(bytes: Buffer): AsyncGenerator<Buffer> {
+  yield bytes;
+}

@@ -1,0 +1,24 @@
+/** A cluster of one real node that begins with a backup. */
+import { join } from 'node:path';
+import { type Cluster, connect } from '../../protocol/client/index.js';
+import { freeAddresses } from '../../tui/cluster/ports.js';
+import { RealNode } from './real-node.js';
+
+/** Restores `<folder>/<backup>`, calls `use` with a client, and kills the node. */
+export async function withRestored(folder: string, backup: string, use: (client: Cluster) => Promise<void>) {
+  const [listen = ''] = await freeAddresses(1);
+  const [data, flags] = [join(folder, `${backup}.data`), ['--from', join(folder, backup)]];
+  const node = new RealNode({ id: 'm1', listen, data, cluster: 'test', peers: `m1=${listen}`, flags, runtime: [] });
+  await node.start();
+  try {
+    await using client = await connect({ nodes: [listen], timeout_ms: 30_000 });
+    await use(client);
+  } finally {
+    await node.kill();
+  }
+}
+
+/** For each shard, the name of a queue in it. */
+export function queuesByShard(client: Cluster): Map<string, string> {
+  return new Map(Array.from({ length: 200 }, (_, i) => [client.groupOf(`q${i}`), `q${i}`]));
+}

@@ -1,0 +1,73 @@
+/** How `recover` chooses a replica, and how it replays entries that throw. */
+import { expect } from 'chai';
+import { encodeRun } from '../../node/raft/run.js';
+import { replay } from '../../node/recover/replay.js';
+import { isCurrentReplica, rankReplicas } from '../../node/recover/selection.js';
+import type { SurvivingReplica } from '../../node/recover/survivor.js';
+import { proposalOf } from '../../node/replicas/replica.js';
+import { commandEntry } from '../../node/services/entry.js';
+import { GroupMachine } from '../../node/services/group-machine.js';
+import { Sessions } from '../../node/services/sessions.js';
+import { realWorld } from '../../node/world-real.js';
+import { encode } from '../../protocol/codec.js';
+import { encodeEnvelope } from '../../protocol/envelope.js';
+import { OPERATIONS } from '../../protocol/operations.js';
+
+describe('the choice of a surviving replica', () => {
+  const replica = (lastTerm: number, lastIndex: number, index = 0) => ({ lastTerm, lastIndex, checkpoint: { index } });
+  const voters = (...ids: string[]) => ({ voters: ids, outgoing: [], learners: [] });
+
+  it('prefers a higher last term to a longer log, and then the newer checkpoint', () => {
+    const ranked = [replica(3, 5), replica(2, 90, 80), replica(2, 90), replica(2, 89, 89)];
+    expect(rankReplicas(ranked.toReversed())).to.deep.equal(ranked);
+  });
+
+  it('rejects a replica that its own log has removed, even if the shard is moving back', () => {
+    expect(isCurrentReplica('n1', voters('n2'), { replicas: ['n1'], settled: false })).to.equal(false);
+  });
+
+  it('rejects a replica that was down while the shard moved away', () => {
+    expect(isCurrentReplica('n1', voters('n1'), { replicas: ['n2'], settled: true })).to.equal(false);
+  });
+
+  it('accepts the old voter and the learner of a move that is not finished', () => {
+    const moving = { ...voters('n1'), learners: ['n2'] };
+    for (const node of ['n1', 'n2'])
+      expect(isCurrentReplica(node, moving, { replicas: ['n2'], settled: false })).to.equal(true);
+  });
+});
+
+describe('the replay of a surviving log', () => {
+  const { applyEntry } = GroupMachine.prototype;
+  afterEach(() => {
+    GroupMachine.prototype.applyEntry = applyEntry;
+  });
+
+  /** Replays 20 entries that each open a session. Those for which `throws` is true throw after their effect. */
+  function replayOpenings(throws: (index: number) => boolean) {
+    GroupMachine.prototype.applyEntry = function (entry, at) {
+      const applied = applyEntry.call(this, entry, at);
+      if (throws(at.index)) throw new Error('a bug');
+      return applied;
+    };
+    const place = { group: 'c', session: 0, lane: 0, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal: '' };
+    const open = { ...place, operation: OPERATIONS['session.open'].number, body: encode(['client', 10_000]) };
+    const proposals = Array.from({ length: 20 }, () => proposalOf(commandEntry(encodeEnvelope(open))));
+    const run = encodeRun('c', 1, 1, 0, proposals);
+    const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
+    const survivor = { store: { begin: () => write }, readRun: async () => run.bytes };
+    const replica = { survivor, group: 'c', runs: [run], checkpoint: { space: 1, index: 0 } };
+    return replay(realWorld(), replica as unknown as SurvivingReplica, () => false);
+  }
+
+  it('skips and reports an entry that throws, discards its effect, and applies the later entries', async () => {
+    const { head, machine, faults } = await replayOpenings((index) => index === 2);
+    expect(faults).to.deep.equal([{ index: 2, operation: 'session.open', error: 'a bug' }]);
+    expect([1, 2, 20].map((session) => machine.service(Sessions)?.alive(session))).to.deep.equal([true, false, true]);
+    expect(head.index).to.equal(20);
+  });
+
+  it('gives the replica up if every entry throws', async () => {
+    expect(await replayOpenings(() => true).catch((error: Error) => error.message)).to.equal('a bug');
+  });
+});
