@@ -24,7 +24,7 @@ function answer(may: string, message: Message): string | undefined {
     const session = name === 'session.open' ? 0 : 1;
     const place = { group: 'c', session, lane: session, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal };
     const envelope = encodeEnvelope({ ...place, operation: OPERATIONS[name].number, body: encode(argument) });
-    machine.applyEntry(commandEntry(envelope), { index: ++index, term: 1, time: 0 });
+    machine.applyEntry(commandEntry(envelope), { index: ++index, term: 1, time: 0, version: 4 });
   };
   run('session.open', ['operator', 10_000], '');
   run('session.open', ['own', 10_000], 'ann');
