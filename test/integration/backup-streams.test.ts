@@ -164,6 +164,8 @@ describe('a backup with an unavailable shard @long', function () {
     const refused = await bash(cluster.folder, `${concord} backup -`);
     expect([refused.code > 0, refused.out]).to.deep.equal([true, '']);
     expect(refused.err).to.match(/unavailable: s1\..*--allow-missing-shards/);
+    const fifo = await bash(cluster.folder, `mkfifo fifo; ${concord} backup fifo & wc -c < fifo; wait $!`);
+    expect([fifo.code, fifo.out.trim()], 'the reader of a FIFO gets an end of file').to.deep.equal([refused.code, '0']);
     const allowed = await bash(cluster.folder, `${concord} backup --allow-missing-shards partial`);
     expect(allowed.code, allowed.err).to.equal(0);
     const verified = await bash(cluster.folder, 'concord backup --verify partial');

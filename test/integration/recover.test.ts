@@ -205,6 +205,26 @@ describe('recovery from a lost majority @long', function () {
     });
   });
 
+  it('replays a log that is larger than its memory limit, also without the state store', async () => {
+    const cluster = await make({ nodes: 1 });
+    await cluster.start();
+    const queue = (await cluster.client()).queue<Buffer>();
+    for (let n = 0; n < 100; n++) await queue.enqueue(Buffer.alloc(500_000, n));
+    for (let n = 0; n < 40; n++) await queue.dequeue();
+    await cluster.kill();
+    const { code, err } = await bash(cluster.folder, 'rm -r n1/base; concord-node recover --output r.backup n1');
+    expect(code, err).to.equal(0);
+    await withRestored(cluster.folder, 'r.backup', async (after) => {
+      // The last dequeue may be unconfirmed, and is then delivered again.
+      const left: number[] = [];
+      while (left.length < 60) {
+        const body = (await after.queue<Buffer>().dequeue())?.body ?? Buffer.of(0);
+        if (body[0] !== 39) left.push(body.length === 500_000 ? (body.at(-1) as number) : -1);
+      }
+      expect(left).to.deep.equal(Array.from({ length: 60 }, (_, i) => 40 + i));
+    });
+  });
+
   it('refuses directories of different clusters, and an output that would destroy data', async () => {
     const clusters = [await make({ nodes: 1 }), await make({ nodes: 1 })] as const;
     for (const cluster of clusters) {

@@ -32,6 +32,8 @@ type Verified = { readonly file: string } & BackupContents;
 interface Target {
   readonly file: string;
   write(pieces: AsyncIterable<Buffer>): Promise<void>;
+  /** Called if the backup fails, also before `write`. Never rejects. */
+  abandon?(): Promise<void>;
 }
 
 export const BACKUP_WORDS = {
@@ -59,7 +61,10 @@ export const BACKUP_WORDS = {
         throw new ConcordError('USAGE', '--verify cannot be combined with --force or --allow-missing-shards');
       if (verify) return verified(file, call);
       const target = isStandardOutput(file) ? outputTarget(call) : await fileTarget(file, force, call);
-      return backUp(target, allowsMissingShards, call);
+      return backUp(target, allowsMissingShards, call).catch(async (error: unknown) => {
+        await target.abandon?.();
+        throw error;
+      });
     },
     said(result: Written | Verified) {
       const { file, bytes, missing_shards } = result;
@@ -144,6 +149,12 @@ async function fileTarget(file: string, force: boolean, call: Call): Promise<Tar
   return {
     file: destination.file,
     write: (pieces) => savePrivate(() => Readable.from(pieces, { objectMode: false }), destination, options),
+    async abandon() {
+      if (!destination.there?.isFIFO()) return;
+      // The reader of a FIFO waits until a writer has opened and closed it.
+      const handle = await open(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(() => null);
+      await handle?.close();
+    },
   };
 }
 

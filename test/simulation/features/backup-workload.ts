@@ -1,4 +1,5 @@
 /** Clients that write to every shard and take backups during faults. At the end, backups are restored and compared. */
+import { LastBackup } from '../../../node/services/last-backup.js';
 import { BackupWriter, KIND } from '../../../protocol/backup.js';
 import { listUsers } from '../../../protocol/client/listings.js';
 import type { Cluster } from '../../../protocol/client/types.js';
@@ -36,6 +37,8 @@ export class BackupWork implements Work {
   /** The fencing tokens of the original cluster, oldest first. */
   readonly #fences: string[] = [];
   #writes = 0;
+  /** True once the cluster has acknowledged a `backup.done`. */
+  #isRecorded = false;
 
   constructor(context: FeatureContext) {
     this.#context = context;
@@ -76,6 +79,9 @@ export class BackupWork implements Work {
 
   async check(): Promise<void> {
     const { cluster, dice } = this.#context;
+    for (const id of this.#isRecorded ? cluster.leaders(COORDINATION) : [])
+      if (cluster.replica(id, COORDINATION)?.machine.service(LastBackup)?.time === 0)
+        throw new BrokenPromise(`Backup: ${id} has lost the time of the last backup`);
     const backup = this.#backups[dice.below(this.#backups.length)];
     if (backup === undefined) return;
     const restored = await RestoredCluster.from(cluster, backup.bytes);
@@ -126,8 +132,10 @@ export class BackupWork implements Work {
         const { node, value } = await client.admin('backup', { group }, leader === '' ? {} : { node: leader });
         const { reading, head } = value as { readonly reading: number; readonly head: Buffer };
         pieces.push(writer.add(KIND.group, encode([group, head])));
-        for (;;) {
-          const { rows } = (await client.admin('backup', { reading }, { node })).value as { readonly rows: Buffer };
+        for (let part = 0; ; part++) {
+          const { rows } = (await client.admin('backup', { reading, part }, { node })).value as {
+            readonly rows: Buffer;
+          };
           if (rows.length === 0) break;
           pieces.push(writer.add(KIND.rows, rows));
         }
@@ -140,6 +148,13 @@ export class BackupWork implements Work {
     }
     cluster.note(`${client.clientId} has a backup with at least ${acknowledged.size} writes`);
     this.#backups.push({ bytes: Buffer.concat([...pieces, writer.end()]), acknowledged });
+    const { code } = await this.#context.call(
+      client,
+      'record a backup',
+      (options) => client.command('backup.done', [Math.floor(cluster.date)], options),
+      { allowed: ['UNKNOWN_COMMAND'] },
+    );
+    this.#isRecorded ||= code === 'ok';
   }
 
   async #checkWrites(client: Cluster, { acknowledged }: Backup): Promise<void> {
