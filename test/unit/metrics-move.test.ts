@@ -452,7 +452,7 @@ const DEEDS: Record<string, Deed> = {
   'a client records a complete backup': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
-      await cluster.result(client.command('backup.done', [cluster.date]));
+      await cluster.result(client.command('backup.done', [Math.floor(cluster.date)]));
     },
     grows: ['last_backup_time_seconds'],
   },
