@@ -3,7 +3,7 @@ import { MapGroup, newcomer } from './map-words.js';
 
 describe('member.move', () => {
   const move = (c: MapGroup, id: string, incarnation = newcomer(id)[2]) =>
-    c.client.run('member.move', [id, 'moved:1', incarnation]).now;
+    c.group.session().run('member.move', [id, 'moved:1', incarnation]).now;
 
   it('changes the address of a leaving member without cancelling its removal', () => {
     const c = new MapGroup().found();
