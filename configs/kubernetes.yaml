@@ -96,7 +96,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: CONCORD_NODE_ADVERTISE
               value: $(CONCORD_NODE_ID).concord:7101
-            # The first members, for ever. With more replicas the others join through these.
+            # The first members, for ever. Further pods join through these, and so does a pod whose volume was lost:
+            # see "Replacing a lost volume" in node/operating.md.
             - name: CONCORD_NODE_PEERS
               value: concord-0=concord-0.concord:7101,concord-1=concord-1.concord:7101,concord-2=concord-2.concord:7101
           ports:

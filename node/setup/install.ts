@@ -42,9 +42,8 @@ export async function install({ config, settings, certificate }: Plan, from: str
   };
   try {
     writeRecord(record);
-    // Only the data directory itself is private: the service user must be able to pass through its parents.
-    mkdirSync(dirname(data), { recursive: true });
-    mkdirSync(data, { recursive: true, mode: 0o700 });
+    // The service user must be able to pass through the parents. A recursive mkdir would never return in /proc.
+    for (const path of [...record.directories].reverse()) mkdirSync(path, { mode: path === data ? 0o700 : 0o755 });
     if (from !== undefined) await restore(config, from);
     else if (isFirst && stored === null) await createIdentity(config);
     if (record.createsUser) createServiceUser();

@@ -58,7 +58,9 @@ export function forgetOperator(who: SystemUser, node: { readonly id: string; rea
   const document = parseDocument(readFileSync(clusters, 'utf8'));
   if (document.errors.length > 0 || document.getIn([node.cluster, 'secret_file']) !== `${node.cluster}.secret`) return;
   document.delete(node.cluster);
-  writeFileSync(clusters, document.toString());
+  const text = document.toString();
+  if (text.trim() === '{}') rmSync(clusters);
+  else writeFileSync(clusters, text);
 }
 
 function operatorName({ name }: SystemUser, id: string): string {

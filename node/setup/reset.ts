@@ -1,5 +1,8 @@
 /** `concord-node reset`: undoes `concord-node setup`, so that the machine can join or start a cluster again. */
+import { readFileSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
 import { Command } from 'commander';
+import { parse } from 'yaml';
 import { connect } from '../../protocol/client/index.js';
 import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -12,6 +15,7 @@ import { checkStopped, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
 import { caller, forgetOperator } from './operator.js';
 import { DEFAULT_DATA, parseCommand } from './options.js';
+import { validate } from './plan.js';
 import { readRecord, undoSetup } from './record.js';
 import { hasSystemd } from './service.js';
 
@@ -33,7 +37,7 @@ export async function reset(words: readonly string[]): Promise<void> {
   if (record === null && !isWrittenBySetup())
     throw usage(`${NODE_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`);
   // The operator may have moved the data since setup, so the settings count, not the record.
-  const config = isSetUp() ? readConfig(['--config', NODE_FILE], '', { ...surroundings(), variables: {} }) : null;
+  const config = isSetUp() ? readSettings() : null;
   const data = config?.data ?? record?.data ?? null;
   const warning = config === null || force ? '' : await checkRemoved(config);
   if (data !== null && !hasSystemd()) await checkStopped(data);
@@ -44,6 +48,17 @@ export async function reset(words: readonly string[]): Promise<void> {
   await undoSetup({ directories: data === DEFAULT_DATA ? [data] : [], createsUser: false, ...record, data });
   if (config !== null) forgetOperator(caller(), config);
   process.stdout.write(`✓ ${config?.id ?? 'the unfinished setup'} was deleted from this machine\n`);
+}
+
+/** Release 0.2.0 could write invalid settings, which must not prevent a reset. */
+function readSettings(): NodeConfig {
+  try {
+    return readConfig(['--config', NODE_FILE], '', { ...surroundings(), variables: {} });
+  } catch (error) {
+    const { id, data } = Object(parse(readFileSync(NODE_FILE, 'utf8'))) as Record<string, unknown>;
+    if (typeof id !== 'string' || typeof data !== 'string') throw error;
+    return validate({ id, data: resolve(dirname(NODE_FILE), data) });
+  }
 }
 
 /** Returns a warning for the confirmation, or ''. @throws ConcordError USAGE if the cluster may need this node's data */

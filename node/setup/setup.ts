@@ -68,7 +68,12 @@ function say(text: string): void {
 
 /** The settings as the service sees them, without the variables of the caller. */
 function readSettings() {
-  return readTold(NODE_WORDS, '', { ...surroundings(), variables: {} });
+  try {
+    return readTold(NODE_WORDS, '', { ...surroundings(), variables: {} });
+  } catch (error) {
+    const advice = 'Correct that file, or undo the setup with `concord-node reset --yes`';
+    throw new ConcordError('BAD_CONFIG', `${(error as Error).message}. ${advice}`);
+  }
 }
 
 /** Release 0.2.0 kept no record, and wrote the unit after the settings. */

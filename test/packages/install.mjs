@@ -13,7 +13,9 @@ const TIMEOUT_MS = 900_000;
 
 const root = mkdtempSync(join(tmpdir(), 'concord-install-'));
 // `npm run` exports its configuration, which an operator's shell does not have.
-const variables = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^npm_(?!config_registry)/.test(name)));
+const variables = Object.fromEntries(
+  Object.entries(process.env).filter(([name]) => !/^npm_(?!config_registry)/.test(name)),
+);
 
 function run(cwd, env, program, ...words) {
   return execFileSync(program, words, { cwd, env, encoding: 'utf8', stdio: 'pipe', timeout: TIMEOUT_MS });
