@@ -23,25 +23,270 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS)', eval_time: 20m, exp_samples: [] }
 
-  - name: a node is lost, and then a second one
-    interval: 15s
+  - name: an unscraped leader raises one warning, and nothing else is pending
+    interval: 1m
     input_series:
-      - { series: 'up{job="concord", cluster="a", node="n1", instance="1"}', values: "1x80" }
-      - { series: 'up{job="concord", cluster="a", node="n2", instance="2"}', values: "1x40 0x40" }
-      - { series: 'up{job="concord", cluster="a", node="n3", instance="3"}', values: "0x80" }
-      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="1", group="c"}', values: "1x40 0x40" }
-      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="1", group="c"}', values: "0x40 -1x40" }
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n2", instance="a2", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x20" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "0x20" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1x20" }
     promql_expr_test:
-      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+      - expr: 'count by (alertname, cluster) (ALERTS)'
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="ConcordNodeDown", cluster="a"}', value: 1 }
+
+  - name: an unscraped leader of release 0.2.0 raises one warning
+    interval: 1m
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "0x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS)'
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="ConcordNodeDown", cluster="a"}', value: 1 }
+
+  - name: a dead node raises one alert at a time, and a second one loses the quorum
+    interval: 1m
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x14 0x5" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x14 0x5" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x14 0x5" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x14 -1x5" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "1x14 0x5" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "1x14 0x5" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
         eval_time: 9m
         exp_samples:
-          - { labels: '{alertname="ConcordNodeDown"}', value: 1 }
-          - { labels: '{alertname="ConcordNothingToSpare"}', value: 1 }
-      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+          - { labels: '{alertname="ConcordNodeDown", cluster="a"}', value: 1 }
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="ConcordNothingToSpare", cluster="a"}', value: 1 }
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="ConcordGroupWithoutLeader", cluster="a"}', value: 1 }
+    alert_rule_test:
+      - alertname: ConcordNothingToSpare
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { cluster: a, severity: critical }
+            exp_annotations:
+              summary: One more failure stops a part of a
+              description: n3 does not answer. Bring back the missing node before you restart another; concord health names it.
+
+  - name: nodes of release 0.2.0 lose the quorum, by two failures and by a partition
+    interval: 1m
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "-1x20" }
+      - { series: 'up{job="concord", cluster="b", node="n1", instance="b1"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "0x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="ConcordGroupWithoutLeader", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordGroupWithoutLeader", cluster="b"}', value: 1 }
+
+  - name: a rolling restart with leadership transfers raises nothing
+    interval: 15s
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x3 0x1 1x70" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x11 0x1 1x60" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "1x19 0x1 1x60" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x2 0 stale _ 0x16 1x50" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x3 stale _ 1x70" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x3 stale _ 1x70" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "0x4 1x6 stale _ 0x60" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1x3 0 1x6 stale _ 1x60" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1x3 0x1 1x5 stale _ 1x60" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[10m]))'
+        eval_time: 2m
+        exp_samples: []
+      - expr: 'count by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[10m]))'
+        eval_time: 3m30s
+        exp_samples: []
+      - expr: 'count by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[10m]))'
+        eval_time: 6m
+        exp_samples: []
+
+  - name: two dead nodes of five with five replicas lose no quorum
+    interval: 1m
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n4", instance="a4"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="a", node="n5", instance="a5"}', values: "0x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x20" }
+      - { series: 'concord_voters{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "5x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="ConcordNodeDown", cluster="a"}', value: 2 }
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
         eval_time: 15m
         exp_samples:
-          - { labels: '{alertname="ConcordNodeDown"}', value: 2 }
-          - { labels: '{alertname="ConcordGroupWithoutLeader"}', value: 1 }
+          - { labels: '{alertname="ConcordNothingToSpare", cluster="a"}', value: 1 }
+
+  - name: a shard whose replicas are all unscraped is available, one whose replicas are all dead is not
+    interval: 1m
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="a", node="n4", instance="a4"}', values: "0x20" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "0x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "-1x20" }
+      - { series: 'up{job="concord", cluster="b", node="n1", instance="b1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="b", node="n2", instance="b2"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="b", node="n3", instance="b3"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="b", node="n4", instance="b4"}', values: "0x20" }
+      - { series: 'concord_version_info{job="concord", cluster="b", node="n1", instance="b1", version="0.3.0"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="b", node="n1", instance="b1", group="s0"}', values: "0x20" }
+      - { series: 'concord_has_leader{job="concord", cluster="b", node="n1", instance="b1", group="s0"}', values: "0x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="ConcordNodeDown", cluster="a"}', value: 3 }
+          - { labels: '{alertname="ConcordGroupWithoutLeader", cluster="b"}', value: 1 }
+
+  - name: a replication factor of 1 is a choice, not a failure
+    interval: 1m
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "1x20" }
+      - { series: 'concord_has_leader{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "1x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "0x20" }
+      - { series: 'concord_voters{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS)'
+        eval_time: 20m
+        exp_samples: []
+
+  - name: a cluster that is down raises one alert, and does not inhibit another cluster's
+    interval: 1m
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="b", node="n1", instance="b1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="b", node="n2", instance="b2"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="b", node="n3", instance="b3"}', values: "0x20" }
+      - { series: 'concord_leads{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "1x20" }
+      - { series: 'concord_has_leader{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "1x20" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "1x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="ConcordDown", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordNodeDown", cluster="b"}', value: 1 }
+
+  - name: state that replicas share raises one alert
+    interval: 1m
+    input_series:
+      - { series: 'concord_sessions{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "900x20" }
+      - { series: 'concord_sessions_limit{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1000x20" }
+      - { series: 'concord_replica_stopped{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "1x20" }
+      - { series: 'concord_certificate_end_time_seconds{job="concord", cluster="a", node="n1", instance="a1"}', values: "500000x20" }
+      - { series: 'concord_sessions{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "900x20" }
+      - { series: 'concord_sessions_limit{job="concord", cluster="a", node="n2", instance="a2", group="c"}', values: "1000x20" }
+      - { series: 'concord_replica_stopped{job="concord", cluster="a", node="n2", instance="a2", group="s0"}', values: "1x20" }
+      - { series: 'concord_certificate_end_time_seconds{job="concord", cluster="a", node="n2", instance="a2"}', values: "500000x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ConcordNearLimit", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordReplicaStopped", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordCertificateEnds", cluster="a"}', value: 1 }
+
+  - name: low disk space warns, unless much is left or the disk is already full
+    interval: 1m
+    input_series:
+      - { series: 'concord_disk_free_bytes{job="concord", cluster="a", node="n1", instance="a1"}', values: "5000000000x20" }
+      - { series: 'concord_disk_size_bytes{job="concord", cluster="a", node="n1", instance="a1"}', values: "100000000000x20" }
+      - { series: 'concord_disk_free_bytes{job="concord", cluster="a", node="n2", instance="a2"}', values: "200000000000x20" }
+      - { series: 'concord_disk_size_bytes{job="concord", cluster="a", node="n2", instance="a2"}', values: "4000000000000x20" }
+      - { series: 'concord_disk_free_bytes{job="concord", cluster="a", node="n3", instance="a3"}', values: "0x20" }
+      - { series: 'concord_disk_size_bytes{job="concord", cluster="a", node="n3", instance="a3"}', values: "100000000000x20" }
+      - { series: 'concord_disk_space{job="concord", cluster="a", node="n3", instance="a3", state="ok"}', values: "0x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ConcordDiskLow", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordDiskFull", cluster="a"}', value: 1 }
+
+  - name: a backup is old, missing or recent
+    interval: 4m
+    input_series:
+      - { series: 'concord_last_backup_time_seconds{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x420" }
+      - { series: 'concord_last_backup_time_seconds{job="concord", cluster="a", node="n2", instance="a2"}', values: "0x420" }
+      - { series: 'concord_last_backup_time_seconds{job="concord", cluster="b", node="n1", instance="b1"}', values: "0x420" }
+      - { series: 'concord_last_backup_time_seconds{job="concord", cluster="c", node="n1", instance="c1"}', values: "1x300 72000x120" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 25h
+        exp_samples: []
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 27h
+        exp_samples:
+          - { labels: '{alertname="ConcordBackupOld", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordBackupMissing", cluster="b"}', value: 1 }
+
+  - name: versions stay mixed within a cluster, also with release 0.2.0
+    interval: 4m
+    input_series:
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n1", instance="a1", version="0.3.0"}', values: "1x50" }
+      - { series: 'concord_version_info{job="concord", cluster="a", node="n2", instance="a2", version="0.4.0"}', values: "1x50" }
+      - { series: 'concord_version_info{job="concord", cluster="b", node="n1", instance="b1", version="0.3.0"}', values: "1x50" }
+      - { series: 'concord_up{job="concord", cluster="b", node="n1", instance="b1"}', values: "1x50" }
+      - { series: 'concord_up{job="concord", cluster="b", node="n2", instance="b2"}', values: "1x50" }
+      - { series: 'concord_up{job="concord", cluster="c", node="n1", instance="c1"}', values: "1x50" }
+      - { series: 'concord_version_info{job="concord", cluster="c", node="n1", instance="c1", version="0.4.0"}', values: "1x50" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 1h
+        exp_samples: []
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 3h
+        exp_samples:
+          - { labels: '{alertname="ConcordMixedVersions", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordMixedVersions", cluster="b"}', value: 1 }
 
   - name: what a node complains of
     interval: 15s

@@ -18,8 +18,8 @@ import { Prometheus, type Told } from './prometheus.js';
 const IDS = ['n1', 'n2', 'n3', 'n4'];
 /** Whatever fires within a minute has fired by then: two scrapes and an evaluation come on top. */
 const HOLD_MS = 120_000;
-/** It is about the disk of the machine on which this runs, and of no fault here. */
-const OF_MACHINE = 'ConcordDiskSlow';
+/** Alerts that no fault here causes: they depend on this machine's disk, or on backups. */
+const UNRELATED = ['ConcordDiskSlow', 'ConcordDiskLow', 'ConcordBackupMissing'];
 const CALM_MS_MAX = 180_000;
 const PATIENCE_MS = 120_000;
 
@@ -114,7 +114,7 @@ const FAULTS: readonly Fault[] = [
       await cluster.kill();
       return () => start(...FIRST);
     },
-    told: { firing: ['ConcordDown', 'ConcordNodeDown'], pending: [] },
+    told: { firing: ['ConcordDown'], pending: [] },
   },
   {
     drills: 'member-replaced',
@@ -137,11 +137,11 @@ try {
   isWhole &&= missing.length === 0;
   for (const { drills, begin, told } of FAULTS.filter(isAsked)) {
     // One that still waits would go on counting.
-    const isCalm = async () => textOf(await prometheus.alerts(OF_MACHINE)) === textOf(NOTHING);
+    const isCalm = async () => textOf(await prometheus.alerts(UNRELATED)) === textOf(NOTHING);
     await until('no alert is left', isCalm, undefined, CALM_MS_MAX);
     const mend = await begin();
     await sleep(HOLD_MS);
-    const found = await prometheus.alerts(OF_MACHINE);
+    const found = await prometheus.alerts(UNRELATED);
     const isSo = JSON.stringify(found) === JSON.stringify(told);
     tell(`${isSo ? '✓' : '✗'} ${drills}: ${textOf(found)}${isSo ? '' : `, and not ${textOf(told)}`}`);
     isWhole &&= isSo;

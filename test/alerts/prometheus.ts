@@ -52,12 +52,12 @@ export class Prometheus implements AsyncDisposable {
     writeNodes(this.#folder, nodes);
   }
 
-  /** All but one. */
-  async alerts(but: string): Promise<Told> {
+  /** All alerts except the named ones. */
+  async alerts(ignored: readonly string[]): Promise<Told> {
     const { alerts } = (await this.#ask('alerts')) as { alerts: Alert[] };
     const of = (state: Alert['state']) =>
       [...new Set(alerts.filter((one) => one.state === state).map(({ labels }) => labels.alertname))]
-        .filter((name) => name !== but)
+        .filter((name) => !ignored.includes(name))
         .sort();
     return { firing: of('firing'), pending: of('pending') };
   }
