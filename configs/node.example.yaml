@@ -83,7 +83,7 @@ ca: /etc/concord/ca.pem
 #log_file_bytes: 64MiB
 # maximum number of queues for which this node reports metrics by name, 0 to 500
 #queue_metrics: 100
-# show queue names on /metrics, which has no authentication, even if clients must authenticate
+# show queue names on /metrics, which has no authentication; on by default only if the client port is as open
 #public_queue_metrics: false
 
 # --- tests ---

@@ -131,6 +131,7 @@ export function readTold(argv: readonly string[], version: string, { variables, 
       ...config,
       advertise: advertise ?? '',
       faults: config.faults || config.faults_hold_writes,
+      ...(origins.public_queue_metrics === 'default' && { public_queue_metrics: isOpenToScrapers(config) }),
       ...wayIn(config),
       replicas,
       copies: replicas,
@@ -300,6 +301,11 @@ function openTo({ listen, cert, insecure }: NodeConfig): string[] {
   if (cert || insecure || isLoopback(listen)) return [];
   const ways = '`concord-node setup` makes them, or say --insecure if everybody who reaches it may do everything';
   return [`listen: ${listen} is open to others. Without cert, key and ca a node listens on the loopback only: ${ways}`];
+}
+
+/** True if a program that reaches /metrics could also list the queues as a client, without a secret. */
+function isOpenToScrapers({ http, listen, cert }: NodeConfig): boolean {
+  return http !== '' && cert === '' && (isLoopback(http) || !isLoopback(listen));
 }
 
 function wrongPeers({ peers, join, from, id }: NodeConfig): string | null {

@@ -34,6 +34,10 @@ export interface NodeOptions {
   readonly version: string;
   readonly pid: number;
   readonly budgets: Budgets;
+  /** Maximum number of queues that have metrics by name. Default: 100. */
+  readonly queue_metrics?: number;
+  /** If true, /metrics shows the metrics that have a queue's name. Default: false. */
+  readonly public_queue_metrics?: boolean;
   /** Default: CACHE_SETTINGS. */
   readonly cache?: CacheSettings;
   /** Default: FILE_SETTINGS. */

@@ -370,6 +370,7 @@ export class Node {
       cache: this.cache.host.controller.history,
       files: this.files,
       settings: options.raft,
+      options,
       process: world.process,
       certificate: world.certificate,
       now,

@@ -12,6 +12,7 @@ export const METRICS = {
   // The node and its process.
   up: gauge('', [], '1: the node answers. The terminal puts 0 for one that does not.'),
   uptime_seconds: gauge('seconds', [], 'Since the node was started.'),
+  version_info: gauge('', ['version'], 'Always 1. The label is the version of Concord that the node runs.'),
   certificate_end_time_seconds: gauge('seconds', [], 'When the certificate ends that it shows, Unix time.'),
   start_time_seconds: gauge('seconds', [], 'When its process was started, Unix time.'),
   cpu_seconds_total: counter(
@@ -78,6 +79,12 @@ export const METRICS = {
   // Consensus.
   term: gauge('', ['group'], 'The term of Raft.'),
   leads: gauge('', ['group'], '1: this node leads the group.'),
+  has_leader: gauge(
+    '',
+    ['group'],
+    "1 if this node votes in the Raft group and knows its leader. 0 if it votes and knows none, or if it does not vote and cannot reach a majority of the group's replicas.",
+  ),
+  voters: gauge('members', ['group'], 'Voters of the Raft group. Reported only by its leader.'),
   voters_to_spare: gauge(
     'members',
     ['group'],
@@ -173,6 +180,8 @@ export const METRICS = {
     [],
     'Runs of the log, whose places are kept in memory; at the limit log is given back whatever its size.',
   ),
+  disk_free_bytes: gauge('bytes', [], "Space available to the node on the data directory's file system."),
+  disk_size_bytes: gauge('bytes', [], "Total size of the data directory's file system."),
   disk_space: gauge('', ['state'], '1 for the state of the disk: ok, low (no room for another segment), full.'),
 
   // State beyond memory and log.

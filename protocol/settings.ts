@@ -263,7 +263,8 @@ export const SETTINGS = {
     kind: 'yes',
     default: false,
     part: 'monitoring',
-    meaning: 'show queue names on /metrics, which has no authentication, even if clients must authenticate',
+    meaning:
+      'show queue names on /metrics, which has no authentication; on by default only if the client port is as open',
   },
   faults: {
     kind: 'yes',

@@ -21,6 +21,9 @@ const SERIES_MAX = 16_384;
 /** Rows of one answer: what surely fits a message. The first release asks for no pages, and has to get those of 32 shards at once. */
 const ROWS_MAX = 4000;
 
+/** A row takes at most this many bytes, unless its labels are long. */
+const ROW_BYTES = 200;
+
 /** Names of clients' making under which one metric is told: others may be there next time. */
 const NAMES_MAX = 32;
 
@@ -42,6 +45,8 @@ export interface Series {
   readonly buckets?: () => MetricRow[];
   /** Its labels are names that users chose: not for everybody. */
   readonly isPrivate?: boolean;
+  /** Has a row for each of many queues, so an answer without pages omits it if there is no room. */
+  readonly isPerQueue?: boolean;
 }
 
 /** Adds metrics that have a row for each of several things. */
@@ -102,6 +107,20 @@ export class Metrics {
     this.#add({ name, labels: {}, rows, isPrivate: true });
   }
 
+  /** A gauge whose rows come and go. `read` must return few enough for one answer. */
+  varying<N extends MetricOf<'gauge'>>(
+    name: N,
+    read: () => readonly (readonly [labels: LabelsOf<N>, value: number])[],
+    traits: Pick<Series, 'isPrivate' | 'isPerQueue'> = {},
+  ): void {
+    this.#add({
+      name,
+      labels: {},
+      rows: () => read().map(([labels, value]) => row(name, '', labels, value)),
+      ...traits,
+    });
+  }
+
   /** What is measured of each of several things: a row for each that is there when somebody asks, with its name as `label`. */
   each<L extends string>(label: L, there: () => readonly string[]): Each<L> {
     const one = (name: MetricName, ending: string, read: (id: string) => number) =>
@@ -119,9 +138,15 @@ export class Metrics {
    */
   rows(pattern = ''): MetricRow[] {
     const isMeant = matcherOf(pattern);
-    const found: MetricRow[] = [];
-    for (const series of inOrder(this.#series)) found.push(...rowsOf(series, isMeant, pattern.includes('bucket')));
-    if (found.length <= ROWS_MAX) return found;
+    const parts = inOrder(this.#series).map((series) => ({
+      series,
+      rows: rowsOf(series, isMeant, pattern.includes('bucket')),
+    }));
+    const found = parts.flatMap(({ rows }) => rows);
+    if (weightOf(found) <= ROWS_MAX) return found;
+    // The number of queues must not break a client that cannot ask for pages.
+    const others = parts.flatMap(({ series, rows }) => (series.isPerQueue ? [] : rows));
+    if (others.length > 0 && others.length <= ROWS_MAX) return others;
     const message = `${found.length} values are more than one answer holds (${ROWS_MAX}): name fewer with a pattern`;
     throw new ConcordError('INVALID', message);
   }
@@ -131,10 +156,12 @@ export class Metrics {
     const isMeant = matcherOf(pattern);
     const series = inOrder(this.#series);
     const rows: MetricRow[] = [];
+    let weight = 0;
     for (let at = from; at < series.length; at++) {
       const more = rowsOf(series[at] as Series, isMeant, pattern.includes('bucket'));
       // One series always fits: its rows are bounded by the catalogue.
-      if (rows.length > 0 && rows.length + more.length > ROWS_MAX) return { rows, next: at };
+      weight += weightOf(more);
+      if (rows.length > 0 && weight > ROWS_MAX) return { rows, next: at };
       rows.push(...more);
     }
     return { rows, next: null };
@@ -147,6 +174,11 @@ export class Metrics {
 }
 
 const ORDER = new Map(Object.keys(METRICS).map((name, i) => [name, i]));
+
+/** The number of rows, where one with a long queue name counts as several. */
+function weightOf(rows: readonly MetricRow[]): number {
+  return rows.reduce((sum, [, { queue = '' }]) => sum + 1 + Math.round(Buffer.byteLength(queue) / ROW_BYTES), 0);
+}
 
 function inOrder(series: readonly Series[]): Series[] {
   return [...series].sort((a, b) => (ORDER.get(a.name) ?? 0) - (ORDER.get(b.name) ?? 0));

@@ -11,6 +11,7 @@ import type { Disk } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
 import type { Integrity } from '../integrity/integrity.js';
 import type { Network } from '../network/network.js';
+import type { NodeOptions } from '../node-options.js';
 import { HELD_KINDS } from '../raft/durability.js';
 import { lastOf } from '../raft/run.js';
 import type { RaftSettings } from '../raft/types.js';
@@ -26,7 +27,8 @@ import type { ProcessProbe } from '../world/process.js';
 import type { World } from '../world/world.js';
 import { addLocks } from './lock-metrics.js';
 import { Metrics } from './metrics.js';
-import { addQueues } from './queue-metrics.js';
+import { addEachQueue, addQueues } from './queue-metrics.js';
+import { addQuorum } from './quorum-metrics.js';
 
 /** The parts of a node. */
 export interface Parts {
@@ -45,6 +47,7 @@ export interface Parts {
   readonly cache: History;
   readonly files: NodeFiles;
   readonly settings: RaftSettings;
+  readonly options: NodeOptions;
   readonly process: ProcessProbe | undefined;
   /** Monotonic, ms. */
   now(): number;
@@ -57,7 +60,8 @@ export function nodeMetrics(parts: Parts): Metrics {
   const metrics = new Metrics();
   metrics.add('up', {}, () => 1);
   metrics.add('uptime_seconds', {}, () => Math.round(parts.uptime()) / 1000);
-  if (parts.process !== undefined) addProcess(metrics, parts.process);
+  metrics.add('version_info', { version: parts.options.version }, () => 1);
+  if (parts.process !== undefined) addProcess(metrics, parts.process, parts.options.data);
   const { certificate } = parts;
   if (certificate !== undefined)
     metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.ends_at / 1000));
@@ -73,6 +77,8 @@ export function nodeMetrics(parts: Parts): Metrics {
   metrics.add('sessions_expired_total', {}, () => parts.groups.watch.expired);
   addLocks(metrics, parts.groups);
   addQueues(metrics, parts.groups);
+  addEachQueue(metrics, parts.groups, parts.options, parts.now);
+  addQuorum(metrics, parts.groups, (id) => parts.network.peers.isUp(id));
   addCache(metrics, parts.cache);
   addLines(metrics, parts.groups);
   addFiles(metrics, parts.files);
@@ -83,7 +89,7 @@ export function nodeMetrics(parts: Parts): Metrics {
 }
 
 /** What a process tells of itself. */
-export function addProcess(metrics: Metrics, process: ProcessProbe): void {
+export function addProcess(metrics: Metrics, process: ProcessProbe, data = '.'): void {
   metrics.add('start_time_seconds', {}, () => process.started);
   metrics.add('cpu_seconds_total', { mode: 'user' }, () => process.cpu().user);
   metrics.add('cpu_seconds_total', { mode: 'system' }, () => process.cpu().system);
@@ -92,6 +98,11 @@ export function addProcess(metrics: Metrics, process: ProcessProbe): void {
   metrics.add('heap_total_bytes', {}, () => process.memory().heapTotal);
   metrics.add('external_memory_bytes', {}, () => process.memory().external);
   metrics.summary('event_loop_delay_seconds', {}, process.loopDelay);
+  for (const part of ['free', 'size'] as const)
+    metrics.varying(`disk_${part}_bytes`, () => {
+      const disk = process.disk(data);
+      return disk === null ? [] : [[{}, disk[part]]];
+    });
 }
 
 function addRequests(metrics: Metrics, { groups, commands, reads, network }: Parts): void {

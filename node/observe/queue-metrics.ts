@@ -1,10 +1,14 @@
 /** What a node measures of queues: their messages where it leads, and what has happened to them where it has a part. */
 import { MESSAGE_STATES } from '../../protocol/services/queues.js';
+import { SETTINGS } from '../../protocol/settings.js';
 import type { Groups } from '../groups/groups.js';
+import type { NodeOptions } from '../node-options.js';
+import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { Messages } from '../services/messages/messages.js';
 import { FAILURE_CAUSES } from '../services/queues/counts.js';
 import { SHOWN } from '../services/queues/stock.js';
 import type { Metrics } from './metrics.js';
+import { QueueSelection } from './queue-selection.js';
 
 export function addQueues(metrics: Metrics, groups: Groups): void {
   const counts = groups.counts.queues;
@@ -31,6 +35,42 @@ export function addQueues(metrics: Metrics, groups: Groups): void {
   metrics.add('queue_redriven_total', {}, () => counts.redriven);
   metrics.add('queue_expired_total', {}, () => counts.expired);
   metrics.add('queue_stale_receipts_total', {}, () => counts.stale);
+}
+
+/** Metrics by queue name. Only the leader of a shard reports its queues, so a sum over nodes counts each queue once. */
+export function addEachQueue(metrics: Metrics, groups: Groups, options: NodeOptions, now: () => number): void {
+  const selection = new QueueSelection(options.queue_metrics ?? SETTINGS.queue_metrics.default);
+  const traits = { isPrivate: options.public_queue_metrics !== true, isPerQueue: true };
+  const select = () => {
+    const times = new Map(led(groups));
+    return { times, ...selection.update(new Set(times.keys()), now()) };
+  };
+  const each =
+    <L>(labels: L, read: (queue: MessageQueue, time: number) => number) =>
+    () => {
+      const { queues, times } = select();
+      return queues.map(({ name, shard }) => {
+        const queue = shard.find(name);
+        return [{ queue: name, ...labels }, queue === undefined ? 0 : read(queue, times.get(shard) ?? 0)] as const;
+      });
+    };
+  for (const state of MESSAGE_STATES.filter((state) => state !== 'dead'))
+    metrics.varying(
+      'queue_depth',
+      each({ state }, (queue) => queue.within(SHOWN[state])),
+      traits,
+    );
+  metrics.varying(
+    'queue_oldest_message_seconds',
+    each({}, (queue, time) => queue.age(time) / 1000),
+    traits,
+  );
+  metrics.varying(
+    'queue_dead_letters',
+    each({}, (queue) => queue.within(SHOWN.dead)),
+    traits,
+  );
+  metrics.add('queues_omitted', {}, () => select().omitted);
 }
 
 /** The messages of shards that this node leads, with their cluster time. */

@@ -1,5 +1,5 @@
 /** What only a real process can tell about itself: memory, processor time, and how late its event loop is. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, statfsSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { Distribution } from '../counts/histogram.js';
 
@@ -21,6 +21,8 @@ export interface ProcessProbe {
   };
   /** Processor time since the start, seconds. */
   cpu(): { readonly user: number; readonly system: number };
+  /** Bytes of the file system that holds `folder`; null if the system does not report them. */
+  disk(folder: string): { readonly free: number; readonly size: number } | null;
   /** How late timers run, seconds. */
   readonly loopDelay: Distribution;
 }
@@ -37,6 +39,15 @@ export function realProcess(): ProcessProbe {
     cpu() {
       const { user, system } = process.cpuUsage();
       return { user: user / 1e6, system: system / 1e6 };
+    },
+    disk(folder) {
+      try {
+        // Synchronous, because a local file system answers from counters in memory.
+        const { bavail, blocks, bsize } = statfsSync(folder);
+        return { free: bavail * bsize, size: blocks * bsize };
+      } catch {
+        return null;
+      }
     },
     loopDelay: loopDelay(),
   };

@@ -175,6 +175,26 @@ export const QUEUES = {
       'Messages in the shards that this node leads, by state: ready, delayed, blocked (behind their message group), taken, dead.',
     ),
     queue_oldest_seconds: gauge('seconds', [], 'For how long the oldest message that is ready there has been so.'),
+    queue_depth: gauge(
+      'messages',
+      ['queue', 'state'],
+      "Messages in a queue, by state: ready, delayed, blocked, taken. Reported only by the leader of the queue's shard.",
+    ),
+    queue_oldest_message_seconds: gauge(
+      'seconds',
+      ['queue'],
+      "Approximate time for which the oldest ready message of a queue has been ready. Reported only by the leader of the queue's shard.",
+    ),
+    queue_dead_letters: gauge(
+      'messages',
+      ['queue'],
+      "Dead letters of a queue. Reported only by the leader of the queue's shard.",
+    ),
+    queues_omitted: gauge(
+      'queues',
+      [],
+      'Non-empty queues in the shards that this node leads that have no metrics by name, because the setting queue_metrics limits their number.',
+    ),
     queue_wait_seconds: histogram(
       'seconds',
       [],

@@ -46,6 +46,9 @@ const DEEDS: Record<string, Deed> = {
       'term',
       'leads',
       'voters_to_spare',
+      'has_leader',
+      'voters',
+      'version_info',
       'elections_started_total',
       'elections_won_total',
       'leader_changes_total',
@@ -142,6 +145,9 @@ const DEEDS: Record<string, Deed> = {
       'queue_dedup_ids',
       'queue_states',
       'queue_oldest_seconds',
+      'queue_depth',
+      'queue_oldest_message_seconds',
+      'queue_dead_letters',
       'queue_produced_total',
       'queue_duplicates_total',
       'queue_deliveries_total',
@@ -155,6 +161,13 @@ const DEEDS: Record<string, Deed> = {
       'queue_wait_seconds',
       'queue_process_seconds',
     ],
+  },
+  'there are more queues than have metrics by name': {
+    happens: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.result(Promise.all(Array.from({ length: 101 }, (_, i) => client.queue(`q${i}`).enqueue('x'))));
+    },
+    grows: ['queues_omitted'],
   },
   'a client cannot reach the leader': {
     happens: async (cluster) => {

@@ -48,6 +48,10 @@ describe('metrics of a process', () => {
       .and.at.most(Date.now() / 1000);
   });
 
+  it('disk_free_bytes is a part of disk_size_bytes', () => {
+    expect(value('disk_free_bytes')).to.be.within(1, value('disk_size_bytes'));
+  });
+
   it('cpu_seconds_total grows with work', () => {
     growsBy('cpu_seconds_total', () => Array.from({ length: 100_000 }, Math.random).sort(), 'user');
     expect(value('cpu_seconds_total', 'system')).to.be.above(0);

@@ -165,7 +165,7 @@ describe('the word metrics', () => {
   it('completes the names of metrics, each with its help', () => {
     const { from, candidates } = complete('metrics disk_s', 14, NO_NAMES);
     expect(from).to.equal(8);
-    expect(candidates.map(({ text }) => text)).to.deep.equal(['disk_sync_seconds', 'disk_space']);
+    expect(candidates.map(({ text }) => text)).to.deep.equal(['disk_sync_seconds', 'disk_size_bytes', 'disk_space']);
     for (const { help } of candidates) expect(help).to.not.equal('');
   });
 });

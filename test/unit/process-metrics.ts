@@ -9,6 +9,8 @@ export const PROCESS_METRICS = [
   'heap_total_bytes',
   'external_memory_bytes',
   'event_loop_delay_seconds',
+  'disk_free_bytes',
+  'disk_size_bytes',
 ] as const satisfies readonly MetricName[];
 
 /** Those of nodes with certificates, to which users log in: test/integration/users.test.ts. */

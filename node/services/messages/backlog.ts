@@ -83,8 +83,7 @@ export class Backlog {
   /** The first message that is ready. */
   first(): Message | undefined {
     if (this.ready === 0) return undefined;
-    while (this.chunks[this.opening]?.ready === 0) this.opening++;
-    const chunk = this.chunks[this.opening] as Chunk;
+    const chunk = this.#firstReadyChunk();
     const slot = chunk.first();
     return { backlog: this, id: chunk.idAt(slot), chunk, at: this.opening, slot, body: this.bodyOf(chunk, slot) };
   }
@@ -142,8 +141,13 @@ export class Backlog {
 
   /** How long some of the messages have been ready, ms. For messages that were read back from the state store, it may have been longer. */
   age(now: number): number {
-    if (this.ready === 0) return 0;
-    return this.chunks.find(({ ready }) => ready > 0)?.age(now) ?? 0;
+    return this.ready === 0 ? 0 : this.#firstReadyChunk().age(now);
+  }
+
+  /** Some message must be ready. Chunks without one, of dead letters for example, are skipped only once. */
+  #firstReadyChunk(): Chunk {
+    while (this.chunks[this.opening]?.ready === 0) this.opening++;
+    return this.chunks[this.opening] as Chunk;
   }
 
   /** The rows of all messages, by id, as a new queue would store them: the same whatever was added, removed and stored before. */

@@ -1,0 +1,73 @@
+/**
+ * Chooses the queues that have metrics by name. A chosen queue keeps its place, so that its series have no gaps, until
+ * its shard has another leader or it has been empty for a while. Free places go to the queues with the most messages.
+ */
+import { redactSecrets } from '../../protocol/secret-text.js';
+import { compareStrings } from '../services/keys.js';
+import type { MessageQueue } from '../services/messages/message-queue.js';
+import type { Messages } from '../services/messages/messages.js';
+
+/** How long an empty queue is still reported, with zeros, ms. */
+export const EMPTY_RETENTION_MS = 15 * 60_000;
+
+export interface SelectedQueue {
+  readonly name: string;
+  /** The messages of the queue's shard. */
+  readonly shard: Messages;
+}
+
+interface Candidate extends SelectedQueue {
+  readonly size: number;
+}
+
+export class QueueSelection {
+  readonly #limit: number;
+  readonly #selected = new Map<string, SelectedQueue & { filledAt: number }>();
+
+  constructor(limit: number) {
+    this.#limit = limit;
+  }
+
+  /**
+   * Updates the choice among the queues of `shards`. `omitted` counts the other non-empty queues. The time depends on
+   * the limit and, only if a place is free, on the number of queues; never on the number of messages.
+   */
+  update(shards: ReadonlySet<Messages>, now: number): { queues: SelectedQueue[]; omitted: number } {
+    let omitted = 0;
+    for (const shard of shards) omitted += shard.queues;
+    for (const [name, queue] of this.#selected) {
+      const isLed = shards.has(queue.shard);
+      if (isLed && (queue.shard.find(name)?.size ?? 0) > 0) {
+        queue.filledAt = now;
+        omitted--;
+      } else if (!isLed || now - queue.filledAt >= EMPTY_RETENTION_MS) this.#selected.delete(name);
+    }
+    const free = this.#limit - this.#selected.size;
+    if (free > 0 && omitted > 0)
+      for (const { name, shard } of this.#findLargest(shards, free)) {
+        this.#selected.set(name, { name, shard, filledAt: now });
+        omitted--;
+      }
+    return { queues: [...this.#selected.values()].sort((a, b) => compareStrings(a.name, b.name)), omitted };
+  }
+
+  #findLargest(shards: ReadonlySet<Messages>, count: number): Candidate[] {
+    let best: Candidate[] = [];
+    let last: Candidate | undefined;
+    for (const shard of shards)
+      for (const queue of shard.filled()) {
+        if (last !== undefined && compareCandidates(queue, last) > 0) continue;
+        const { name, size } = queue;
+        // A secret that was pasted as a name by mistake must not reach a monitoring system.
+        if (this.#selected.has(name) || redactSecrets(name) !== name) continue;
+        if (best.push({ name, size, shard }) < 2 * count) continue;
+        best = best.sort(compareCandidates).slice(0, count);
+        last = best.at(-1);
+      }
+    return best.sort(compareCandidates).slice(0, count);
+  }
+}
+
+function compareCandidates(a: Pick<MessageQueue, 'name' | 'size'>, b: Pick<MessageQueue, 'name' | 'size'>): number {
+  return b.size - a.size || compareStrings(a.name, b.name);
+}

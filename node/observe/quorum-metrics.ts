@@ -1,0 +1,32 @@
+/** Metrics by which alerts distinguish a lost quorum from a leader that Prometheus cannot scrape. */
+import type { Groups } from '../groups/groups.js';
+import type { Replica } from '../replicas/replica.js';
+import type { Metrics } from './metrics.js';
+
+/** `isUp` returns true if this node has a link to the member. */
+export function addQuorum(metrics: Metrics, groups: Groups, isUp: (id: string) => boolean): void {
+  metrics.varying('has_leader', () =>
+    [...groups.replicas()].flatMap((replica) => {
+      const known = hasLeader(replica, groups, isUp);
+      return known === null ? [] : [[{ group: replica.raft.id }, Number(known)] as const];
+    }),
+  );
+  metrics.varying('voters', () =>
+    [...groups.replicas()]
+      .filter(({ raft }) => raft.leads)
+      .map(({ raft }) => [{ group: raft.id }, raft.view().configuration.voters.length]),
+  );
+}
+
+/** Returns null if this node cannot know. */
+function hasLeader({ raft }: Replica, groups: Groups, isUp: (id: string) => boolean): boolean | null {
+  const { self } = groups.multi;
+  const { voters } = raft.view().configuration;
+  if (raft.leads || (voters.includes(self) && raft.leader !== '')) return true;
+  // A former replica's own configuration can be stale, so the cluster map decides.
+  const replicas = groups.map.placement(raft.id)?.replicas ?? voters;
+  if (voters.includes(self) && replicas.includes(self)) return false;
+  // If all replicas of a shard are down, only the other nodes can report it.
+  const reachable = replicas.filter((id) => id === self || isUp(id)).length;
+  return replicas.length > 0 && 2 * reachable <= replicas.length ? false : null;
+}

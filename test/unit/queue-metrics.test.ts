@@ -1,0 +1,105 @@
+/** Metrics by queue name: which queues have them, which node reports them, and who can read the names. */
+import { expect } from 'chai';
+import { readConfig } from '../../node/config.js';
+import { exposition } from '../../node/observe/exposition.js';
+import { Metrics } from '../../node/observe/metrics.js';
+import { EMPTY_RETENTION_MS, QueueSelection } from '../../node/observe/queue-selection.js';
+import { Messages } from '../../node/services/messages/messages.js';
+import { encode } from '../../protocol/codec.js';
+import { LIMITS } from '../../protocol/limits.js';
+import { SimulatedCluster } from '../simulation/cluster.js';
+import { lead } from '../simulation/words.js';
+
+describe('the choice of queues with metrics', () => {
+  let shard: Messages;
+  let selection: QueueSelection;
+  let id = 0;
+
+  function fill(sizes: Record<string, number>): void {
+    for (const [name, size] of Object.entries(sizes))
+      for (let i = 0; i < size; i++) shard.of(name).append(++id, Buffer.from('x'));
+  }
+  function choose(now = 0, shards = [shard]) {
+    const { queues, omitted } = selection.update(new Set(shards), now);
+    return [queues.map(({ name }) => name).join(), omitted];
+  }
+
+  beforeEach(() => {
+    shard = new Messages();
+    selection = new QueueSelection(2);
+  });
+
+  it('begins with the largest queues and counts the others', () => {
+    fill({ a: 1, b: 1, c: 3, d: 1, e: 1, f: 2, g: 2 });
+    expect(choose()).to.deep.equal(['c,f', 5]);
+  });
+
+  it('does not change when another queue grows', () => {
+    fill({ a: 1, b: 1 });
+    choose();
+    fill({ c: 9 });
+    expect(choose()).to.deep.equal(['a,b', 1]);
+  });
+
+  it('keeps an empty queue for a while, then gives its place to another', () => {
+    fill({ a: 1, b: 1, c: 1 });
+    choose();
+    const spot = shard.of('a').find(id - 2);
+    if (spot !== undefined) shard.of('a').drop(spot);
+    expect(choose(EMPTY_RETENTION_MS - 1)).to.deep.equal(['a,b', 1]);
+    expect(choose(EMPTY_RETENTION_MS)).to.deep.equal(['b,c', 0]);
+  });
+});
+
+describe('metrics by queue name', () => {
+  it('come from the leader alone, also after a transfer, and are hidden from /metrics by default', async () => {
+    const cluster = new SimulatedCluster(1);
+    cluster.start(...cluster.ids);
+    await lead(cluster, 'n1', 'c', 's0');
+    const queue = (await cluster.result(cluster.client('a'))).queue('payroll');
+    await cluster.result(Promise.all([queue.enqueue(1), queue.enqueue(2)]));
+    const ready = () =>
+      cluster.ids.flatMap((id) =>
+        cluster
+          .node(id)
+          .metrics.rows('concord_queue_depth')
+          .flatMap(([, labels, value]) => (labels['state'] === 'ready' ? [`${id} ${labels['queue']} ${value}`] : [])),
+      );
+    expect(ready()).to.deep.equal(['n1 payroll 2']);
+    await lead(cluster, 'n2', 's0');
+    await cluster.result(queue.size());
+    expect(ready()).to.deep.equal(['n2 payroll 2']);
+    expect([...exposition(cluster.node('n2').metrics.series)].join('')).not.to.contain('payroll');
+  });
+
+  it('are public only if the client port is as open as /metrics, or by the setting', () => {
+    const isPublic = (flags: string) =>
+      readConfig(`--id n1 --data /d --listen 127.0.0.1:1 --peers n1=127.0.0.1:1 ${flags}`.split(' '), '1')
+        .public_queue_metrics;
+    const certified = '--http 127.0.0.1:2 --cert /c --key /k --ca /a';
+    const cases = ['--http 127.0.0.1:2', '--http 0.0.0.0:2', certified, `${certified} --public-queue-metrics`];
+    expect(cases.map(isPublic)).to.deep.equal([true, false, false, true]);
+  });
+
+  it('escape the name for Prometheus', () => {
+    const metrics = new Metrics();
+    metrics.varying('queue_dead_letters', () => [[{ queue: 'a"} 1\n\\' }, 2]]);
+    expect([...exposition(metrics.series)].join('')).to.contain('{queue="a\\"} 1\\n\\\\"} 2\n');
+  });
+
+  it('fit a frame with the longest names, and give way in an answer without pages', () => {
+    const metrics = new Metrics();
+    metrics.add('up', {}, () => 1);
+    const rows = Array.from({ length: 500 }, () => [{ queue: '€'.repeat(LIMITS.name_length_max) }, 1] as const);
+    for (let i = 0; i < 6; i++) metrics.varying('queue_dead_letters', () => rows, { isPerQueue: true });
+    expect(metrics.rows()).to.deep.equal([['concord_up', {}, 1]]);
+    let total = 0;
+    for (let from: number | null = 0; from !== null; ) {
+      const page = metrics.page('', from);
+      expect(encode(page).length).to.be.below(LIMITS.frame_bytes_max);
+      total += page.rows.length;
+      from = page.next;
+    }
+    expect(total).to.equal(3001);
+  });
+});
