@@ -1,5 +1,6 @@
 # A cluster on this machine: what `concord` starts when it is told nothing else.
 # Every option stands here with its default and the reason for it. Unknown options are mistakes, not ignored.
+# A size or a duration can have a unit, as in 512Mi or 2s. A plain number is bytes or milliseconds.
 
 # Version of this file's format. Required, so that a later Concord can tell what an old file meant.
 version: 1
@@ -17,13 +18,20 @@ data: ../data/local
 # The local nodes, 1 to 9: name and address. Required. Three keep working when any one is lost; two need both.
 # The cluster begins with these. A node that is written here later joins at the next start; those that came by the word
 # `add` need not stand here. To take a line away removes nobody: that is the word `remove`, and who was removed stays away,
-# also if it stands here. Addresses may change while the cluster is stopped. Only loopback addresses (127.x.x.x, [::1]): local
+# also if it stands here. Addresses may change while the cluster is stopped. Only loopback addresses (127.x.x.x, "[::1]:7101"): local
 # nodes have no certificate, and let everybody in who reaches them. Ports below 32768 are never taken by outgoing connections
 # on Linux, so a stopped node finds its port free again.
 nodes:
   n1: 127.0.0.1:7101
   n2: 127.0.0.1:7102
   n3: 127.0.0.1:7103
+
+# The replication factor of a new cluster, 1 to 9. Default 3, which survives one node failure; 5 survives two, with five
+# nodes. It is only read at the first start: `concord replicas 5` changes it later.
+#replicas: 3
+
+# The zone of each node. Default: none. Replicas are spread over zones, and move when a zone changes.
+#zones: { n1: a, n2: b, n3: c }
 
 # Each node answers /metrics, /healthz and /readyz by HTTP on a port of its own, so far behind the one above: n1 on 17101. 1 to 65534.
 # Without this line there is no such port.

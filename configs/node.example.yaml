@@ -25,6 +25,10 @@ data: /var/lib/concord
 peers: { n1: "10.0.0.11:7101", n2: "10.0.0.12:7101", n3: "10.0.0.13:7101" }
 # instead of peers: members of a cluster that is there, one or more
 #join:
+# let an empty data directory start a new cluster; set it to false once the cluster exists
+#bootstrap: true
+# after losing its data and being removed, join again as ID-r2, ID-r3 and so on
+#rejoin: false
 
 # --- who may connect ---
 # certificate of the cluster (PEM), with those between it and its authority

@@ -211,9 +211,12 @@ Example: three nodes on this machine, each in a terminal of its own
   concord-node --id n1 --listen 127.0.0.1:7101 --data data/n1 --peers n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103
   (n2 and n3 alike)
 
-Exit codes: 0 stopped as asked, 1 could not start or go on, 2 wrong arguments, 3 removed from its cluster.
+Exit codes: 0 stopped as asked, 1 could not start or go on, 2 wrong settings or lost data, 3 removed from its cluster.
 
-To make a node of this machine, for a cluster on several: concord-node setup
+Commands, each with its own --help:
+  concord-node setup     set up this machine as a node of a cluster
+  concord-node reset     undo setup
+  concord-node recover   build a backup from the data directories of stopped nodes
 `;
 
 interface Sources {

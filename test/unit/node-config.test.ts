@@ -81,6 +81,8 @@ describe("a node's configuration", () => {
       zone: '',
       replicas: 3,
       copies: 3,
+      bootstrap: true,
+      rejoin: false,
       from: '',
       replace_ms: 300_000,
       compare_ms: 900_000,
