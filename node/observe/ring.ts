@@ -38,6 +38,7 @@ export function ringAnswer(map: ClusterMap, name: string): RingAnswer {
     name,
     placements.map(({ replicas, leader }) => ({ replicas, leader: leader || null })),
     staying,
+    (id) => map.zoneOf(id),
   );
   const { group } = explanation;
   const { replicas = [], leader = '', epoch = 0 } = map.placement(group) ?? {};
