@@ -83,7 +83,7 @@ ca: /etc/concord/ca.pem
 #log_level: info
 # log file, or stdout; by default stdout under systemd and in a container, else node.log in data
 #log_file:
-# size at which the log file is renamed to NAME.old, which replaces the previous one, 64KiB to 1TiB
+# size at which the log file is renamed to NAME.old, which replaces the previous one, 1MiB to 1TiB
 #log_file_bytes: 64MiB
 # maximum number of queues for which this node reports metrics by name, 0 to 500
 #queue_metrics: 100

@@ -258,7 +258,7 @@ export const SETTINGS = {
   log_file_bytes: {
     kind: 'number',
     default: 64 * MIB,
-    min: MIB / 16,
+    min: MIB,
     max: 2 ** 40,
     part: 'monitoring',
     meaning: 'size at which the log file is renamed to NAME.old, which replaces the previous one',

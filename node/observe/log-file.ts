@@ -9,6 +9,8 @@ import { promisify } from 'node:util';
 const WAITING_BYTES_MAX = 1 << 20;
 /** Time for which a line waits, so that others are written with it. */
 const FLUSH_MS = 250;
+const EXIT_RETRIES_MAX = 20;
+const EXIT_RETRY_MS = 10;
 const NEWLINE = 0x0a;
 
 const { O_WRONLY, O_APPEND, O_CREAT, O_NONBLOCK, O_NOCTTY } = fs.constants;
@@ -73,11 +75,14 @@ export class LogFile {
     } catch {
       // The previous file gets the lines.
     }
-    try {
-      for (let at = 0; this.#fd !== null && at < bytes.length; ) at += fs.writeSync(this.#fd, bytes, at);
-    } catch {
-      // The log ends here.
-    }
+    for (let at = 0, retries = 0; this.#fd !== null && at < bytes.length; )
+      try {
+        at += fs.writeSync(this.#fd, bytes, at);
+      } catch (error) {
+        // The last lines explain the exit, so the reader of a full pipe gets a moment to catch up.
+        if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || ++retries > EXIT_RETRIES_MAX) return;
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, EXIT_RETRY_MS);
+      }
   }
 
   #arm(): void {
