@@ -88,7 +88,8 @@ export function readTold(argv: readonly string[], version: string, { variables, 
   const mistakes = Object.keys(stored)
     .filter((name) => name !== 'version' && !Object.hasOwn(SETTINGS, name))
     .map((name) => `${name}: is no setting`);
-  if ((stored['version'] ?? CONFIG_VERSION) !== CONFIG_VERSION)
+  if (stored['version'] === String(CONFIG_VERSION)) mistakes.push(`version: write ${CONFIG_VERSION} without quotes`);
+  else if ((stored['version'] ?? CONFIG_VERSION) !== CONFIG_VERSION)
     mistakes.push(`version: has to be ${CONFIG_VERSION}: run the version of Concord that this file was written for`);
 
   const values: Partial<Record<SettingName, unknown>> = {};

@@ -56,7 +56,7 @@ export const FILE_WORDS = {
       {
         name: 'metadata',
         kind: 'value',
-        help: 'names and strings, such as {owner: "ada"}; {} for none (default: kept with --if-version, else none)',
+        help: `names and strings, such as {owner: "ada"}, in the shell '{owner: "ada"}'; {} for none (default: kept with --if-version, else none)`,
       },
     ],
     fenced: true,
