@@ -258,7 +258,7 @@ export const SETTINGS = {
   log_file_bytes: {
     kind: 'number',
     default: 64 * MIB,
-    min: MIB / 16,
+    min: MIB,
     max: 2 ** 40,
     part: 'monitoring',
     meaning: 'size at which the log file is renamed to NAME.old, which replaces the previous one',
@@ -275,7 +275,8 @@ export const SETTINGS = {
     kind: 'yes',
     default: false,
     part: 'monitoring',
-    meaning: 'show queue names on /metrics, which has no authentication, even if clients must authenticate',
+    meaning:
+      'show queue names on /metrics, which has no authentication; on by default only if the client port is as open',
   },
   faults: {
     kind: 'yes',
