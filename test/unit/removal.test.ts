@@ -21,7 +21,12 @@ function clusterOf({ size = 3, down = [], full, shard, isRemoved }: Scene): Fake
   const stateOf = (id: string): NodeState => {
     const role = id === 'n1' ? 'leader' : 'follower';
     const groups = { c: groupState({ role, voters: ids }), s0: groupState({ role, ...(id === 'n1' && shard?.()) }) };
-    return nodeState(id, { members, groups, responsive: ids, space: id === full ? 'full' : 'ok' });
+    return nodeState(id, {
+      members,
+      groups,
+      responsive: ids.filter((one) => !down.includes(one)),
+      space: id === full ? 'full' : 'ok',
+    });
   };
   const cluster = new FakeCluster({
     status: ({ options: { node = '' } = {} }: Asked) =>
@@ -65,6 +70,16 @@ describe('remove, before it changes anything,', () => {
     const cluster = clusterOf({ full: 'n2' });
     Object.assign(cluster.files, { list: () => [{ path: 'a.txt', on: ['n1', 'n3'] }] });
     expect(await rejection(cluster, 'remove n3')).to.contain('last copies of the file a.txt');
+  });
+
+  it('accepts a lost node that waits only for another lost node', async () => {
+    const cluster = clusterOf({
+      size: 6,
+      down: ['n5', 'n6'],
+      shard: () => ({ voters: ['n1', 'n2', 'n3', 'n4', 'n6'] }),
+    });
+    await reply(contextOf(cluster), 'remove n6 --force --yes');
+    expect(cluster.asked.map(({ name }) => name)).to.include('member.leave');
   });
 
   it('does not kill a local node that a quorum depends on', async () => {

@@ -1,6 +1,8 @@
 /** Finds the reason why the removal of a member cannot finish. Pure. */
 import { COORDINATION } from '../../protocol/groups.js';
+import { fileQuorumOf, isFileQuorum, REPLICAS_DEFAULT } from '../../protocol/replication.js';
 import { listOf, someOf } from '../names.js';
+import { clusterMapIn } from '../session/cluster-map.js';
 import { isUp, type Survey } from '../session/survey.js';
 import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';
 
@@ -10,6 +12,8 @@ export interface RemovalObstacle {
   readonly nextStep: string;
   /** The Raft groups that are affected. */
   readonly groups: readonly string[];
+  /** The node is down and waits only for other members that are down. Removing them as well ends the obstacle. */
+  readonly isMutual?: boolean;
 }
 
 /** The members that stay after a removal. */
@@ -55,7 +59,8 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   const stuck = hosted.filter((row) => !canMove(row, remaining)).map(({ group }) => group);
   if (stuck.length === 0) return null;
   const reason = `too few nodes can take over its replicas of ${someOf(stuck)}: ${describeUnusable(remaining)}`;
-  return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: stuck };
+  const isMutual = down.includes(node) && hosted.every((row) => canMove(row, { ...remaining, all: remaining.up }));
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: stuck, isMutual };
 }
 
 function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: Remaining): boolean {
@@ -67,9 +72,12 @@ function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: R
 
 /** False if enough of the remaining members can fetch any file, so that the files need not be listed. */
 export function canFilesBlock(found: Survey, node: string): boolean {
-  const { all, writable } = remainingAfter(found, node);
+  const remaining = remainingAfter(found, node);
   // The cluster does not wait for the files of a member that is down.
-  return found.members.some((member) => member.id === node && isUp(member)) && writable.length < copiesNeeded(all);
+  return (
+    found.members.some((member) => member.id === node && isUp(member)) &&
+    !areEnoughCopies(found, remaining, remaining.writable)
+  );
 }
 
 /** `on`: the members that have the file. Returns null if enough other members have the file or can fetch it. */
@@ -79,16 +87,15 @@ export function findFileObstacle(
   { path, on }: { readonly path: string; readonly on: readonly string[] },
 ): RemovalObstacle | null {
   const remaining = remainingAfter(found, node);
-  const needed = copiesNeeded(remaining.all);
   const possible = remaining.all.filter((id) => on.includes(id) || remaining.writable.includes(id));
-  if (!on.includes(node) || possible.length >= needed) return null;
-  const reason = `it has one of the last copies of the file ${path}, which ${needed} other nodes must have first: ${describeUnusable(remaining)}`;
+  if (!on.includes(node) || areEnoughCopies(found, remaining, possible)) return null;
+  const reason = `it has one of the last copies of the file ${path}, and too few other nodes can store it: ${describeUnusable(remaining)}`;
   return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: [] };
 }
 
-/** The rule of node/placement/last-copies.ts. */
-function copiesNeeded(members: readonly string[]): number {
-  return Math.floor(members.length / 2) + 1;
+function areEnoughCopies(found: Survey, { all }: Remaining, holders: readonly string[]): boolean {
+  const { replicas, zoneOf } = clusterMapIn(found);
+  return isFileQuorum(holders, zoneOf, fileQuorumOf(all, zoneOf, replicas ?? REPLICAS_DEFAULT));
 }
 
 function remainingAfter(found: Survey, node: string): Remaining {
@@ -107,7 +114,7 @@ function describeUnusable({ all, up, writable }: Remaining): string {
 function nextStepFor({ all, up }: Remaining): string {
   const down = all.filter((id) => !up.includes(id));
   if (down.length === 0) return 'Free disk space, or add a node';
-  return `Bring back ${listOf(down)}, or add a node. If a node is permanently lost, remove that node first, with --force`;
+  return `Bring back ${listOf(down)}, or add a node. If a node is permanently lost, remove that node with --force`;
 }
 
 function hasMajority(voters: readonly string[], up: readonly string[]): boolean {

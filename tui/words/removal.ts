@@ -36,7 +36,8 @@ export async function requireRemovable(node: string, isForced: boolean, call: Ca
   const isKilled = isForced && member.hasProcess === true;
   const obstacle =
     findGroupObstacle(found, node, isKilled) ?? (isKilled ? null : await findBlockingFile(found, node, call));
-  if (obstacle === null) return;
+  // If two lost members wait for each other, rejecting both removals would leave no way out.
+  if (obstacle === null || obstacle.isMutual) return;
   const { code, reason, nextStep, groups } = obstacle;
   const leaving = isLeaving(found, node);
   const state = leaving ? `${node} was already marked as leaving, and still is` : `${node} is not marked as leaving`;
