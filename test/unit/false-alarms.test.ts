@@ -119,7 +119,7 @@ describe('the advice of doctor', () => {
   it('starts the own node only if it has data and no process', () => {
     const adviceIf = (isRunning: boolean, isEmpty: boolean) =>
       textOf(withOwnProcess(surveyWithout(['n3'], 'refused'), { node, isRunning, isEmpty }));
-    expect(adviceIf(false, false)).to.contain('Start it');
+    expect(adviceIf(false, false)).to.contain('then start it');
     expect(adviceIf(true, false)).not.to.match(/\bstart\b|remove/i);
     expect(adviceIf(false, true))
       .to.contain('does not have its data')

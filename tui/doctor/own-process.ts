@@ -45,5 +45,5 @@ function ownAdvice({ node: { id, address, logFile, isFromVariables }, isRunning 
   if (isRunning)
     return `${id} is running but does not answer at ${address}: check that this machine has that address, and read ${log}; the process can be hung, or still reading its data`;
   const command = isFromVariables ? '' : ': `sudo systemctl start concord-node`';
-  return `${id} is not running, and ${log} says why. Start it${command}`;
+  return `${id} is not running, and ${log} says why. Fix the cause, then start it${command}`;
 }
