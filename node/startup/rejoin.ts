@@ -15,7 +15,9 @@ import { lostDataError } from './founding.js';
 import { called } from './join.js';
 
 /** Timeout for each step of asking the cluster, ms. It delays the very first start, when no cluster can answer. */
-const ASK_MS = 3000;
+const FIRST_ASK_MS = 3000;
+/** The timeout if an earlier start has left an incomplete identity, perhaps because the cluster was slow, ms. */
+const RETRY_ASK_MS = 15_000;
 const ID_LENGTH_MAX = 32;
 
 type Members = ResultOf<'member.list'>;
@@ -29,7 +31,7 @@ export async function resolveRejoin(world: World, config: NodeConfig): Promise<N
   );
   let id = stored?.node ?? config.id;
   if ((stored === null || !isComplete(stored)) && others.length > 0) {
-    const members = await askMembers(world, others, config);
+    const members = await askMembers(world, others, config, stored === null ? FIRST_ASK_MS : RETRY_ASK_MS);
     if (members !== null) id = chooseId(config, members, stored?.incarnation);
     // An incomplete identity has never voted, so it can be dropped.
     if (stored !== null && stored.node !== id)
@@ -69,13 +71,18 @@ function generationOf(id: string, configured: string): number {
 }
 
 /** Returns null if no cluster answers. The handshake between nodes then still rejects a member that lost its data. */
-async function askMembers(world: World, nodes: string[], { id, cluster: name }: NodeConfig): Promise<Members | null> {
+async function askMembers(
+  world: World,
+  nodes: string[],
+  { id, cluster: name }: NodeConfig,
+  timeout_ms: number,
+): Promise<Members | null> {
   try {
     await using cluster = await connect({
       nodes,
       cluster: name,
       clientId: `${id} rejoins`,
-      timeout_ms: ASK_MS,
+      timeout_ms,
       env: world,
     });
     return (await listMembers(cluster)).rows;

@@ -32,7 +32,7 @@ const WAYS = {
   },
 };
 
-async function useNode(directory, env) {
+async function exerciseNode(directory, env) {
   const [address] = await freeAddresses(1);
   const [nodeProgram, concord] = ['concord-node', 'concord'].map((name) => join(env.npm_config_prefix, 'bin', name));
   const words = ['--id', 'n1', '--listen', address, '--peers', `n1=${address}`, '--data', 'data'];
@@ -60,7 +60,7 @@ try {
       const env = { ...variables, PATH, npm_config_prefix: join(directory, 'prefix') };
       try {
         install(directory, env);
-        await useNode(directory, env);
+        await exerciseNode(directory, env);
         process.stdout.write(`ok     npm ${version}, from ${way}\n`);
       } catch (error) {
         process.stdout.write(`FAILED npm ${version}, from ${way}\n${error.message}\n${error.stdout ?? ''}\n`);
