@@ -138,6 +138,10 @@ export class Bootstrap {
   meet(peer: Introduction): Meeting {
     const own = this.#identity;
     const expected = this.#expected;
+    // The only survivors may be members that joined later, which the settings of this node do not name.
+    const knowsOtherData = peer.bootstrapped && peer.recorded !== '' && peer.recorded !== own.incarnation;
+    if (!isComplete(own) && knowsOtherData && own.cluster === clusterName(peer.cluster))
+      return { verdict: 'stop', error: unknown(lostData(own.node, peer.recorded, own.incarnation)) };
     if (!expected.includes(peer.id))
       return refuse(
         'UNKNOWN_MEMBER',

@@ -4,9 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { readTold } from '../../node/config.js';
+import { Bootstrap } from '../../node/network/bootstrap.js';
 import { checkBootstrap, recordRestore } from '../../node/startup/founding.js';
 import { chooseId } from '../../node/startup/rejoin.js';
 import { isFromFormerCluster } from '../../node/startup/second-cluster.js';
+import { newIdentity } from '../../node/storage/identity.js';
 import type { ResultOf } from '../../protocol/operations.js';
 
 const RELEASED_HEADER = '# Written by `concord-node setup`. All settings: concord-node --help\n';
@@ -51,6 +53,13 @@ describe('a node with an empty data directory', () => {
     expect(recordRestore(told.config)).to.equal(true);
     expect(() => checkBootstrap(told)).to.throw(/was already restored/);
     checkBootstrap({ ...told, config: { ...told.config, data: join(folder, 'other') } });
+  });
+
+  it('stops if a member that joined later knows it with other data', () => {
+    const bootstrap = new Bootstrap(newIdentity('shop', 'n1', 'new'), ['n1', 'n2', 'n3'], 1);
+    const peer = { id: 'n4', cluster: 'shop#1', incarnation: 'a', bootstrapped: true, recorded: 'old' };
+    expect(bootstrap.meet({ ...peer, cluster: 'other#1' }).verdict).to.equal('refuse');
+    expect(bootstrap.meet(peer).verdict).to.equal('stop');
   });
 
   it('recognizes only a member that knows its id with other data as from its former cluster', () => {
