@@ -108,7 +108,7 @@ async function allAddressesChange(site: Site): Promise<string> {
     startNode(machine);
   }
   await client.awaitService();
-  for (const machine of machines) await awaitOutput(machines[0], ['members'], new RegExp(addressOf(machine)));
+  for (const machine of machines) await awaitOutput(machines[0], ['nodes'], new RegExp(addressOf(machine)));
   await awaitOutput(machines[0], ['health'], /^healthy/);
   return losslessSummary(client);
 }
