@@ -44,21 +44,36 @@ describe('links of a simulated cluster', () => {
     expect(await timeToEnqueue()).to.be.below(RESUME_MS);
   });
 
-  for (const [title, durations] of [
-    ['resumes within 3 s after a partition that has silenced all connections', [8200]],
-    ['resumes within 3 s after a partition of any length @long', Array.from({ length: 40 }, (_, i) => 1500 + 730 * i)],
-  ] as const)
-    it(title, async () => {
-      for (const duration_ms of durations) {
-        const { cluster, timeToEnqueue } = await withClient();
-        const everyone = [...cluster.ids, 'a'];
-        eachPair(everyone, (a, b) => cluster.network.block(a, b));
-        await cluster.pass(duration_ms);
-        eachPair(everyone, (a, b) => cluster.network.silence(a, b));
-        cluster.heal();
-        expect(await timeToEnqueue(), `after ${duration_ms} ms`).to.be.below(RESUME_MS);
-      }
-    });
+  it('resumes within 3 s after a partition of any length @long', async () => {
+    for (let duration_ms = 1500; duration_ms < 30_000; duration_ms += 730) {
+      const { cluster, timeToEnqueue } = await withClient();
+      const everyone = [...cluster.ids, 'a'];
+      eachPair(everyone, (a, b) => cluster.network.block(a, b));
+      await cluster.pass(duration_ms);
+      eachPair(everyone, (a, b) => cluster.network.silence(a, b));
+      cluster.heal();
+      expect(await timeToEnqueue(), `after ${duration_ms} ms`).to.be.below(RESUME_MS);
+    }
+  });
+
+  it('does not wait for the handshake timeout if an attempt to reach a member has gone silent', async () => {
+    const cluster = await running();
+    cluster.pause('n3');
+    await cluster.pass(3200);
+    cluster.network.silence('n1', 'n3');
+    cluster.resume('n3');
+    await cluster.pass(1500);
+    expect(memberAsSeenBy(cluster, 'n1', 'n3')?.connected).to.equal(true);
+  });
+
+  it("does not wait for the handshake timeout if a client's attempts have gone silent", async () => {
+    const { cluster, timeToEnqueue } = await withClient();
+    for (const id of cluster.ids) cluster.pause(id);
+    await cluster.pass(5200);
+    for (const id of cluster.ids) cluster.network.silence('a', id);
+    for (const id of cluster.ids) cluster.resume(id);
+    expect(await timeToEnqueue()).to.be.below(RESUME_MS);
+  });
 
   it('reports a timeout on both nodes if one direction is lost, until the link is back', async () => {
     const cluster = await running();
@@ -153,9 +168,13 @@ describe('address changes in a simulated cluster', () => {
     expect(value).to.include({ node: 'n3', address: '127.0.0.1:7203' });
   });
 
-  it('connects two members that joined later and move together @long', async () => {
+  it('connects two members that joined later and move together, without a quorum @long', async () => {
     const cluster = await grown();
+    for (const id of ['n2', 'n3']) cluster.kill(id);
     restartAt(cluster, { n4: '127.0.0.1:7204', n5: '127.0.0.1:7205' });
+    await cluster.pass(500);
+    expect(memberAsSeenBy(cluster, 'n4', 'n5')?.connected).to.equal(true);
+    cluster.start('n2', 'n3');
     await isKnownEverywhere(cluster);
   });
 
