@@ -25,6 +25,10 @@ data: /var/lib/concord
 peers: { n1: "10.0.0.11:7101", n2: "10.0.0.12:7101", n3: "10.0.0.13:7101" }
 # instead of peers: members of a cluster that is there, one or more
 #join:
+# let an empty data directory start a new cluster; set it to false once the cluster exists
+#bootstrap: true
+# after losing its data and being removed, join again as ID-r2, ID-r3 and so on
+#rejoin: false
 
 # --- who may connect ---
 # certificate of the cluster (PEM), with those between it and its authority
@@ -79,11 +83,11 @@ ca: /etc/concord/ca.pem
 #log_level: info
 # log file, or stdout; by default stdout under systemd and in a container, else node.log in data
 #log_file:
-# size at which the log file is renamed to NAME.old, which replaces the previous one, 64KiB to 1TiB
+# size at which the log file is renamed to NAME.old, which replaces the previous one, 1MiB to 1TiB
 #log_file_bytes: 64MiB
 # maximum number of queues for which this node reports metrics by name, 0 to 500
 #queue_metrics: 100
-# show queue names on /metrics, which has no authentication, even if clients must authenticate
+# show queue names on /metrics, which has no authentication; on by default only if the client port is as open
 #public_queue_metrics: false
 
 # --- tests ---

@@ -88,7 +88,8 @@ export function readTold(argv: readonly string[], version: string, { variables, 
   const mistakes = Object.keys(stored)
     .filter((name) => name !== 'version' && !Object.hasOwn(SETTINGS, name))
     .map((name) => `${name}: is no setting`);
-  if ((stored['version'] ?? CONFIG_VERSION) !== CONFIG_VERSION)
+  if (stored['version'] === String(CONFIG_VERSION)) mistakes.push(`version: write ${CONFIG_VERSION} without quotes`);
+  else if ((stored['version'] ?? CONFIG_VERSION) !== CONFIG_VERSION)
     mistakes.push(`version: has to be ${CONFIG_VERSION}: run the version of Concord that this file was written for`);
 
   const values: Partial<Record<SettingName, unknown>> = {};
@@ -131,6 +132,7 @@ export function readTold(argv: readonly string[], version: string, { variables, 
       ...config,
       advertise: advertise ?? '',
       faults: config.faults || config.faults_hold_writes,
+      ...(origins.public_queue_metrics === 'default' && { public_queue_metrics: isOpenToScrapers(config) }),
       ...wayIn(config),
       replicas,
       copies: replicas,
@@ -210,9 +212,12 @@ Example: three nodes on this machine, each in a terminal of its own
   concord-node --id n1 --listen 127.0.0.1:7101 --data data/n1 --peers n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103
   (n2 and n3 alike)
 
-Exit codes: 0 stopped as asked, 1 could not start or go on, 2 wrong arguments, 3 removed from its cluster.
+Exit codes: 0 stopped as asked, 1 could not start or go on, 2 wrong settings or lost data, 3 removed from its cluster.
 
-To make a node of this machine, for a cluster on several: concord-node setup
+Commands, each with its own --help:
+  concord-node setup     set up this machine as a node of a cluster
+  concord-node reset     undo setup
+  concord-node recover   build a backup from the data directories of stopped nodes
 `;
 
 interface Sources {
@@ -300,6 +305,11 @@ function openTo({ listen, cert, insecure }: NodeConfig): string[] {
   if (cert || insecure || isLoopback(listen)) return [];
   const ways = '`concord-node setup` makes them, or say --insecure if everybody who reaches it may do everything';
   return [`listen: ${listen} is open to others. Without cert, key and ca a node listens on the loopback only: ${ways}`];
+}
+
+/** True if a program that reaches /metrics could also list the queues as a client, without a secret. */
+function isOpenToScrapers({ http, listen, cert }: NodeConfig): boolean {
+  return http !== '' && cert === '' && (isLoopback(http) || !isLoopback(listen));
 }
 
 function wrongPeers({ peers, join, from, id }: NodeConfig): string | null {

@@ -31,11 +31,17 @@ export interface NodeOptions {
   readonly compare_ms?: number;
   /** Addresses of members from the configuration. They take precedence over those that the cluster knows. */
   readonly members: ReadonlyMap<string, string>;
+  /** The `join` setting: addresses at which the node also looks for members that it cannot reach. */
+  readonly join?: readonly string[];
   readonly identity: Identity;
   readonly raft: RaftSettings;
   readonly version: string;
   readonly pid: number;
   readonly budgets: Budgets;
+  /** Maximum number of queues that have metrics by name. Default: 100. */
+  readonly queue_metrics?: number;
+  /** If true, /metrics shows the metrics that have a queue's name. Default: false. */
+  readonly public_queue_metrics?: boolean;
   /** Default: CACHE_SETTINGS. */
   readonly cache?: CacheSettings;
   /** Default: FILE_SETTINGS. */
