@@ -8,7 +8,7 @@ import type { Audit, CheckerRequest } from './checking-client.js';
 
 /** Enough queues to use most shards, so that a failure of any node affects some of them. */
 const QUEUES = 64;
-const PAUSE_MS = 200;
+const PAUSE_MS = 500;
 const CALL = { timeout_ms: 5000 } as const;
 
 /** Repeats one durable call with a rising number until the audit. */

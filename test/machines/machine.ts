@@ -73,7 +73,8 @@ export class Machine {
     );
     this.#running.add(child);
     child.once('exit', () => this.#running.delete(child));
-    child.stdin?.end(input ?? '');
+    // A program can exit without reading its input.
+    child.stdin?.on('error', () => {}).end(input ?? '');
     return child;
   }
 
