@@ -200,6 +200,11 @@ export class Connection {
     return this.#state === 'open';
   }
 
+  /** True while the handshake waits for a hello or for its response. */
+  get isGreeting(): boolean {
+    return this.#state === 'greeting';
+  }
+
   /** Bytes sent and not yet handed to the operating system. */
   get waiting(): number {
     return this.#writer.bytes + (this.#socket?.buffered() ?? 0);

@@ -197,6 +197,9 @@ export class Network {
           answer = found;
           this.loginsFailed++;
           this.#handlers.audit?.loginFailed(socket.remote, secret, found);
+        } else if (!connection.isGreeting) {
+          // The connection has ended during the login, so there is nothing to welcome or to relay.
+          return;
         } else if (this.clients.of(found.user) >= this.clients_max / 2) {
           answer = new ConcordError('TOO_MANY_CONNECTIONS', `${found.user} has half of all connections already`);
         } else {

@@ -1,9 +1,12 @@
 /** One reachable node is enough: it relays a client to all others. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
+import { dial } from '../../protocol/connection.js';
 import type { Socket, SocketHandlers } from '../../protocol/env.js';
 import { COORDINATION } from '../../protocol/groups.js';
-import type { SimulatedCluster } from './cluster.js';
+import { PROTOCOL_VERSION } from '../../protocol/messages.js';
+import { hashOf } from '../../protocol/secret.js';
+import { SimulatedCluster } from './cluster.js';
 import { lead, leaderOf, running, SOON_MS } from './words.js';
 
 describe('a simulated client that cannot reach the leader', () => {
@@ -112,5 +115,41 @@ describe('a simulated client that cannot reach the leader', () => {
     await cluster.until(() => !client.members.find(({ id }) => id === leader)?.connected, SOON_MS);
     await cluster.pass(10_000);
     expect(client.members.find(({ id }) => id === leader)?.connected).to.equal(false);
+  });
+});
+
+describe('a node that is asked to relay', () => {
+  it('keeps running if the client disconnects while its login is being checked', async () => {
+    const cluster = new SimulatedCluster(1);
+    cluster.network.hasCertificates = true;
+    cluster.start(...cluster.ids);
+    await lead(cluster, 'n1', COORDINATION);
+    const operator = await cluster.result(cluster.client('operator'));
+    // n3 does not learn of the new user, so it must ask the leader before it accepts the login.
+    cluster.network.block('n1', 'n3');
+    const secret = `ann@sim/${'x'.repeat(43)}`;
+    await cluster.result(operator.command('user.set', ['ann', [['write', 'all', '*']], 0, hashOf(secret), 0]));
+
+    const process = cluster.time.process('ann');
+    const network = cluster.network.of(process);
+    const withoutCertificate = {
+      ...network,
+      connect: (address: string, handlers: SocketHandlers) => network.connect(address, handlers, { asNobody: true }),
+    };
+    const hello = {
+      kind: 'hello',
+      protocol: PROTOCOL_VERSION,
+      ...{ cluster: '', role: 'client', id: 'ann', incarnation: '', bootstrapped: false, address: '' },
+      ...{ features: [], auth: Buffer.from(secret), recorded: '', as_of: 0, to: 'n2' },
+    } as const;
+    const env = { scheduler: process, random: cluster.random, network: withoutCertificate };
+    const connection = dial(env, cluster.address('n3'), hello, { ready() {}, message() {}, close() {} });
+    await cluster.pass(50);
+    connection.destroy();
+    await cluster.pass(50);
+    cluster.heal();
+    await cluster.pass(500);
+    await lead(cluster, 'n3', COORDINATION);
+    expect(cluster.leaders(COORDINATION)).to.deep.equal(['n3']);
   });
 });
