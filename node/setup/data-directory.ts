@@ -1,9 +1,10 @@
 /** The data directory as setup and reset see it. It can be a mount point that also holds files of others. */
-import { existsSync, lchownSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { isFolderLocked } from '../../protocol/folder-lock.js';
 import { called } from '../startup/join.js';
+import { restoreMarkerPath } from '../startup/restore-marker.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
 import { realFiles } from '../world/real-files.js';
 import type { Owner } from './files.js';
@@ -12,7 +13,8 @@ import type { Owner } from './files.js';
 const STATE = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
 /** The other entries that a node creates. */
 const OTHER =
-  /^(identity\.json(\.tmp)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
+  /^(identity\.json(\.tmp|\.deleted)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
+const LOST_AND_FOUND = 'lost+found';
 
 export function readStoredIdentity(data: string): Promise<Identity | null> {
   return called<Identity | null>((done) => readIdentity(realFiles, data, done));
@@ -25,13 +27,16 @@ export async function checkStopped(data: string): Promise<void> {
 }
 
 /**
- * Checks a directory that has no identity. `uid` is its future owner, or undefined if that user does not exist yet.
+ * Checks a directory that has no identity. It can hold what a node leaves before it has any data.
  * @throws ConcordError USAGE if the node would take over files of others
  */
-export function checkUnused(data: string, uid: number | undefined): void {
+export function checkUnused(data: string): void {
   if (!existsSync(data)) return;
-  const names = readdirSync(data).filter((name) => name !== 'lost+found' && !OTHER.test(name));
-  const conflict = statSync(data).uid === uid ? names.find((name) => STATE.test(name)) : names[0];
+  const conflict = readdirSync(data, { withFileTypes: true }).find((entry) => {
+    const { name } = entry;
+    if (STATE.test(name)) return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
+    return name !== LOST_AND_FOUND && !OTHER.test(name);
+  })?.name;
   if (conflict !== undefined)
     throw new ConcordError('USAGE', `${data} already contains ${conflict}: name a new or empty directory with --data`);
 }
@@ -49,12 +54,38 @@ export function chownData(data: string, { uid, gid }: Owner): void {
   for (const entry of ownEntries(data)) chownAll(join(data, entry.name), entry.isDirectory());
 }
 
-/** Deletes the node's files, and no others. */
+/**
+ * True if the directory is provably a node's, or has nothing to delete. Names such as `log` and `files` prove nothing,
+ * unless setup found this directory empty (`isClaimed`) and it has no other entries.
+ */
+export function isNodeDirectory(data: string, isClaimed: boolean): boolean {
+  if (!existsSync(data)) return true;
+  if ([identityPath(data), deletedIdentityPath(data)].some(isIdentityFile)) return true;
+  if (existsSync(restoreMarkerPath(data))) return true;
+  const names = readdirSync(data).filter((name) => name !== LOST_AND_FOUND);
+  return names.every((name) => isClaimed && (STATE.test(name) || OTHER.test(name)));
+}
+
+/** Deletes the node's files, and no others, from a directory that setup has claimed or that `isNodeDirectory` accepts. */
 export function clearData(data: string): void {
-  if (!existsSync(data)) return;
-  // Without its identity, a half-deleted directory can no longer start as a member.
-  rmSync(identityPath(data), { force: true });
-  for (const { name } of ownEntries(data)) rmSync(join(data, name), { recursive: true, force: true });
+  if (!existsSync(data) || !isNodeDirectory(data, true)) return;
+  // Without its identity, a half-deleted directory can no longer start as a member. The renamed file goes last, so that
+  // the next reset still recognizes the directory.
+  const deleted = deletedIdentityPath(data);
+  if (existsSync(identityPath(data))) renameSync(identityPath(data), deleted);
+  const others = ownEntries(data)
+    .map(({ name }) => join(data, name))
+    .filter((path) => path !== join(deleted));
+  for (const path of [...others, deleted]) rmSync(path, { recursive: true, force: true });
+}
+
+function deletedIdentityPath(data: string): string {
+  return `${identityPath(data)}.deleted`;
+}
+
+/** Also true for an identity that is corrupt or of another release, but not for another program's identity.json. */
+function isIdentityFile(path: string): boolean {
+  return existsSync(path) && /"incarnation":.*"founders":/s.test(readFileSync(path, 'latin1'));
 }
 
 function ownEntries(data: string) {

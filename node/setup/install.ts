@@ -27,7 +27,7 @@ export async function install({ config, settings, certificate }: Plan, from: str
     checkWritable(directory);
   await checkStopped(data);
   const stored = await readStoredIdentity(data);
-  if (stored === null) checkUnused(data, findUser(user)?.uid);
+  if (stored === null) checkUnused(data);
   else if (!isFirst || from !== undefined || !isAlone(stored, config))
     throw new ConcordError(
       'USAGE',

@@ -11,7 +11,7 @@ import { realEnv } from '../../protocol/tcp.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type NodeConfig, readConfig, surroundings } from '../config.js';
-import { checkStopped, readStoredIdentity } from './data-directory.js';
+import { checkStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
 import { caller, forgetOperator } from './operator.js';
 import { DEFAULT_DATA, parseCommand } from './options.js';
@@ -38,16 +38,19 @@ export async function reset(words: readonly string[]): Promise<void> {
     throw usage(`${NODE_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`);
   // The operator may have moved the data since setup, so the settings count, not the record.
   const config = isSetUp() ? readSettings() : null;
-  const data = config?.data ?? record?.data ?? null;
+  const named = config?.data ?? record?.data ?? null;
+  const data = named !== null && isNodeDirectory(named, named === record?.data) ? named : null;
+  const kept = data === named ? '' : `Nothing in ${named} is deleted, because it has no identity.json of a node. `;
   const warning = config === null || force ? '' : await checkRemoved(config);
-  if (data !== null && !hasSystemd()) await checkStopped(data);
+  if (named !== null && !hasSystemd()) await checkStopped(named);
   if (!yes) {
     const what = `the node's service, settings and certificate${data === null ? '' : `, and its data in ${data}`}`;
-    throw usage(`this deletes ${what}. ${warning}Confirm with --yes`);
+    throw usage(`this deletes ${what}. ${kept}${warning}Confirm with --yes`);
   }
   await undoSetup({ directories: data === DEFAULT_DATA ? [data] : [], createsUser: false, ...record, data });
   if (config !== null) forgetOperator(caller(), config);
   process.stdout.write(`✓ ${config?.id ?? 'the unfinished setup'} was deleted from this machine\n`);
+  if (kept !== '') process.stdout.write(`  ${kept}If it holds a node's files, delete them yourself\n`);
 }
 
 /** Release 0.2.0 could write invalid settings, which must not prevent a reset. */

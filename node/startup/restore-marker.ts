@@ -10,6 +10,10 @@ import { startError } from './own-identity.js';
 const MARKER = 'restore-in-progress';
 const PARTS = ['base', 'files', 'log'];
 
+export function restoreMarkerPath(data: string): string {
+  return `${data}/log/${MARKER}`;
+}
+
 /** @throws ConcordError START_FAILED if the directory has data that is not from an interrupted restore */
 export async function requireRestorable(files: Files, data: string): Promise<void> {
   if ((await list(files, `${data}/log`)).includes(MARKER)) return;
@@ -22,14 +26,14 @@ export async function requireRestorable(files: Files, data: string): Promise<voi
 export async function markRestoring(files: Files, data: string): Promise<void> {
   await discardRestore(files, data);
   await called<void>((done) => makeDurableFolder(files, `${data}/log`, done));
-  const marker = await called<File>((done) => files.open(`${data}/log/${MARKER}`, { create: true }, done));
+  const marker = await called<File>((done) => files.open(restoreMarkerPath(data), { create: true }, done));
   await called<void>((done) => marker.close(done));
   await called<void>((done) => files.syncFolder(`${data}/log`, done));
 }
 
 /** Call it once the log has a segment, which then keeps a node from starting until the identity is written. */
 export async function unmarkRestoring(files: Files, data: string): Promise<void> {
-  await called<void>((done) => files.remove(`${data}/log/${MARKER}`, done));
+  await called<void>((done) => files.remove(restoreMarkerPath(data), done));
   await called<void>((done) => files.syncFolder(`${data}/log`, done));
 }
 

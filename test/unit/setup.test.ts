@@ -2,12 +2,12 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
 import { explainNativeError, GLIBC_MIN, GLIBCXX_MIN } from '../../node/native-error.js';
 import { checkSetting } from '../../node/setting-values.js';
-import { checkUnused, clearData } from '../../node/setup/data-directory.js';
+import { checkUnused, clearData, isNodeDirectory } from '../../node/setup/data-directory.js';
 import { fileText } from '../../node/setup/files.js';
 import { withCluster } from '../../node/setup/operator.js';
 import { chooseAddress, validate } from '../../node/setup/plan.js';
@@ -58,15 +58,50 @@ describe('concord-node setup', () => {
     expect(invitationAdvice('[fd00::1]:7101/j@c/x')).to.contain("echo '[fd00::1]:7101/j@c/x' |");
   });
 
-  it('rejects a data directory with files of others, and deletes only the files of a node', () => {
-    const data = mkdtempSync(join(tmpdir(), 'concord-data-'));
-    for (const name of ['log', 'base.damaged-1', 'lost+found']) mkdirSync(join(data, name));
-    for (const name of ['identity.json', 'node.log', 'node.3.lock', 'notes.txt']) writeFileSync(join(data, name), '');
-    expect(() => checkUnused(data, process.getuid?.())).to.throw(/already contains (base|log)/);
-    clearData(data);
-    expect(readdirSync(data).sort()).to.deep.equal(['lost+found', 'notes.txt']);
-    expect(() => checkUnused(data, undefined)).to.throw(/already contains notes.txt/);
-    rmSync(data, { recursive: true });
+  describe('with a data directory', () => {
+    const IDENTITY = '{"incarnation": "1", "founders": []}';
+    let data: string;
+    const put = (path: string, text = '') => {
+      mkdirSync(dirname(join(data, path)), { recursive: true });
+      writeFileSync(join(data, path), text);
+    };
+    beforeEach(() => {
+      data = mkdtempSync(join(tmpdir(), 'concord-data-'));
+      mkdirSync(join(data, 'lost+found'));
+    });
+    afterEach(() => rmSync(data, { recursive: true }));
+
+    it('accepts what a node without data left, and rejects other files', () => {
+      mkdirSync(join(data, 'log'));
+      put('node.log');
+      checkUnused(data);
+      put('notes.txt');
+      expect(() => checkUnused(data)).to.throw(/already contains notes.txt/);
+      put('log/syslog');
+      expect(() => checkUnused(data)).to.throw(/already contains log/);
+    });
+
+    for (const proof of ['identity.json', 'identity.json.deleted', 'log/restore-in-progress'])
+      it(`deletes only the files of a node if it has ${proof}`, () => {
+        for (const path of ['log/1', 'base.damaged-1/1', 'node.log', 'node.3.lock', 'notes.txt']) put(path);
+        put(proof, IDENTITY);
+        expect(isNodeDirectory(data, false)).to.equal(true);
+        clearData(data);
+        expect(readdirSync(data).sort()).to.deep.equal(['lost+found', 'notes.txt']);
+      });
+
+    it('deletes nothing if it never held a node', () => {
+      for (const path of ['log/syslog', 'files/photo', 'lib/state']) put(path);
+      put('identity.json', '{"user": "ann"}');
+      clearData(data);
+      expect(readdirSync(data).sort()).to.deep.equal(['files', 'identity.json', 'lib', 'log', 'lost+found']);
+    });
+
+    it("takes log and files without an identity for a node's only if setup claimed the directory", () => {
+      expect(isNodeDirectory(data, false)).to.equal(true);
+      for (const path of ['log/1', 'files/1']) put(path);
+      expect([isNodeDirectory(data, false), isNodeDirectory(data, true)]).to.deep.equal([false, true]);
+    });
   });
 });
 
