@@ -5,9 +5,10 @@
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { invitationAdvice, invitationText, invite } from '../../protocol/client/invitation.js';
+import { invitationAdvice, invitationText, invite, readInvitation } from '../../protocol/client/invitation.js';
 import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { isFolderLocked } from '../../protocol/folder-lock.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { REPLICAS_DEFAULT } from '../../protocol/replication.js';
@@ -20,7 +21,7 @@ import { type NodeConfig, readTold, surroundings } from '../config.js';
 import { isComplete } from '../network/bootstrap.js';
 import { readCertificates } from '../startup/certificate-files.js';
 import { checkBootstrap, lostDataError } from '../startup/founding.js';
-import { readStoredIdentity } from './data-directory.js';
+import { checkStopped, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
 import { install } from './install.js';
 import { caller, checkOperator, introduce } from './operator.js';
@@ -33,8 +34,11 @@ import { hasSystemd, planService, SERVICE, startService, UNIT, writeUnit } from 
 const START_MS_MAX = 60_000;
 /** Longest wait until the new nodes have their copies, ms. */
 const SPREAD_MS_MAX = 60_000;
+/** Longest wait for an invitation on a machine that is set up, ms. A supervisor can leave standard input open. */
+const INVITATION_MS_MAX = 2000;
 const LOOK_MS = 500;
 const NODE_WORDS = ['--config', NODE_FILE];
+const RESET_ADVICE = "run `concord-node reset`, which deletes this machine's node and its data";
 const STANDARD_INPUT = /^(-|\/dev\/stdin|\/dev\/fd\/0|\/proc\/self\/fd\/0)$/;
 
 /** Starts a node in this process with the given arguments. */
@@ -45,15 +49,17 @@ export async function setUp(words: readonly string[], run: RunNode): Promise<voi
   const options = readOptions(words);
   if (options.updateService) return updateService();
   const record = readRecord();
-  if (isSetUp() && !isUnfinished(record)) return await keepSetup(run);
+  if (isSetUp() && !isUnfinished(record)) return await keepSetup(options, run);
   if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: call it by sudo');
   // The service user must be able to read the settings, whatever the umask of the caller.
   process.umask(0o022);
   checkOperator(caller());
   const requested = validate(options);
   if (record !== null && !record.isFinished && (await canStartOver())) await undoSetup(record);
-  if (isSetUp()) checkSameSettings(options, requested);
-  else {
+  if (isSetUp()) {
+    checkSameSettings(options, requested);
+    await readIgnoredInvitation(options);
+  } else {
     const invitation = STANDARD_INPUT.test(options.from ?? '') ? '' : await invitationIn(process.stdin);
     const plan = invitation === '' ? await planFirstNode(options) : await planJoiningNode(invitation, options);
     if (hasSystemd()) planService(plan.config);
@@ -98,14 +104,49 @@ function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
 }
 
 /** Handles a machine that is set up already. */
-async function keepSetup(run: RunNode): Promise<void> {
+async function keepSetup(options: SetupOptions, run: RunNode): Promise<void> {
+  const isInvited = await readIgnoredInvitation(options);
   if (process.getuid?.() === 0 && isWrittenBySetup()) {
     const { config } = readSettings();
     const identity = await readStoredIdentity(config.data);
     if (identity === null || !isComplete(identity)) throw lostDataError(config, 'this machine is set up already');
   }
   say(`this machine is set up already, see ${NODE_FILE}: nothing was changed`);
-  if (!hasSystemd()) run(NODE_WORDS);
+  if (isInvited || options.from !== undefined)
+    say(`the ${isInvited ? 'invitation' : 'backup'} was ignored. To use it, first ${RESET_ADVICE}`);
+  if (hasSystemd()) return;
+  // If this fails, the node's start reports the reason.
+  if (await isNodeRunning().catch(() => false)) say('its node is running already');
+  else run(NODE_WORDS);
+}
+
+async function isNodeRunning(): Promise<boolean> {
+  return await isFolderLocked(readTold(NODE_WORDS, '', surroundings()).config.data, 'node');
+}
+
+/**
+ * Returns true if a machine that has settings was given an invitation. The line that set it up can be repeated.
+ * @throws ConcordError USAGE if the invitation is from another cluster
+ */
+async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
+  if (STANDARD_INPUT.test(from ?? '') || process.stdin.isTTY) return false;
+  const timer = setTimeout(() => process.stdin.destroy(), INVITATION_MS_MAX);
+  const invitation = await invitationIn(process.stdin).catch(() => '');
+  clearTimeout(timer);
+  if (invitation === '') return false;
+  // Without root, the certificate is unreadable.
+  if (!(await isFromOtherCluster(invitation).catch(() => false))) return true;
+  throw new ConcordError(
+    'USAGE',
+    `the invitation was ignored: this machine is set up for another or a former cluster, see ${NODE_FILE}. To join, ` +
+      `first ${RESET_ADVICE}. To keep this machine's node, run setup without the invitation`,
+  );
+}
+
+async function isFromOtherCluster(invitation: string): Promise<boolean> {
+  const { secret } = readInvitation(invitation);
+  const own = await readCertificates(readSettings().config);
+  return own === null || own.name !== secret.tls_name || !own.authorities.some((id) => id.equals(secret.root));
 }
 
 function updateService(): void {
@@ -124,7 +165,10 @@ async function finish(run: RunNode): Promise<void> {
   if (hasSystemd()) {
     writeUnit(planService(config));
     startService();
-  } else run(NODE_WORDS);
+  } else {
+    await checkStopped(config.data);
+    run(NODE_WORDS);
+  }
   const result = await introduced(config, config.peers.has(config.id)).catch((error: Error) => {
     const log = hasSystemd() ? `\`journalctl -u ${SERVICE}\`` : "the node's log";
     const advice = `See ${log}. Then run setup again to finish, or \`concord-node reset --yes\` to undo it`;
@@ -163,7 +207,10 @@ async function introduced(config: NodeConfig, isFirst: boolean): Promise<string>
   const known = await introduce(cluster, common, caller(), { id, cluster: name, address });
   if (isFirst)
     return [
-      `✓ ${id} at ${address} began the cluster ${name}`,
+      readRecord()?.data === null
+        ? `✓ ${id} at ${address} resumed the cluster ${name} with the existing data in ${config.data}. ` +
+          'Its certificate is new, so programs need new secrets'
+        : `✓ ${id} at ${address} began the cluster ${name}`,
       ...invitationAdvice(invitationText(await invite(cluster, common)))
         .split('\n')
         .map((line) => `  ${line}`),
