@@ -8,6 +8,7 @@ import { formatAddress, isAddress, parseAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
 import { LIMITS } from '../protocol/limits.js';
 import { formatQuantity, unitOf } from '../protocol/quantity.js';
+import { ownValue } from '../protocol/records.js';
 import {
   findStrayPathText,
   findStrayText,
@@ -85,12 +86,12 @@ export function readTold(argv: readonly string[], version: string, { variables, 
   const strayInFile = file === undefined || existsSync(file) ? null : findStrayPathText(file);
   if (strayInFile !== null) throw badConfig(flags.has('config') ? '--config' : variableOf('config'), strayInFile);
   const stored = fileOf(file);
-  const mistakes = Object.keys(stored)
-    .filter((name) => name !== 'version' && !Object.hasOwn(SETTINGS, name))
-    .map((name) => `${name}: is no setting`);
-  if (stored['version'] === String(CONFIG_VERSION)) mistakes.push(`version: write ${CONFIG_VERSION} without quotes`);
+  const mistakes = new Mistakes(file);
+  for (const name of Object.keys(stored))
+    if (name !== 'version' && !Object.hasOwn(SETTINGS, name)) mistakes.add(`${name}: is no setting`);
+  if (stored['version'] === String(CONFIG_VERSION)) mistakes.add(`version: write ${CONFIG_VERSION} without quotes`);
   else if ((stored['version'] ?? CONFIG_VERSION) !== CONFIG_VERSION)
-    mistakes.push(`version: has to be ${CONFIG_VERSION}: run the version of Concord that this file was written for`);
+    mistakes.add(`version: has to be ${CONFIG_VERSION}: run the version of Concord that this file was written for`);
 
   const values: Partial<Record<SettingName, unknown>> = {};
   const origins: Partial<Record<SettingName, string>> = {};
@@ -108,24 +109,30 @@ export function readTold(argv: readonly string[], version: string, { variables, 
       }
     }
     const wrong = value instanceof Error ? value.message : checkSetting(setting, value);
-    if (wrong !== null) mistakes.push(`${name}${wrong.startsWith('.') ? '' : ': '}${wrong}`);
+    if (wrong !== null) mistakes.add(`${name}${wrong.startsWith('.') ? '' : ': '}${wrong}`, [origin]);
     values[name] = value;
     origins[name] = origin;
   }
   const config = { ...values, keeper_fd: numberIn(flags.get('keeper-fd')) } as NodeConfig;
+  // A rule about several settings names each of them.
+  const addConflict = (text: string) =>
+    mistakes.add(
+      text,
+      text.split(/\W+/).flatMap((word) => ownValue(origins as Record<string, string>, word) ?? []),
+    );
   // `copies` is the name that releases up to 0.2.0 have for `replicas`.
   const replicas = origins.replicas === 'default' ? config.copies : config.replicas;
   if (origins.copies !== 'default' && config.copies !== replicas)
-    mistakes.push(`copies: is the older name of replicas, which is ${replicas}: remove copies`);
-  if (typeof config.listen === 'string' && isAddress(config.listen)) mistakes.push(...openTo(config));
+    addConflict(`copies: is the older name of replicas, which is ${replicas}: remove copies`);
+  if (typeof config.listen === 'string' && isAddress(config.listen)) openTo(config).forEach(addConflict);
   // These rules need valid settings.
-  if (mistakes.length === 0) mistakes.push(...contradictions(config));
-  const advertise = mistakes.length > 0 ? '' : advertised(config, addresses);
+  if (mistakes.isEmpty) contradictions(config).forEach(addConflict);
+  const advertise = mistakes.isEmpty ? advertised(config, addresses) : '';
   if (advertise === null) {
     const choices = advertiseChoices(config.listen, addresses).join(', ');
-    mistakes.push(`advertise: say which address others reach: ${choices || 'there is none'}`);
+    mistakes.add(`advertise: say which address others reach: ${choices || 'there is none'}`);
   }
-  if (mistakes.length > 0) throw badConfig(file, mistakes.join('; '));
+  if (!mistakes.isEmpty) throw mistakes.toError();
   const known = new Set([...ALL_SETTINGS.map(([name]) => variableOf(name)), variableOf('config')]);
   return {
     config: {
@@ -275,6 +282,38 @@ function fileOf(path: string | undefined): Record<string, unknown> {
     throw badConfig(path, (error as Error).message.trimEnd() + hintAtUnquotedAddress(text).replace('; ', '\n'));
   }
   throw badConfig(path, 'has to be a map of settings');
+}
+
+/** Collects mistakes by the place where the operator must correct them. */
+class Mistakes {
+  readonly #file: string | undefined;
+  readonly #byPlace = new Map<string, string[]>();
+
+  constructor(file: string | undefined) {
+    this.#file = file;
+  }
+
+  get isEmpty(): boolean {
+    return this.#byPlace.size === 0;
+  }
+
+  /** `origins`: where the wrong values come from, as in `Told`. */
+  add(text: string, origins: readonly string[] = []): void {
+    const places = origins
+      .filter((origin) => origin !== 'default')
+      .map((origin) => {
+        if (origin === this.#file) return origin;
+        if (origin.startsWith('--')) return 'command line';
+        return text.includes(origin) ? 'environment' : origin;
+      });
+    const place = [...new Set(places)].join(' and ') || (this.#file ?? 'command line');
+    this.#byPlace.set(place, [...(this.#byPlace.get(place) ?? []), text]);
+  }
+
+  toError(): ConcordError {
+    const parts = [...this.#byPlace].map(([place, texts]) => `${place}: ${texts.join('; ')}`);
+    return new ConcordError('BAD_CONFIG', parts.join('; '));
+  }
 }
 
 function badConfig(path: string | undefined, what: string): ConcordError {

@@ -331,6 +331,13 @@ describe("a node's configuration", () => {
         expect(told).to.contain(path);
       });
 
+    it('by the flag or variable that overrides the file', () => {
+      expect(complaint({ 'election-ms': '2' }, FILE)).to.match(/^command line: election_ms: has to be/);
+      expect(complaint({ 'heartbeat-ms': '2000' }, FILE)).to.contain(`command line and ${path}: heartbeat_ms`);
+      const around = { variables: { CONCORD_NODE_ELECTION_MS: '2' }, addresses: [] };
+      expect(() => readConfig(['--config', path], '1', around)).to.throw(/^CONCORD_NODE_ELECTION_MS: election_ms: /);
+    });
+
     it('with a file that is not there, by its path', () => {
       expect(() => readConfig(['--config', join(folder, 'missing.yaml')], '1')).to.throw(ConcordError, /missing\.yaml/);
     });
