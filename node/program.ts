@@ -10,6 +10,7 @@ import { readTold, surroundings, type Told, toldText } from './config.js';
 import { breakableWorld } from './faults/world.js';
 import { watchHeap } from './heap.js';
 import { type NodeLog, openNodeLog } from './observe/log.js';
+import { checkDestination } from './observe/log-destination.js';
 import { optimizeAfterStart } from './optimizing.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { CertificateKeeper, readCertificates } from './startup/certificate-files.js';
@@ -41,7 +42,8 @@ async function main(words: readonly string[]): Promise<void> {
     credentials = await readCertificates(told.config);
     // Before the log is opened, which would create the data directory. With `rejoin`, the cluster is asked first.
     if (!told.check && !told.config.rejoin) checkBootstrap(told);
-    if (!told.check) checkSecondCluster(told.config);
+    if (told.check) checkDestination(told.config.log_file, told.config.data);
+    else checkSecondCluster(told.config);
   } catch (error) {
     process.stderr.write(`concord-node: ${(error as Error).message}\n`);
     process.exitCode = BAD_CONFIG_CODE;

@@ -1,6 +1,6 @@
 /** Chooses and opens the destination of a node's log: a file or standard output. */
-import { constants, fstatSync, openSync } from 'node:fs';
-import { join } from 'node:path';
+import { constants, fstatSync, openSync, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { STANDARD_OUTPUT } from '../../protocol/settings.js';
 import { systemMessage } from '../../protocol/system-message.js';
@@ -17,9 +17,34 @@ export function openDestination(path: string, data: string, bytes_max: number): 
     return new LogFile(openSync(rotation.path, LOG_OPEN_FLAGS, LOG_MODE), rotation);
   } catch (error) {
     if (DISK_FULL.has((error as NodeJS.ErrnoException).code)) return new LogFile(null, rotation);
-    const advice = `make its directory writable, or set log_file to another file or to ${STANDARD_OUTPUT}`;
-    throw new ConcordError('BAD_CONFIG', `cannot open the log ${rotation.path}: ${systemMessage(error)}; ${advice}`);
+    throw openError(rotation.path, (error as NodeJS.ErrnoException).code, systemMessage(error));
   }
+}
+
+/**
+ * Checks the setting `log_file` without creating a file. It ignores permissions, because the node can run as another user.
+ * @throws ConcordError BAD_CONFIG
+ */
+export function checkDestination(path: string, data: string): void {
+  if (path === '' || path === STANDARD_OUTPUT) return;
+  // The node creates the data directory and its parents before it opens the log.
+  const isCreated = (directory: string) => `${data}/`.startsWith(join(directory, '/'));
+  let isDirectory = isCreated(path);
+  try {
+    isDirectory ||= statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+    if (!isCreated(dirname(path))) statSync(`${dirname(path)}/`);
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code !== 'EACCES') throw openError(path, code, systemMessage(error));
+  }
+  if (isDirectory) throw openError(path, 'EISDIR', 'it is a directory');
+}
+
+function openError(path: string, code: string | undefined, reason: string): ConcordError {
+  const other = `set log_file to another file or to ${STANDARD_OUTPUT}`;
+  const remedy = code === 'ENOENT' ? `create the directory ${dirname(path)}` : 'make its directory writable';
+  const advice = code === 'EISDIR' || code === 'ENOTDIR' ? other : `${remedy}, or ${other}`;
+  return new ConcordError('BAD_CONFIG', `cannot open the log ${path}: ${reason}; ${advice}`);
 }
 
 /**

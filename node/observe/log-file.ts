@@ -37,6 +37,7 @@ export class LogFile {
   #writing = false;
   #timer: NodeJS.Timeout | null = null;
   #mustReopen: boolean;
+  #onReopenFailure: ((error: Error) => void) | null = null;
   /** The file ends with the first part of a line, and the rest is waiting. */
   #isMidLine = false;
   /** Lines that found no room. */
@@ -60,8 +61,12 @@ export class LogFile {
     this.#arm();
   }
 
-  /** Opens the path again before the next write. Until that succeeds, lines go to the file that is open. */
-  reopen(): void {
+  /**
+   * Opens the path again before the next write. Until that succeeds, lines go to the file that is open. `onFailure` is
+   * called for the first failed attempt only.
+   */
+  reopen(onFailure?: (error: Error) => void): void {
+    this.#onReopenFailure = onFailure ?? null;
     this.#mustReopen = true;
     this.#arm();
   }
@@ -93,7 +98,9 @@ export class LogFile {
     this.#timer = null;
     this.#writing = true;
     if (this.#rotation !== null) {
-      if (this.#mustReopen) await this.#open(this.#rotation.path).catch(() => {});
+      const onFailure = this.#onReopenFailure;
+      this.#onReopenFailure = null;
+      if (this.#mustReopen) await this.#open(this.#rotation.path).catch((error: Error) => onFailure?.(error));
       await this.#rotateIfFull(this.#rotation).catch(() => {});
     }
     // A pipe takes 64 KiB at a time, so the loop continues for as long as the reader keeps up.

@@ -55,7 +55,7 @@ export function openNodeLog(folder: string, node: string, settings: LogSettings 
   return {
     event: (event, facts) => (event === 'audit' ? audit : logger)[levelOf(event)]({ ...facts, ...count() }, event),
     error: (error, message) => logger.error({ err: error, ...count() }, message),
-    reopen: () => file.reopen(),
+    reopen: () => file.reopen((error) => logger.warn({ error: error.message, ...count() }, 'log not reopened')),
     flush: () => file.flush(),
   };
 }

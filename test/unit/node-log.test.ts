@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { openNodeLog } from '../../node/observe/log.js';
+import { checkDestination } from '../../node/observe/log-destination.js';
 import { until } from '../integration/until.js';
 
 describe("a node's log", () => {
@@ -33,6 +34,23 @@ describe("a node's log", () => {
 
   it('names the setting if the file cannot be opened', () => {
     expect(() => openNodeLog(folder, 'n1', { log_file: join(folder, 'no/such.log') })).to.throw(/such.log.*log_file/);
+  });
+
+  it('rejects a directory, and a file in a missing directory other than the data directory', () => {
+    const data = join(folder, 'data');
+    const missing = join(folder, 'no/such.log');
+    expect(() => checkDestination(tmpdir(), '/var/lib/concord')).to.throw(/is a directory/);
+    expect(() => checkDestination(missing, data)).to.throw(/create the directory/);
+    expect(() => openNodeLog(folder, 'n1', { log_file: missing })).to.throw(/create the directory/);
+    checkDestination(join(data, 'my.log'), data);
+  });
+
+  it('warns in the previous file if it cannot reopen the path', async () => {
+    const log = openNodeLog(folder, 'n1');
+    fs.renameSync(join(folder, 'node.log'), join(folder, 'node.log.1'));
+    fs.mkdirSync(join(folder, 'node.log'));
+    log.reopen();
+    await until('the warning is written', () => events('node.log.1').includes('log not reopened'));
   });
 
   it('writes to a new file after the old one was moved and the log reopened', async () => {
