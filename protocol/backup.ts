@@ -45,6 +45,9 @@ const RECORD_HEAD_BYTES = 9;
 /** Everything in a backup came in frames. */
 const BODY_BYTES_MAX = LIMITS.frame_bytes_max;
 
+/** The first bytes of compressed files, in hex, by the program that decompresses them. */
+const COMPRESSED = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a585a00' } as const;
+
 const CLUSTER = tuple(text(LIMITS.name_length_max), u32);
 const DATE = tuple(u53);
 const MISSING = tuple(text(LIMITS.group_length_max));
@@ -63,6 +66,23 @@ export interface BackupContents {
   readonly users: number;
   readonly missing_shards: readonly string[];
   readonly missing_chunks: number;
+}
+
+/** The start of every message about an invalid archive. */
+export const ARCHIVE_FAULT = 'the backup ';
+
+/** An invalid or incomplete archive. The usual hint of LOCAL_FILE, about names and permissions, does not apply. */
+export class ArchiveError extends ConcordError {
+  readonly #hint: string;
+
+  constructor(message: string, hint = 'A restore needs the complete, unchanged output of `concord backup`.') {
+    super('LOCAL_FILE', message);
+    this.#hint = hint;
+  }
+
+  override get hint(): string {
+    return this.#hint;
+  }
 }
 
 /** Makes the bytes of a backup, to be written in this order: `begin`, any number of `add`, `end`. */
@@ -102,7 +122,7 @@ export async function* backupRecords(pieces: AsyncIterable<Buffer>): AsyncGenera
   const bytes = new Taker(pieces);
   const hash = createHash('sha256');
   const head = await bytes.take(HEAD_BYTES);
-  if (!isBackup(head)) throw unfit('is no backup of a cluster');
+  if (!isBackup(head)) throw unfit(describeForeign(head));
   const version = head.readUInt32BE(MAGIC.length);
   if (version !== VERSION) throw unfit(`has format ${version}, known is ${VERSION}: take a newer release of Concord`);
   hash.update(head);
@@ -151,8 +171,14 @@ function crcOf(kind: number, body: Buffer): number {
   return crc32(body, kind);
 }
 
+function describeForeign(head: Buffer): string {
+  const [tool] = Object.entries(COMPRESSED).find(([, magic]) => head.toString('hex').startsWith(magic)) ?? [];
+  if (tool === undefined) return "does not have the format of Concord's backups";
+  return `is compressed with ${tool}: pipe \`${tool} -dc FILE\` into this command, with - as the file name`;
+}
+
 function unfit(what: string): ConcordError {
-  return new ConcordError('LOCAL_FILE', `the backup ${what}`);
+  return new ArchiveError(`${ARCHIVE_FAULT}${what}`);
 }
 
 /** Takes as many bytes as are wanted from pieces of any length. */

@@ -60,3 +60,13 @@ describe('the format of backups', () => {
     expect(await refusal(Buffer.concat([head, other.end()]))).to.contain('damaged');
   });
 });
+
+describe('a compressed backup', () => {
+  for (const [tool, magic] of Object.entries({ gzip: '1f8b08', zstd: '28b52ffd', xz: 'fd377a585a00' }))
+    it(`is rejected with the ${tool} command that unpacks it, and without the hint about local files`, async () => {
+      const records = backupRecords(inPieces(Buffer.concat([Buffer.from(magic, 'hex'), WHOLE]), 100));
+      const error = await records.next().catch((thrown) => thrown);
+      expect(error.message).to.contain(`${tool} -dc FILE`);
+      expect(error.hint).not.to.contain('disk');
+    });
+});

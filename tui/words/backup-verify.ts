@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import type { BackupContents } from '../../protocol/backup.js';
+import { ARCHIVE_FAULT, ArchiveError, type BackupContents } from '../../protocol/backup.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/standard-paths.js';
 import { systemMessage } from '../../protocol/system-message.js';
@@ -84,6 +84,7 @@ async function restoreInChild(
       .replace(ERROR_PREFIX, '')
       .replace(/^(\/dev\/fd\/3|standard input): /, '');
     const name = isStandardInput(file) ? 'standard input' : file;
+    if (reason.startsWith(ARCHIVE_FAULT)) throw new ArchiveError(`${name} does not restore: ${reason}`);
     throw new ConcordError(
       'LOCAL_FILE',
       `${name} does not restore: ${reason || `the trial ended with ${signal ?? code}`}`,

@@ -3,7 +3,7 @@ import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { isatty } from 'node:tty';
-import type { BackupContents } from '../../protocol/backup.js';
+import { ArchiveError, type BackupContents } from '../../protocol/backup.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/standard-paths.js';
@@ -15,6 +15,8 @@ import { verifyBackup } from './backup-verify.js';
 import { destinationOf } from './local-file.js';
 import { BACKUP_FILE, savePrivate } from './private-file.js';
 import { row } from './row.js';
+
+const CLOSED_PIPE_HINT = 'Check the program that reads the pipe, and run the backup again.';
 
 interface Written {
   readonly file: string;
@@ -135,7 +137,10 @@ function outputTarget({ output }: Call): Target {
       for await (const piece of pieces) {
         await output.raw(piece);
         if (output.closed)
-          throw new ConcordError('LOCAL_FILE', 'the backup is incomplete: standard output was closed before its end');
+          throw new ArchiveError(
+            'the backup is incomplete: standard output was closed before its end',
+            CLOSED_PIPE_HINT,
+          );
       }
     },
   };
@@ -148,7 +153,13 @@ async function fileTarget(file: string, force: boolean, call: Call): Promise<Tar
   const options = { kind: BACKUP_FILE, force, signal: call.asking(undefined).signal };
   return {
     file: destination.file,
-    write: (pieces) => savePrivate(() => Readable.from(pieces, { objectMode: false }), destination, options),
+    write: (pieces) =>
+      savePrivate(() => Readable.from(pieces, { objectMode: false }), destination, options).catch((error: unknown) => {
+        const isPipeError = destination.there?.isFIFO() && error instanceof ConcordError && error.code === 'LOCAL_FILE';
+        throw isPipeError && /EPIPE|broken pipe/i.test(error.message)
+          ? new ArchiveError(error.message, CLOSED_PIPE_HINT)
+          : error;
+      }),
     async abandon() {
       if (!destination.there?.isFIFO()) return;
       // The reader of a FIFO waits until a writer has opened and closed it.
