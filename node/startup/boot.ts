@@ -1,5 +1,6 @@
 /** Starts a node from its data folder: reads its identity, opens its data, then makes the node itself. */
 import { basename } from 'node:path';
+import { ConcordError } from '../../protocol/errors.js';
 import { groupsOf } from '../../protocol/groups.js';
 import type { Damage } from '../../protocol/node-state.js';
 import type { Budgets } from '../checkpoints/checkpoints.js';
@@ -175,5 +176,8 @@ function wrongFirstMembers({ cluster, firstMembers: first }: Identity, { data, m
       : null;
   // With fewer members, a majority of them could be too small.
   if (named === '' || firstMembers === named) return null;
-  return startError(`${data} belongs to a cluster that ${firstMembers} began, not ${named}: name the first members`);
+  return new ConcordError(
+    'BAD_CONFIG',
+    `${data} belongs to a cluster that ${firstMembers} began, not ${named}: name the first members`,
+  );
 }

@@ -25,7 +25,7 @@ export interface Own {
   readonly stored: Identity | null;
 }
 
-/** Reads the identity in a node's data folder, or draws a new one. Fails with ConcordError START_FAILED when the folder belongs to another node. */
+/** Reads the identity in a node's data folder, or draws a new one. Fails with ConcordError BAD_CONFIG when the folder belongs to another node. */
 export function ownIdentity(world: World, options: OwnOptions, done: Done<Own | null>): void {
   const { files, random } = world;
   const { id, cluster, data } = options;
@@ -80,8 +80,11 @@ export function startError(message: string): ConcordError {
 
 function mismatch(found: Identity, { id, cluster, data }: OwnOptions): Error | null {
   if (found.node !== id)
-    return startError(`${data} belongs to node ${found.node}, not ${id}: give each node a folder of its own`);
+    return new ConcordError(
+      'BAD_CONFIG',
+      `${data} belongs to node ${found.node}, not ${id}: give each node a folder of its own`,
+    );
   if (clusterName(found.cluster) !== cluster)
-    return startError(`${data} belongs to cluster ${clusterName(found.cluster)}, not ${cluster}`);
+    return new ConcordError('BAD_CONFIG', `${data} belongs to cluster ${clusterName(found.cluster)}, not ${cluster}`);
   return null;
 }

@@ -249,10 +249,10 @@ describe('a node of three', () => {
     const { cluster } = running();
     await cluster.kill('n1', 'n2');
     const wrongNode = await cluster.node('n1').fail({ data: cluster.node('n2').plan.data });
-    expect(wrongNode.code).to.equal(1);
+    expect(wrongNode.code).to.equal(2);
     expect(wrongNode.stderr).to.contain('belongs to node n2, not n1');
     const wrongCluster = await cluster.node('n1').fail({ cluster: 'other' });
-    expect(wrongCluster.code).to.equal(1);
+    expect(wrongCluster.code).to.equal(2);
     expect(wrongCluster.stderr).to.contain('belongs to cluster test, not other');
   });
 

@@ -107,6 +107,21 @@ describe('the identity of a node', () => {
     expect(found?.identity.starts, 'each start has a name of its own').to.have.length(2);
   });
 
+  it('of another node or cluster is a configuration error', () => {
+    write(first);
+    for (const other of [
+      { id: 'other', cluster: 'demo' },
+      { id: first.node, cluster: 'other' },
+    ]) {
+      let failure: unknown;
+      ownIdentity({ ...world, files }, { ...other, data: FOLDER }, (error) => {
+        failure = error;
+      });
+      time.settle();
+      expect(failure).to.have.property('code', 'BAD_CONFIG');
+    }
+  });
+
   it('gives back what was written last', () => {
     expect(write(first)).to.equal(null);
     expect(read()).to.deep.equal(first);
