@@ -13,9 +13,11 @@ interface Scene {
   /** The state of s0 on its leader, n1. */
   readonly shard?: () => Partial<GroupState>;
   readonly isRemoved?: () => boolean;
+  /** n3 has the only replica of s0. */
+  readonly isSoleReplica?: boolean;
 }
 
-function clusterOf({ size = 3, down = [], full, shard, isRemoved }: Scene): FakeCluster {
+function clusterOf({ size = 3, down = [], full, shard, isRemoved, isSoleReplica }: Scene): FakeCluster {
   const ids = Array.from({ length: size }, (_, i) => `n${i + 1}`);
   const members = ids.map((id) => ({ id, address: '', connected: !down.includes(id), leaving: false }));
   const stateOf = (id: string): NodeState => {
@@ -23,7 +25,7 @@ function clusterOf({ size = 3, down = [], full, shard, isRemoved }: Scene): Fake
     const groups = { c: groupState({ role, voters: ids }), s0: groupState({ role, ...(id === 'n1' && shard?.()) }) };
     return nodeState(id, {
       members,
-      groups,
+      groups: isSoleReplica && id !== 'n3' ? { c: groups.c } : groups,
       responsive: ids.filter((one) => !down.includes(one)),
       space: id === full ? 'full' : 'ok',
     });
@@ -51,6 +53,21 @@ describe('remove, before it changes anything,', () => {
   it('fails if a shard has no quorum', async () => {
     const message = await rejection(clusterOf({ size: 5, down: ['n2', 'n3'] }), 'remove n3 --force');
     expect(message).to.contain('no quorum in s0 without n2 and n3').and.contain('concord-node recover');
+  });
+
+  it('fails if the node is down and has the only replica of a shard', async () => {
+    const cluster = clusterOf({ down: ['n3'], isSoleReplica: true });
+    expect(await rejection(cluster, 'remove n3 --force')).to.contain('no quorum in s0 without n3');
+  });
+
+  it('does not kill a local node that has the only replica of a shard', async () => {
+    const cluster = clusterOf({ isSoleReplica: true });
+    expect(await rejection(cluster, 'remove n3 --force', new FakeKeeper())).to.contain('--force kills n3');
+  });
+
+  it('advises adding a node only once for the last member', async () => {
+    const { error } = await reply(contextOf(clusterOf({ size: 1 })), 'remove n1 --yes');
+    expect(`${error?.message} ${error?.hint}`.match(/\bAdd\b/g)).to.have.length(1);
   });
 
   it('fails if the coordination group has no quorum', async () => {
@@ -91,9 +108,9 @@ describe('remove, before it changes anything,', () => {
 
 describe('remove, once it has sent its command,', () => {
   const timing = { poll_ms: 0, survey_ms: 0, blocked_ms: 0, stalled_ms: 20 };
-  function wait(scene: Scene): Promise<number | ConcordError> {
+  function wait(scene: Scene, signal = new AbortController().signal): Promise<number | ConcordError> {
     const command = { node: null, line: 'remove', flags: {} };
-    const call = new Call(command, contextOf(clusterOf(scene)), new AbortController().signal, () => ({}));
+    const call = new Call(command, contextOf(clusterOf(scene)), signal, () => ({}));
     return awaitRemoval('n3', 1, call, timing).catch((error: ConcordError) => error);
   }
 
@@ -105,6 +122,10 @@ describe('remove, once it has sent its command,', () => {
   it('fails with the reason if a quorum is lost', async () => {
     const error = await wait({ size: 5, down: ['n2', 'n3'] });
     expect(String(error)).to.contain('no quorum in s0').and.contain('stays marked as leaving');
+  });
+
+  it('says that the member stays marked if the wait is interrupted', async () => {
+    expect(String(await wait({ size: 4 }, AbortSignal.abort()))).to.contain('stays marked as leaving');
   });
 
   it('fails if nothing moves', async () => {

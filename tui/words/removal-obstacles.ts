@@ -9,6 +9,7 @@ import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';
 export interface RemovalObstacle {
   readonly code: 'LAST_MEMBER' | 'REMOVAL_BLOCKED';
   readonly reason: string;
+  /** '' if the hint of the error code is the next step. */
   readonly nextStep: string;
   /** The Raft groups that are affected. */
   readonly groups: readonly string[];
@@ -31,13 +32,15 @@ const COORDINATION_VOTERS_MIN = 3;
 export function findGroupObstacle(found: Survey, node: string, isKilled: boolean): RemovalObstacle | null {
   const remaining = remainingAfter(found, node);
   if (remaining.all.length === 0)
-    return { code: 'LAST_MEMBER', reason: 'no other member would remain', nextStep: 'Add a node first', groups: [] };
+    return { code: 'LAST_MEMBER', reason: 'no other member would remain', nextStep: '', groups: [] };
   const rows = groupRows(found, found.groups);
   const up = found.members.filter(isUp).map(({ id }) => id);
   const down = found.members.filter((member) => !isUp(member)).map(({ id }) => id);
-  // The voters of a group are unknown if all of them are among the nodes that did not answer.
-  const lost = idsOf(rows, (voters) => (voters.length === 0 ? down.length > 1 : !hasMajority(voters, up)));
-  if (lost.length > 0)
+  // The voters of a group are unknown if all of them are among the nodes that did not answer. There can be just one.
+  const unchecked = idsOf(rows, (voters) => voters.length === 0);
+  const unreachable = found.members.filter(({ isVouchedFor }) => isVouchedFor).map(({ id }) => id);
+  const lost = idsOf(rows, (voters) => (voters.length === 0 ? unreachable.length === 0 : !hasMajority(voters, up)));
+  if (lost.length > 0 && down.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
       reason: `no quorum in ${someOf(lost)} without ${listOf(down)}, and a Raft group needs one to change its members`,
@@ -45,9 +48,17 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
       groups: lost,
     };
 
+  if (unchecked.length > 0 && down.length > 0)
+    return {
+      code: 'REMOVAL_BLOCKED',
+      reason: `cannot check for a quorum in ${someOf(unchecked)} without ${listOf(down)}: no node that answers has a replica`,
+      nextStep: `Retry when this client can reach ${listOf(unreachable)}`,
+      groups: unchecked,
+    };
+
   const hosted = rows.filter(({ replicas }) => replicas.includes(node));
   const survivors = up.filter((id) => id !== node);
-  const stopped = isKilled ? idsOf(hosted, (voters) => !hasMajority(voters, survivors)) : [];
+  const stopped = isKilled ? [...idsOf(hosted, (voters) => !hasMajority(voters, survivors)), ...unchecked] : [];
   if (stopped.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',

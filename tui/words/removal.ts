@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { listMembers } from '../../protocol/client/listings.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { ConcordError } from '../../protocol/errors.js';
+import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { listOf } from '../names.js';
 import type { Call } from '../session/call.js';
@@ -41,9 +41,13 @@ export async function requireRemovable(node: string, isForced: boolean, call: Ca
   const { code, reason, nextStep, groups } = obstacle;
   const leaving = isLeaving(found, node);
   const state = leaving ? `${node} was already marked as leaving, and still is` : `${node} is not marked as leaving`;
-  throw new ConcordError(code, `cannot remove ${node}: ${reason}. Nothing was changed: ${state}. ${nextStep}`, {
-    details: { node, leaving, groups },
-  });
+  throw new ConcordError(
+    code,
+    `cannot remove ${node}: ${reason}. Nothing was changed: ${state}. ${nextStep}`.trimEnd(),
+    {
+      details: { node, leaving, groups },
+    },
+  );
 }
 
 function isMember({ members }: Survey, node: string): boolean {
@@ -66,13 +70,23 @@ export async function explainFailure<T>(node: string, step: Promise<T>): Promise
 
 /**
  * Waits until a leaving member is removed, for as long as data moves. `shards`: the number that it had. Returns the
- * number of shards that moved. @throws ConcordError TIMEOUT
+ * number of shards that moved. @throws ConcordError TIMEOUT, CANCELLED
  */
 export async function awaitRemoval(node: string, shards: number, call: Call, timing = TIMING): Promise<number> {
+  try {
+    return await pollUntilRemoved(node, shards, call, timing);
+  } catch (error) {
+    if (!(error instanceof ConcordError) || error.code !== 'CANCELLED') throw error;
+    throw stillLeaving(node, 'the wait was interrupted', '`nodes` shows when it has left', 'CANCELLED');
+  }
+}
+
+async function pollUntilRemoved(node: string, shards: number, call: Call, timing: RemovalTiming): Promise<number> {
   const cluster = await call.cluster();
   const startedAt = performance.now();
   let total = shards;
   let left = shards;
+  let moving = 0;
   let progressAt = startedAt;
   let surveyedAt = startedAt;
   let observed: Observation | null = null;
@@ -80,7 +94,8 @@ export async function awaitRemoval(node: string, shards: number, call: Call, tim
     // While the leader of `c` leaves, the map can be unavailable for a moment.
     const now = await orNull(countShards(node, cluster, call));
     if (now === 'removed') return total;
-    if (now !== null && now !== left) [left, progressAt] = [now, performance.now()];
+    if (now !== null && now.assigned !== left) [left, progressAt] = [now.assigned, performance.now()];
+    moving = now?.moving ?? moving;
     // A new node can have been assigned more shards before it was marked.
     total = Math.max(total, left);
     if (performance.now() - surveyedAt >= timing.survey_ms) {
@@ -89,7 +104,10 @@ export async function awaitRemoval(node: string, shards: number, call: Call, tim
       if (next?.isTransferring || (next && observed && next.position !== observed.position)) progressAt = surveyedAt;
       observed = next ?? observed;
     }
-    const moved = left > 0 ? `${total - left} of ${total} shards have moved` : 'others are getting files that it has';
+    // The map assigns a shard to other nodes before its data moves.
+    const pending = Math.min(total, left + moving);
+    const moved =
+      pending > 0 ? `${total - pending} of ${total} shards have moved` : 'others are getting files that it has';
     const status = moved + describeDown(cluster, node);
     call.tell(`${node} leaves: ${status}`);
 
@@ -107,18 +125,27 @@ export async function awaitRemoval(node: string, shards: number, call: Call, tim
 
 const INSPECT = 'Run `concord doctor`; `groups` shows the shards that are moving, and `verify` finds damaged files';
 
-function stillLeaving(node: string, reason: string, nextStep: string): ConcordError {
+function stillLeaving(node: string, reason: string, nextStep: string, code: ErrorCode = 'TIMEOUT'): ConcordError {
   const state = 'It stays marked as leaving, and the cluster finishes the removal when it can';
-  return new ConcordError('TIMEOUT', `${node} is still leaving: ${reason}. ${state}. ${nextStep}`, {
+  return new ConcordError(code, `${node} is still leaving: ${reason}. ${state}. ${nextStep}`.trimEnd(), {
     details: { node, leaving: true },
   });
 }
 
-async function countShards(node: string, cluster: Cluster, call: Call): Promise<number | 'removed'> {
+interface ShardCounts {
+  /** Shards that the map assigns to the leaving node. */
+  readonly assigned: number;
+  /** Other shards whose move has not finished. */
+  readonly moving: number;
+}
+
+async function countShards(node: string, cluster: Cluster, call: Call): Promise<ShardCounts | 'removed'> {
   const options = call.asking(undefined);
   const [members, map] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
   if (members.rows.some(([id, , , state]) => id === node && state === 'removed')) return 'removed';
-  return (map.value as ResultOf<'shard.map'>).filter(([, replicas]) => replicas.includes(node)).length;
+  const rows = map.value as ResultOf<'shard.map'>;
+  const others = rows.filter(([, replicas]) => !replicas.includes(node));
+  return { assigned: rows.length - others.length, moving: others.filter(([, , , , settled]) => !settled).length };
 }
 
 interface Observation {
@@ -165,13 +192,12 @@ function describeDown(cluster: Cluster, node: string): string {
   return down.length === 0 ? '' : `, and ${listOf(down)} ${down.length === 1 ? 'is' : 'are'} down`;
 }
 
-/** @throws ConcordError CANCELLED, indefinite because the member keeps leaving */
+/** @throws ConcordError CANCELLED */
 async function orNull<T>(attempt: Promise<T>): Promise<T | null> {
   try {
     return await attempt;
   } catch (error) {
-    if (!(error instanceof ConcordError)) throw error;
-    if (error.code === 'CANCELLED') throw new ConcordError(error.code, error.message, { definite: false });
+    if (!(error instanceof ConcordError) || error.code === 'CANCELLED') throw error;
     return null;
   }
 }
