@@ -112,6 +112,27 @@ describe('the advice of doctor', () => {
       .and.not.contain('remove');
   });
 
+  it('reports unknown availability, and advises no removal, if a group could not be checked', () => {
+    const found = surveyWithout(['n3'], 'refused');
+    const members = found.members.map((member) =>
+      member.id === 'n2' ? { ...member, state: null, condition: 'unreachable', isVouchedFor: true as const } : member,
+    );
+    expect(textOf({ ...found, groups: ['c', 's9'], members }))
+      .to.contain('s9: availability is unknown')
+      .and.not.contain('--force');
+  });
+
+  it('names a missing data directory if no node answers', () => {
+    const own = { node: { ...node, data: '/srv/n3' }, isRunning: false, isEmpty: true };
+    expect(unreachableFinding('no answer', own).mend).to.contain('/srv/n3');
+  });
+
+  it('mentions systemd commands only on a machine with systemd', () => {
+    const own = { node, isRunning: false, isEmpty: false };
+    expect(unreachableFinding('no answer', own).mend).not.to.match(/systemctl|journalctl/);
+    expect(unreachableFinding('no answer', { ...own, hasSystemd: true }).mend).to.contain('systemctl');
+  });
+
   it('does not mention recovery if certificates are the cause', () => {
     expect(textOf(surveyWithout(['n2', 'n3'], 'certificate'))).not.to.contain('recover');
   });

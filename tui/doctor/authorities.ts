@@ -33,7 +33,7 @@ function lockoutFindings({ nodes, users }: AuthoritySurvey): Finding[] {
   return [
     warning(
       `users who cannot connect to ${ids}, because their secrets are for another authority: ${joinNames(names)}`,
-      'run `concord user NAME secret` for each, or restore the previous certificate',
+      'run `concord user NAME secret` for each, or `concord user NAME remove` if the user is no longer needed, or restore the previous certificate',
     ),
   ];
 }

@@ -91,6 +91,10 @@ export function hasProcess(data: string): Promise<boolean> {
   return isFolderLocked(data, 'node').catch(() => false);
 }
 
+export function hasSystemd(): boolean {
+  return existsSync('/run/systemd/system');
+}
+
 /** False also if this user cannot look into the directory. */
 export function lacksIdentity(data: string): boolean {
   try {

@@ -9,6 +9,7 @@ export interface OwnProcess {
   readonly isRunning: boolean;
   /** The data directory has no identity file: the node has never run, or has lost its data. */
   readonly isEmpty: boolean;
+  readonly hasSystemd?: boolean;
 }
 
 /** The survey with the state of the own node's process, which the generic advice about a silent node lacks. */
@@ -33,17 +34,33 @@ export function unreachableFinding(message: string, own: OwnProcess | null): Fin
   if (/certificate/i.test(message))
     return error(message, `check the nodes' certificate and this machine's clock. If it has expired, ${RENEW}`);
   const remote = 'check the addresses and the network, and run `sudo concord doctor` on the machine of a node';
-  return error(message, own === null ? remote : ownAdvice(own));
+  if (own === null) return error(message, remote);
+  return error(message, own.isEmpty && !own.isRunning ? missingDataAdvice(own) : ownAdvice(own));
+}
+
+/** Without an answer from the cluster, it is unknown whether the node has ever been a member. */
+function missingDataAdvice(own: OwnProcess): string {
+  const { id, data } = own.node;
+  return `${id} is not running, and its data directory ${data} is missing or has no data. If ${id} has run before, check that the volume is mounted; if the data is lost, restore a backup or see "Replacing a failed node" in the manual. If ${id} is new, read ${describeLog(own)}`;
+}
+
+function isService({ node, hasSystemd }: OwnProcess): boolean {
+  return hasSystemd === true && !node.isFromVariables;
+}
+
+function describeLog(own: OwnProcess): string {
+  return own.node.logFile || (isService(own) ? 'its log (`journalctl -u concord-node -e`)' : 'its log');
 }
 
 function lostDataAdvice({ node: { id, data } }: OwnProcess): string {
   return `${id} is a member, but ${data} does not have its data: check that the volume is mounted. If the data is lost, see "Replacing a failed node" in the manual`;
 }
 
-function ownAdvice({ node: { id, address, logFile, isFromVariables }, isRunning }: OwnProcess): string {
-  const log = logFile || (isFromVariables ? 'its log' : 'its log (`journalctl -u concord-node -e`)');
-  if (isRunning)
+function ownAdvice(own: OwnProcess): string {
+  const { id, address } = own.node;
+  const log = describeLog(own);
+  if (own.isRunning)
     return `${id} is running but does not answer at ${address}: check that this machine has that address, and read ${log}; the process can be hung, or still reading its data`;
-  const command = isFromVariables ? '' : ': `sudo systemctl start concord-node`';
+  const command = isService(own) ? ': `sudo systemctl start concord-node`' : '';
   return `${id} is not running, and ${log} says why. Fix the cause, then start it${command}`;
 }

@@ -3,10 +3,10 @@
  * stopped, so the advice to start or remove one needs evidence that its process is gone. Pure.
  */
 import type { LinkFailure } from '../../protocol/node-state.js';
-import { listOf } from '../names.js';
+import { listOf, someOf } from '../names.js';
 import type { Problem } from './problem.js';
 import { absentFor, isUp, type Survey, type Surveyed } from './survey.js';
-import { isLeaving } from './survey-rows.js';
+import { groupRows, isLeaving } from './survey-rows.js';
 
 type Cause = LinkFailure['cause'];
 
@@ -25,7 +25,7 @@ const CAUSES: readonly Cause[] = [
   'timeout',
 ];
 
-/** The problem of a member that neither answers nor works. `hasQuorum`: every Raft group has one. */
+/** The problem of a member that neither answers nor works. `hasQuorum`: every Raft group is known to have one. */
 export function absenceProblem(found: Survey, member: Surveyed, hasQuorum: boolean): Problem {
   const { id, condition, reason } = member;
   const reports = reportsOn(found, id);
@@ -121,9 +121,29 @@ function describeReports(reports: readonly Report[]): string {
     .join('; ');
 }
 
+/** The Raft groups that no node reported, but that can be on members that work and that this client cannot reach. */
+export function uncheckedGroups(found: Survey): string[] {
+  if (!found.members.some(({ isVouchedFor }) => isVouchedFor)) return [];
+  return groupRows(found, found.groups).flatMap(({ group, replicas }) => (replicas.length === 0 ? [group] : []));
+}
+
+/** Unchecked Raft groups are a problem only while a member is down. Otherwise they get a note. */
+export function uncheckedProblems(found: Survey): Problem[] {
+  const groups = uncheckedGroups(found);
+  if (groups.length === 0 || found.members.every(isUp)) return [];
+  const unreachable = listOf(found.members.filter(({ isVouchedFor }) => isVouchedFor).map(({ id }) => id));
+  return [{ what: describeUnchecked(groups), mend: `check again when this client can reach ${unreachable}` }];
+}
+
+function describeUnchecked(groups: readonly string[]): string {
+  return `${someOf(groups)}: availability is unknown, because no node that answers has a replica`;
+}
+
 /** Notes on members that work although this client cannot reach them. */
-export function reachabilityNotes({ members }: Survey): string[] {
-  return members
+export function reachabilityNotes(found: Survey): string[] {
+  const groups = found.members.every(isUp) ? uncheckedGroups(found) : [];
+  const notes = found.members
     .filter(({ isVouchedFor }) => isVouchedFor)
     .map(({ id, address }) => `${id} works, but this client cannot reach it at ${address}: its state was not checked`);
+  return groups.length === 0 ? notes : [...notes, describeUnchecked(groups)];
 }

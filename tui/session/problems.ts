@@ -3,7 +3,7 @@ import { someOf } from '../names.js';
 import { spell } from '../spelling.js';
 import { faultWords } from './faults.js';
 import { integrityProblems } from './integrity.js';
-import { absenceProblem, linkProblems, quorumAdvice } from './link-problems.js';
+import { absenceProblem, linkProblems, quorumAdvice, uncheckedGroups, uncheckedProblems } from './link-problems.js';
 import type { Problem } from './problem.js';
 import { damageText, waitText } from './repairs.js';
 import { type Fragile, riskOf } from './risk.js';
@@ -22,7 +22,8 @@ export function mendableOf(found: Survey): Problem[] {
   const rows = groupRows(found, found.groups);
   const stray = new Map(found.members.map((member) => [member.id, straysOf(member, rows)]));
   const ofGroups = groupProblems(found, up, stray);
-  const hasQuorum = !ofGroups.some(({ stops }) => stops);
+  const unchecked = uncheckedProblems(found);
+  const hasQuorum = unchecked.length === 0 && !ofGroups.some(({ stops }) => stops);
   return [
     ...found.members.flatMap((member) =>
       isUp(member)
@@ -32,6 +33,7 @@ export function mendableOf(found: Survey): Problem[] {
     ...clockProblems(found),
     ...certificateProblems(found),
     ...found.groups.flatMap((group) => integrityProblems(group, replicasIn(found, group))),
+    ...unchecked,
     ...ofGroups,
   ];
 }
@@ -125,7 +127,7 @@ function groupProblems(
   const wrong = new Map<string, string[]>();
   const note = (what: string, group: string) => wrong.set(what, [...(wrong.get(what) ?? []), group]);
   const fragile: Fragile[] = [];
-  const isBeyondReach = found.members.some(({ isVouchedFor }) => isVouchedFor) && found.members.length - up.size < 2;
+  const unchecked = uncheckedGroups(found);
   for (const { group, replicas, leader } of groupRows(found, found.groups)) {
     const voters = replicas.map((id) => ({
       id,
@@ -134,8 +136,7 @@ function groupProblems(
     }));
     const { level, alive, majority, critical, repairing } = standingOf(voters, leader ?? '');
     const vote = repairing.length > 0 ? ' and have a vote' : '';
-    // Members that work but are unreachable from this client can have all replicas of a group.
-    if (voters.length === 0 && isBeyondReach) continue;
+    if (unchecked.includes(group)) continue;
     if (voters.length === 0) note('no node that answers has a replica', group);
     else if (level === 'lost')
       note(`no majority: ${alive} of ${voters.length} are in touch${vote}, ${majority} are needed`, group);

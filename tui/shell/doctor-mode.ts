@@ -5,7 +5,7 @@ import { NODE_FILE } from '../../protocol/settings.js';
 import { findKeeper } from '../cluster/attach.js';
 import { type AuthorityReport, authorityReport } from '../doctor/authorities.js';
 import { clusterFindings, error, type Finding, type MachineFacts, machineFindings } from '../doctor/findings.js';
-import { hasProcess, lacksIdentity, localMachine, ownMachine, type Running } from '../doctor/machine.js';
+import { hasProcess, hasSystemd, lacksIdentity, localMachine, ownMachine, type Running } from '../doctor/machine.js';
 import { membershipFindings, type OwnProcess, unreachableFinding, withOwnProcess } from '../doctor/own-process.js';
 import { escapeHidden } from '../grammar/write.js';
 import type { ShellOptions } from '../options.js';
@@ -55,7 +55,12 @@ async function diagnose(options: ShellOptions): Promise<Diagnosis> {
     throw new ConcordError('USAGE', 'the node of this machine is closed to this user: sudo concord doctor');
 
   if (node !== null) {
-    const own = { node, isRunning: await hasProcess(node.data), isEmpty: lacksIdentity(node.data) };
+    const own = {
+      node,
+      isRunning: await hasProcess(node.data),
+      isEmpty: lacksIdentity(node.data),
+      hasSystemd: hasSystemd(),
+    };
     const addresses = connect.length > 0 ? connect : clusterAddresses(node);
     // Without addresses, a terminal would start the local cluster.
     const asked = addresses.length === 0 ? NOT_ASKED : await askCluster({ ...options, connect: addresses }, own);
