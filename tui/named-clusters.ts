@@ -1,15 +1,19 @@
 /** Clusters by name: a file of the user has the addresses of each. */
+import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { parse } from 'yaml';
 import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
-import { readMemberAddresses, usableAddresses } from '../protocol/member-addresses.js';
+import { MEMBER_ADDRESSES_FILE, readMemberAddresses, usableAddresses } from '../protocol/member-addresses.js';
+import { parseSecrets } from '../protocol/secret-text.js';
 import { hintAtUnquotedAddress } from '../protocol/setting-text.js';
 import { systemMessage } from '../protocol/system-message.js';
 import { TextError, textOf } from '../protocol/text.js';
+import { rootOf } from '../protocol/tls/chain.js';
 import { ownHome } from './cluster/own-user.js';
 import { nearest } from './grammar/nearest.js';
+import { readSecretFile } from './session/secret-file.js';
 
 /** The file of the user who runs this process. XDG says that relative paths are ignored. */
 export function clustersFile(home = ownHome(), told = process.env['XDG_CONFIG_HOME'] ?? ''): string {
@@ -43,11 +47,31 @@ export function namedCluster(name: string, file: string): NamedCluster {
   throw new ConcordError('USAGE', `${JSON.stringify(name)} is no host:port and no cluster of ${file}; ${advice}`);
 }
 
-/** Adds the other members if `addresses` names a member of the cluster that this machine's node belongs to. */
-export function withKnownMembers(addresses: readonly string[], members = readMemberAddresses()): readonly string[] {
-  return addresses.some((address) => members.includes(address))
-    ? usableAddresses([...addresses, ...members])
-    : addresses;
+/**
+ * Adds the recorded members if the entry is for the cluster of this machine's node. A shared address shows that. If
+ * all addresses of the entry have changed since it was written, its secret still does.
+ */
+export function withKnownMembers(
+  { addresses, secretFile }: NamedCluster,
+  membersFile = MEMBER_ADDRESSES_FILE,
+): readonly string[] {
+  const members = readMemberAddresses(membersFile);
+  if (members.length === 0) return addresses;
+  const isOwn =
+    addresses.some((address) => members.includes(address)) ||
+    (secretFile !== null && isSecretFor(secretFile, join(dirname(membersFile), 'cert.pem')));
+  return isOwn ? usableAddresses([...addresses, ...members]) : addresses;
+}
+
+/** True if the secret pins the certificate itself, as after setup. A CA is no proof: clusters can share one. */
+function isSecretFor(secretFile: string, certFile: string): boolean {
+  try {
+    const root = rootOf(new X509Certificate(readFileSync(certFile)));
+    return parseSecrets(readSecretFile(secretFile), secretFile).some((secret) => secret.root.equals(root));
+  } catch {
+    // The login reports an unusable secret.
+    return false;
+  }
 }
 
 function secretPath(path: string, file: string): string {

@@ -124,7 +124,7 @@ async function resolved(
   if (!NAME.test(name)) return { connect, login: login(secretFile) };
   const { clustersFile, namedCluster, withKnownMembers } = await import('./named-clusters.js');
   const named = namedCluster(name, clustersFile());
-  return { connect: withKnownMembers(named.addresses), login: login(secretFile ?? named.secretFile) };
+  return { connect: withKnownMembers(named), login: login(secretFile ?? named.secretFile) };
 }
 
 /** The node of this machine, for whoever may read what it is known by. Where there is none, nothing is said of a local cluster. */

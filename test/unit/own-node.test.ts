@@ -1,10 +1,14 @@
 /** How the CLI on a node's machine finds the cluster. */
+import { X509Certificate } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { MemberAddressWriter } from '../../node/startup/member-addresses.js';
 import { readMemberAddresses } from '../../protocol/member-addresses.js';
+import { drawSecret } from '../../protocol/secret.js';
+import { rootOf } from '../../protocol/tls/chain.js';
+import { selfSigned } from '../../protocol/tls/self-signed.js';
 import { withKnownMembers } from '../../tui/named-clusters.js';
 import { findOwnNode, ownConnection } from '../../tui/own-node.js';
 
@@ -48,7 +52,22 @@ describe('the node of this machine', () => {
   });
 
   it('adds the recorded addresses only to a named cluster that has one of them', () => {
-    expect(withKnownMembers(['b:1'], ['a:1', 'b:1'])).to.deep.equal(['b:1', 'a:1']);
-    expect(withKnownMembers(['z:1'], ['a:1', 'b:1'])).to.deep.equal(['z:1']);
+    const file = join(folder, 'members.txt');
+    writeFileSync(file, 'a:1\nb:1\n');
+    expect(withKnownMembers({ addresses: ['b:1'], secretFile: null }, file)).to.deep.equal(['b:1', 'a:1']);
+    expect(withKnownMembers({ addresses: ['z:1'], secretFile: null }, file)).to.deep.equal(['z:1']);
+  });
+
+  it('adds the recorded addresses to an outdated named cluster whose secret is for its certificate', () => {
+    const [file, secretFile] = [join(folder, 'members.txt'), join(folder, 'concord.secret')];
+    const { cert } = selfSigned('concord');
+    writeFileSync(file, 'new:1\nb:1\n');
+    writeFileSync(join(folder, 'cert.pem'), cert);
+    const addressesWith = (root: Buffer) => {
+      writeFileSync(secretFile, `${drawSecret('ann', { tls_name: 'concord', root }).text}\n`);
+      return withKnownMembers({ addresses: ['old:1'], secretFile }, file);
+    };
+    expect(addressesWith(rootOf(new X509Certificate(cert)))).to.deep.equal(['old:1', 'new:1', 'b:1']);
+    expect(addressesWith(Buffer.alloc(16))).to.deep.equal(['old:1']);
   });
 });
