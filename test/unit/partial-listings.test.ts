@@ -53,6 +53,13 @@ describe('a listing of the CLI', () => {
     return contextOf(cluster);
   }
 
+  it('fails with NO_LEADER, not DEADLINE, if the shards have no leader', async () => {
+    const cluster = new FakeCluster({ 'queue.list': new ConcordError('DEADLINE') });
+    expect(await code(contextOf(cluster), 'queues')).to.equal('DEADLINE');
+    cluster.leader = '';
+    expect(await code(contextOf(cluster), 'queues')).to.equal('NO_LEADER');
+  });
+
   it('returns the available queues, names the other shards and exits with 1', async () => {
     const partial = await reply(queuesWithout('s1'), 'queues');
     expect(partial.result).to.have.length(1);

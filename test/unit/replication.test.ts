@@ -164,6 +164,12 @@ describe('the failures that `status` says the cluster survives', () => {
     expect(left('n1 n2').node_failures).to.equal(2);
   });
 
+  it('are replaced by the outage while there is no quorum', () => {
+    expect(lines({ shard: 'n1 n2 n3', down: 'n1 n2 n3' }).join())
+      .to.contain('too many nodes are down')
+      .and.not.contain('survive');
+  });
+
   it('include files, which need a majority of all members', () => {
     const scene = { shard: 'n1 n2 n3', c: 'n1 n2 n3', down: 'n4 n5' };
     expect(lines(scene).at(-1)).to.equal('with the nodes that are up now, survives no further node failure');
@@ -208,6 +214,7 @@ describe('the command `replicas`', () => {
 
   it('rejects a factor above the maximum', async () => {
     expect(await code(context(3), 'replicas 10')).to.equal('USAGE');
+    expect(() => parse('replicas 0')).to.throw('1 to 9,');
   });
 
   it('names the release that it needs if the nodes are older', async () => {

@@ -65,7 +65,7 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
       if ('allowsEmpty' in wanted && token.form === 'string' && token.value === '') return '';
       return within(readText(token, wanted.name), LOCKS.limits.note_length_max.value, token);
     case 'count':
-      return readInteger(token, wanted, 1, COUNT_MAX);
+      return readInteger(token, wanted, 1, 'max' in wanted ? (wanted.max ?? COUNT_MAX) : COUNT_MAX);
     case 'permits':
       return readInteger(token, wanted, 0, PERMITS_MAX);
     case 'version':

@@ -121,6 +121,8 @@ export interface Argument {
   /** The argument may be left out. With a default it always has a value. */
   readonly optional?: true;
   readonly default?: number;
+  /** The maximum of a `count`, if it is not the general one. */
+  readonly max?: number;
   /** The effect of the command if this argument is given, where that is worse than the word's own. */
   readonly effect?: Effect;
   /** This flag stands in for the argument. */

@@ -1,7 +1,7 @@
 /** Listings that span shards or nodes return the part that is available, and name the rest. */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { inOrder } from '../names.js';
+import { inOrder, someOf } from '../names.js';
 import type { Answer, Call, Unavailable } from '../session/call.js';
 import type { Asked } from '../session/survey.js';
 
@@ -14,6 +14,7 @@ export const PARTIAL_HELP = 'the result is partial. JSON then has "unavailable":
 /** Collects the shards that one listing could not read. */
 export class ShardListing {
   readonly options: CallOptions;
+  readonly #cluster: Cluster;
   readonly #shards: number;
   readonly #errors = new Map<string, ConcordError>();
 
@@ -22,6 +23,7 @@ export class ShardListing {
     const isDegraded = call.allowed_ms === undefined && shards.some((shard) => cluster.leaderOf(shard) === '');
     const timeout = isDegraded ? { timeout_ms: Math.min(call.timeout_ms, LEADERLESS_MS) } : {};
     this.options = { ...call.asking(call.node), ...timeout };
+    this.#cluster = cluster;
     this.#shards = shards.length;
   }
 
@@ -32,8 +34,16 @@ export class ShardListing {
   /** Marks the answer if it is partial. @throws ConcordError if no shard returned anything */
   finish<R>(answer: Answer<R[]>): Answer<R[]> {
     const [error] = this.#errors.values();
-    if (error !== undefined && this.#errors.size === this.#shards && answer.result.length === 0) throw error;
+    if (error !== undefined && this.#errors.size === this.#shards && answer.result.length === 0)
+      throw this.#explain(error);
     return markPartial(answer, { groups: [...this.#errors.keys()].sort(inOrder), nodes: [] });
+  }
+
+  /** A longer timeout does not help a read that waited for a leader. */
+  #explain(error: ConcordError): ConcordError {
+    const leaderless = [...this.#errors.keys()].filter((shard) => this.#cluster.leaderOf(shard) === '').sort(inOrder);
+    if (error.code !== 'DEADLINE' || leaderless.length === 0) return error;
+    return new ConcordError('NO_LEADER', `no shard answered, and no leader is known for ${someOf(leaderless)}`);
   }
 }
 

@@ -27,7 +27,14 @@ export const REPLICAS_WORDS = {
     section: 'cluster',
     otherNames: ['replication'],
     arguments: [
-      { name: 'n', kind: 'count', help: `the new factor, 1 to ${REPLICAS_MAX}`, optional: true, effect: 'changes' },
+      {
+        name: 'n',
+        kind: 'count',
+        max: REPLICAS_MAX,
+        help: `the new factor, 1 to ${REPLICAS_MAX}`,
+        optional: true,
+        effect: 'changes',
+      },
     ],
     flags: [],
     effect: 'reads',
@@ -63,8 +70,6 @@ export const REPLICAS_WORDS = {
 
 /** Returns the previous factor. */
 async function setReplicas(replicas: number, call: Call): Promise<number> {
-  if (replicas > REPLICAS_MAX)
-    throw new ConcordError('USAGE', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
   const cluster = await call.cluster();
   try {
     return Number((await cluster.command('shard.replicas', [replicas], call.asking(undefined))).value);

@@ -11,6 +11,9 @@ export interface PlacedNode {
 
 /** One sentence per line. */
 export function toleranceLines(tolerance: Tolerance, nodes: readonly PlacedNode[]): string[] {
+  // During an outage, the tolerance with all nodes up would read as reassurance.
+  if (tolerance.node_failures_left === null)
+    return ['too many nodes are down now: some or all commands fail until they return'];
   return [
     nodeLine(tolerance, nodes.length),
     zoneLine(tolerance, nodes),
@@ -21,10 +24,9 @@ export function toleranceLines(tolerance: Tolerance, nodes: readonly PlacedNode[
 
 /** Empty while no failure has used up any tolerance. */
 function currentLine({ node_failures, node_failures_left, zone_failures, zone_failures_left }: Tolerance): string[] {
-  if (node_failures_left === null) return ['too many nodes are down now: some or all commands fail until they return'];
   if (node_failures_left === node_failures && zone_failures_left === zone_failures) return [];
   const zones = zone_failures_left === null ? '' : ` and ${failures(zone_failures_left, 'further zone')}`;
-  return [`with the nodes that are up now, survives ${failures(node_failures_left, 'further node')}${zones}`];
+  return [`with the nodes that are up now, survives ${failures(node_failures_left ?? 0, 'further node')}${zones}`];
 }
 
 function nodeLine({ replicas, node_failures }: Tolerance, members: number): string {
