@@ -64,6 +64,7 @@ export async function playRoutine(site: Site): Promise<void> {
     /new certificate is trusted by n1, n2, n3 and n4/.test(await concord('certs', 'renew')),
     'all nodes trust a new certificate',
   );
+  for (const user of ['root-n2', 'root-n3', 'root-n4', 'worker']) await concord('user', user, 'secret');
   const renewed = await m3.run([TERMINAL, 'certs', 'renew', '--yes']);
   need(
     /no other is trusted/.test(renewed),

@@ -397,15 +397,15 @@ const DEEDS: Record<string, Deed> = {
     happens: async (cluster) => {
       cluster.kill('n3');
       await fillUp(cluster);
-      let isSent = false;
-      cluster.onSnapshot((from, to) => {
-        isSent = true;
+      let sentGroup = '';
+      cluster.onSnapshot((from, to, group) => {
+        sentGroup = group;
         cluster.network.block(from, to);
         cluster.network.block(to, from);
       });
       cluster.start('n3');
-      await cluster.until(() => isSent, SOON_MS);
-      await lead(cluster, 'n2', 's0');
+      await cluster.until(() => sentGroup !== '', SOON_MS);
+      await lead(cluster, 'n2', sentGroup);
       await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}snapshots_declined_total`), SOON_MS);
     },
     grows: ['snapshots_unsent_total', 'snapshots_declined_total'],

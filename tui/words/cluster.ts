@@ -57,7 +57,10 @@ export const CLUSTER_WORDS = {
       ...statusPage(result),
       nodes: zonesIfAny(result.nodes),
       warnings: result.warnings.map((warning) => ({ warning })),
-      tolerance: toleranceLines(result.tolerance, result.nodes).map((tolerance) => ({ tolerance })),
+      // A recording of release 0.2.0 has no tolerance.
+      ...(result.tolerance && {
+        tolerance: toleranceLines(result.tolerance, result.nodes).map((tolerance) => ({ tolerance })),
+      }),
     }),
   }),
   health: row({

@@ -53,5 +53,5 @@ function groupsPage<S extends StatusResult>(result: S): StatusPage<S> {
 
 /** Leaves out the column `zone` if no node has one. */
 export function zonesIfAny<R extends { readonly zone: string | null }>(rows: readonly R[]): readonly Omit<R, 'zone'>[] {
-  return rows.some(({ zone }) => zone !== null) ? rows : rows.map(({ zone: _, ...rest }) => rest);
+  return rows.some(({ zone }) => typeof zone === 'string') ? rows : rows.map(({ zone: _, ...rest }) => rest);
 }
