@@ -5,7 +5,6 @@ import { dial } from '../../protocol/connection.js';
 import type { Env } from '../../protocol/env.js';
 import { PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { networkKnowing } from '../../protocol/tls/network.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
 
 const [count = '0', ...addresses] = process.argv.slice(2);
@@ -13,11 +12,8 @@ const secrets = (process.env['SECRETS'] ?? '').split(' ');
 const PAUSE_MS = 1000;
 
 // What vouches for the nodes is found out once.
-const known = new SecretNetwork(secrets[0] ?? '');
-await (await connect({ nodes: addresses, env: { ...realEnv(), network: known }, timeout_ms: 30_000 })).close();
-const { trust } = known.identity;
-if (trust === null) throw new Error('nobody has shown a certificate');
-const env: Env = { ...realEnv(), network: networkKnowing(trust) };
+const env: Env = { ...realEnv(), network: new SecretNetwork(secrets[0] ?? '') };
+await (await connect({ nodes: addresses, env, timeout_ms: 30_000 })).close();
 
 let attempts = 0;
 
