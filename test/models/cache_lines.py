@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Plays the protocol of the cache (node/cache/README.md) through all states that a small system can come to: one key, its row in a shard, a few caches with
+"""Plays the protocol of the cache (node/docs/design/cache.md) through all states that a small system can come to: one key, its row in a shard, a few caches with
 sessions and backups, and clients that write.
 
 npm run test:models                      all runs, then the protocol with each of the mistakes below, which have to be found: half a minute of processor time
