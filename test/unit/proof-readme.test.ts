@@ -1,21 +1,29 @@
-/** test/README.md says of the simulator what the ledger says, and how many mistakes it is tried with. UPDATE=1 writes it. */
+/** Checks the simulation results and the number of mutations in test/README.md. UPDATE=1 rewrites the results. */
 import { expect } from 'chai';
 import { MUTATIONS } from '../mutations/mistakes.js';
 import { recorded } from '../simulation/ledger.js';
-import { describe as told } from '../simulation/tally.js';
+import { FAULT_LABELS } from './fault-labels.js';
 import { pageWith, withPart } from './page.js';
 
 /** Faults in a row of the table. */
-const COLUMNS = 3;
+const COLUMNS = 2;
+
+const number = (value: number) => value.toLocaleString('en');
 
 function proof(): string {
   const totals = recorded();
-  const [seeds = '', hours = ''] = told(totals);
-  const cells = Object.entries(totals.faults).map(([name, times]) => `${name} | ${times.toLocaleString('en')}`);
+  const summary = [
+    `- Seeds: ${number(totals.seeds)}, of which ${number(totals.void)} were inconclusive and ${totals.failed.length} failed.`,
+    `- Simulated time in the seeds that passed: ${totals.simulated_hours.toFixed(1)} hours.`,
+    `- Commands checked: ${number(totals.commands)}, of which ${number(totals.succeeded)} succeeded.`,
+  ];
+  const cells = Object.entries(totals.faults)
+    .map(([name, times]) => `${FAULT_LABELS[name] ?? name} | ${number(times)}`)
+    .sort();
   while (cells.length % COLUMNS !== 0) cells.push(' | ');
   const rows = cells.flatMap((_, i) => (i % COLUMNS === 0 ? [`| ${cells.slice(i, i + COLUMNS).join(' | ')} |`] : []));
-  const head = ['| Fault | Times '.repeat(COLUMNS), '|---|---'.repeat(COLUMNS)].map((line) => `${line}|`);
-  return [`${seeds}; ${hours}.`, '', ...head, ...rows].join('\n');
+  const head = ['| Fault or event | Count '.repeat(COLUMNS), '|---|---'.repeat(COLUMNS)].map((line) => `${line}|`);
+  return [...summary, '', ...head, ...rows].join('\n');
 }
 
 describe('test/README.md', () => {
@@ -25,6 +33,6 @@ describe('test/README.md', () => {
   });
 
   it('says how many known mistakes there are', () => {
-    expect(pageWith('test/README.md', 'proof', proof())).to.include(`puts ${MUTATIONS.length} known mistakes`);
+    expect(pageWith('test/README.md', 'proof', proof())).to.include(`injects ${MUTATIONS.length} known bugs`);
   });
 });
