@@ -1,6 +1,11 @@
 /**
- * A service with uploads: pictures are kept in the cluster, workers make a thumbnail of each, and a page tells how far they are. Run it as often as you like,
- * on as many machines: `node example.mjs 127.0.0.1:7101 8080`.
+ * An HTTP thumbnail service. It stores uploaded pictures in the cluster and creates a thumbnail of each in a background
+ * job. You can run any number of instances, on any machines: `node example.mjs 127.0.0.1:7101 8080`.
+ *
+ *   PUT /img/NAME                     upload a picture; returns the id of its job
+ *   GET /job/ID                       wait for the job's result
+ *   GET /img/NAME, GET /thumb/NAME    download a picture or its thumbnail
+ *   GET /                             list view counts and job counts
  */
 import { createServer } from 'node:http';
 import { buffer } from 'node:stream/consumers';
@@ -13,11 +18,11 @@ const cluster = await connect({ nodes: nodes.split(',') });
 const thumbnails = cluster.queue('thumbnails');
 const views = cluster.cache();
 
-// Results can be asked for during an hour, and old thumbnails are looked through every night, by one of all workers.
+// Retain job results for an hour. The schedule adds one cleanup job per night, however many instances are running.
 await thumbnails.settings({ keep_ms: 3_600_000 });
 await thumbnails.schedule('nightly', { clean: true }, { cron: '0 3 * * *', timezone: 'Europe/Berlin' });
 
-/** What a worker does with a job. If this process dies meanwhile, another one does it. */
+/** Handles one job. It is idempotent, because another instance retries the job if this process dies. */
 async function work(job, task) {
   if (job.clean) return await clean();
   const picture = await buffer(cluster.files.get(job.path));
@@ -30,59 +35,59 @@ async function work(job, task) {
   return { path };
 }
 
-/** Removes thumbnails whose pictures are gone. */
+/** Removes the thumbnails of deleted pictures. */
 async function clean() {
   for await (const { path } of cluster.files.list('thumb/'))
     if ((await cluster.files.stat(path.replace('thumb/', 'img/'))) === undefined) await cluster.files.remove(path);
 }
 
-/** By method and first part of the path. */
+/** Request handlers, by HTTP method and first path segment. */
 const routes = {
   async 'PUT img'(request, response, path) {
     const { size } = await cluster.files.put(path, request, { contentType: request.headers['content-type'] ?? '' });
-    // Two uploads of the same name within 5 minutes are two jobs: they may be different pictures.
+    // Uploads to one path can differ, so they are not deduplicated. The message group runs their jobs in order.
     const { id } = await thumbnails.produce({ path }, { group: path });
-    answer(response, 201, { size, job: id });
+    sendJson(response, 201, { size, job: id });
   },
   'GET img': send,
   'GET thumb': send,
   async 'GET job'(_request, response, path) {
     const report = await thumbnails.result(Number(path.split('/')[1]), { wait_ms: 20_000 });
-    answer(response, report === undefined ? 404 : 200, report ?? { error: 'nothing is known of it yet' });
+    sendJson(response, report === undefined ? 404 : 200, report ?? { error: 'no status is available for this job' });
   },
   async 'GET '(_request, response) {
     const pictures = [];
     for await (const key of views.keys('views:')) pictures.push({ path: key.slice(6), views: await views.get(key) });
-    answer(response, 200, { pictures, jobs: await thumbnails.counts() });
+    sendJson(response, 200, { pictures, jobs: await thumbnails.counts() });
   },
 };
 
 async function send(_request, response, path) {
   const file = await cluster.files.stat(path);
-  if (file === undefined) return answer(response, 404, { error: `there is no ${path}` });
+  if (file === undefined) return sendJson(response, 404, { error: `file not found: ${path}` });
   await views.update(`views:${path}`, (n = 0) => n + 1);
   response.writeHead(200, { 'content-type': file.contentType || 'application/octet-stream' });
   await pipeline(cluster.files.get(path, { version: file.version }), response);
 }
 
-function answer(response, status, body) {
+function sendJson(response, status, body) {
   response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body));
 }
 
 const server = createServer(async (request, response) => {
-  const path = decodeURIComponent(new URL(request.url, 'http://here').pathname).slice(1);
+  const path = decodeURIComponent(new URL(request.url, 'http://localhost').pathname).slice(1);
   const route = routes[`${request.method} ${path.split('/')[0]}`];
   try {
-    if (route === undefined) answer(response, 404, { error: 'there is nothing here' });
+    if (route === undefined) sendJson(response, 404, { error: 'no such route' });
     else await route(request, response, path);
   } catch (error) {
     if (response.headersSent) response.destroy();
-    else answer(response, error.definite ? 400 : 503, { error: error.message, hint: error.hint });
+    else sendJson(response, error.definite ? 400 : 503, { error: error.message, hint: error.hint });
   }
 });
 server.listen(Number(port), '127.0.0.1', () => console.log(`http://127.0.0.1:${server.address().port}`));
 
-// Until SIGTERM: what is in hand is finished then, and the service with it.
+// Graceful shutdown: work() resolves after SIGTERM or SIGINT, when the jobs in flight have finished.
 await thumbnails.work(work, { concurrency: 4 });
 server.close();
 await cluster.close();

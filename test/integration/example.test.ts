@@ -42,18 +42,18 @@ describe('the example of the library', function () {
   }
 
   it('runs as the page shows it beside that for BullMQ, and is nowhere longer', async () => {
-    const steps = columnsOf('protocol/client/README.md');
+    const steps = columnsOf('protocol/client/docs/migrating.md');
     const lines = (text: string) => text.split('\n').length;
     for (const [theirs, ours] of steps) expect(lines(ours), ours).to.be.at.most(lines(theirs));
     const ours = steps.map(([, text]) => text.replace("'127.0.0.1:7101'", `'${cluster.addresses.join("', '")}'`));
     const use = `
       for (const name of ['a', 'b', 'a']) {
-        const { views, thumb } = await look(await upload(name, Buffer.alloc(1000, 7)));
+        const { views, thumb } = await view(await upload(name, Buffer.alloc(1000, 7)));
         console.log(name, views, thumb.length);
       }
       await cluster.files.remove('img/a');
       await jobs.produce({ clean: true });
-      await alone(({ aborted }) => console.log(aborted));
+      await maintain(({ aborted }) => console.log(aborted));
       while ((await cluster.files.stat('thumb/a')) !== undefined);
       for await (const { path } of cluster.files.list('thumb/')) console.log(path);
       process.kill(process.pid, 'SIGTERM');`;

@@ -1,0 +1,103 @@
+/**
+ * Runs the JavaScript examples of README.md and of the library's pages. An example that connects or starts a cluster is
+ * a program of its own. The other examples of a page run in order as one program, with `cluster` already connected.
+ * A comment `// Prints: TEXT` states a line that the program must print.
+ */
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { projectRoot } from '../mutations/source.js';
+import { CertifiedCluster } from './certified-cluster.js';
+import { Program } from './program.js';
+import { until } from './until.js';
+
+const GUIDES = 'protocol/client/docs';
+/** example.test.ts runs the migration guide, and the API reference has signatures instead of programs. */
+const EXCLUDED = ['migrating.md', 'api.md'];
+const PAGES = [
+  'README.md',
+  'protocol/client/README.md',
+  ...readdirSync(join(projectRoot(), GUIDES))
+    .filter((name) => !EXCLUDED.includes(name))
+    .map((name) => join(GUIDES, name)),
+];
+const SECRET_FILE = '/run/secrets/concord';
+const IMPORT = /^import .*\n/gm;
+const FINISHED = 'all examples have finished';
+
+function programsOf(page: string): string[] {
+  const text = readFileSync(join(projectRoot(), page), 'utf8');
+  const examples = [...text.matchAll(/^```js\n(.*?)^```/gms)].map(([, code = '']) => code);
+  const isProgram = (code: string) => /\b(connect|startTestCluster)\(/.test(code);
+  const fragments = examples.filter((code) => !isProgram(code));
+  return [...examples.filter(isProgram), ...(fragments.length > 0 ? [joined(fragments)] : [])];
+}
+
+/** Nests each fragment in the scope of the previous one, so that it can use or redeclare earlier names. */
+function joined(fragments: readonly string[]): string {
+  return [
+    ...new Set(fragments.join('').match(IMPORT)),
+    "import { connect } from 'concord';",
+    "const cluster = await connect({ nodes: ['127.0.0.1:7101'], timeout_ms: 30_000 });",
+    "process.once('SIGTERM', () => cluster.close());",
+    ...fragments.map((code) => `{\n${code.replace(IMPORT, '')}`),
+    '}'.repeat(fragments.length),
+    `console.log('${FINISHED}'); // Prints: ${FINISHED}`,
+  ].join('\n');
+}
+
+describe('the JavaScript examples of the manual @long', function () {
+  this.timeout(120_000);
+  let cluster: TestCluster;
+  let directory = '';
+
+  before(async () => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-examples-'));
+    mkdirSync(join(directory, 'node_modules'));
+    symlinkSync(projectRoot(), join(directory, 'node_modules', 'concord'));
+    cluster = await startTestCluster();
+  });
+
+  after(async () => {
+    await cluster?.close();
+    rmSync(directory, { recursive: true, force: true });
+  });
+
+  async function run(code: string, addresses: readonly string[]): Promise<void> {
+    const file = join(directory, 'example.mjs');
+    const addressed = code.replace(/127\.0\.0\.1:710(\d)/g, (_, n) => addresses[(n - 1) % addresses.length] ?? '');
+    writeFileSync(file, `process.chdir(${JSON.stringify(directory)});\n${addressed}`);
+    const expected = [...code.matchAll(/\/\/ Prints: (.*)/g)].map(([, line = '']) => line);
+    const program = new Program(file);
+    try {
+      if (code.includes(FINISHED) || code.includes('.work(')) {
+        const hasPrinted = () => program.said !== '' && expected.every((line) => program.lines.includes(line));
+        const output = () => program.said + program.complaints;
+        await until('the expected output', () => hasPrinted() || program.process.exitCode !== null, output);
+        program.process.kill('SIGTERM');
+      }
+      expect([await program.ended, program.complaints], program.said).to.deep.equal([0, '']);
+      expect(program.lines).to.include.members(expected);
+    } finally {
+      program.process.kill('SIGKILL');
+    }
+  }
+
+  async function runWithSecret(code: string): Promise<void> {
+    const certified = await CertifiedCluster.make({ nodes: 1, election_ms: null });
+    try {
+      const file = join(directory, 'secret');
+      writeFileSync(file, await certified.user('ada', 'operate'));
+      await run(code.replace(SECRET_FILE, file), certified.cluster.addresses);
+    } finally {
+      await certified[Symbol.asyncDispose]();
+    }
+  }
+
+  for (const page of PAGES)
+    for (const [i, code] of programsOf(page).entries())
+      it(`runs program ${i + 1} of ${page} with the stated output and no warnings`, () =>
+        code.includes(SECRET_FILE) ? runWithSecret(code) : run(code, cluster.addresses));
+});
