@@ -1,4 +1,4 @@
-// Plays all drills that come with Concord. What they say is shown, and kept as the reports that configs/README.md points to.
+// Plays all drills that come with Concord. What they say is shown, and kept as the reports that tui/docs/drills.md points to.
 import { spawn } from 'node:child_process';
 import { createWriteStream, readdirSync } from 'node:fs';
 

@@ -5,6 +5,7 @@ import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { commitTo } from './branch.mjs';
+import { writeClientPages } from './client-pages.mjs';
 import { declarationsOf } from './declarations.mjs';
 
 const TYPES = 'dist/cjs/types/protocol';
@@ -23,7 +24,7 @@ function writeClient(folder) {
   const about = {
     name: 'concord-client',
     version,
-    description: 'The client library of Concord: locks, queues, a coherent cache and files for programs in Node',
+    description: 'Node.js client for Concord: distributed locks, job queues, a coherent cache and replicated file storage',
     license,
     type: 'commonjs',
     engines,
@@ -34,7 +35,7 @@ function writeClient(folder) {
   };
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(about, null, 2)}\n`);
   cpSync('LICENSE', join(folder, 'LICENSE'));
-  cpSync('protocol/client/README.md', join(folder, 'README.md'));
+  writeClientPages(folder);
 }
 
 const [folder] = process.argv.slice(2);

@@ -64,12 +64,14 @@ describe('the package concord-client', function () {
       await cluster.close();
     })();`;
 
-  it('is small: less than 1 MB with all that it needs', () => {
-    const files = readdirSync(join(folder, 'node_modules'), { recursive: true, withFileTypes: true });
-    const bytes = files
-      .filter((file) => file.isFile())
-      .reduce((sum, file) => sum + statSync(join(file.parentPath, file.name)).size, 0);
-    expect(bytes).to.be.below(1_000_000);
+  it('has less than 1 MB with its dependencies, plus less than 200 kB of guides', () => {
+    const bytesIn = (...path: string[]) =>
+      readdirSync(join(folder, ...path), { recursive: true, withFileTypes: true })
+        .filter((file) => file.isFile())
+        .reduce((sum, file) => sum + statSync(join(file.parentPath, file.name)).size, 0);
+    const guides = bytesIn('node_modules', 'concord-client', 'docs');
+    expect(bytesIn('node_modules') - guides).to.be.below(1_000_000);
+    expect(guides).to.be.below(200_000);
   });
 
   it('is on a branch of its own, where npm finds it in a repository', async () => {
