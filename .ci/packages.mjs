@@ -2,7 +2,7 @@
 // That one is on the branch `concord-client` too, to be installed from the repository.
 // `node .ci/packages.mjs folder` writes only the files of concord-client, into that folder.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { commitTo } from './branch.mjs';
 import { writeClientPages } from './client-pages.mjs';
@@ -10,6 +10,8 @@ import { declarationsOf } from './declarations.mjs';
 
 const TYPES = 'dist/cjs/types/protocol';
 const OUT = 'dist/.packages';
+/** A doc comment on lines of its own. Those in the bundle are a tenth of its size, and editors read the types instead. */
+const DOC_COMMENT = /^ *\/\*\*(?:(?!\*\/).)*\*\/\n/gms;
 
 /**
  * Writes the package of the library into a folder. It is one CommonJS module, which `import` and `require` both load:
@@ -17,7 +19,8 @@ const OUT = 'dist/.packages';
  */
 function writeClient(folder) {
   const { version, license, engines, dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
-  cpSync('dist/cjs/index.js', join(folder, 'index.js'));
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(join(folder, 'index.js'), readFileSync('dist/cjs/index.js', 'utf8').replace(DOC_COMMENT, ''));
   for (const path of declarationsOf(`${TYPES}/client/index.d.ts`))
     cpSync(path, join(folder, 'types', relative(TYPES, path)));
   const types = './types/client/index.d.ts';
