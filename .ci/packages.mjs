@@ -2,13 +2,16 @@
 // That one is on the branch `concord-client` too, to be installed from the repository.
 // `node .ci/packages.mjs folder` writes only the files of concord-client, into that folder.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { commitTo } from './branch.mjs';
+import { writeClientPages } from './client-pages.mjs';
 import { declarationsOf } from './declarations.mjs';
 
 const TYPES = 'dist/cjs/types/protocol';
 const OUT = 'dist/.packages';
+/** A doc comment on lines of its own. Those in the bundle are a tenth of its size, and editors read the types instead. */
+const DOC_COMMENT = /^ *\/\*\*(?:(?!\*\/).)*\*\/\n/gms;
 
 /**
  * Writes the package of the library into a folder. It is one CommonJS module, which `import` and `require` both load:
@@ -16,14 +19,15 @@ const OUT = 'dist/.packages';
  */
 function writeClient(folder) {
   const { version, license, engines, dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
-  cpSync('dist/cjs/index.js', join(folder, 'index.js'));
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(join(folder, 'index.js'), readFileSync('dist/cjs/index.js', 'utf8').replace(DOC_COMMENT, ''));
   for (const path of declarationsOf(`${TYPES}/client/index.d.ts`))
     cpSync(path, join(folder, 'types', relative(TYPES, path)));
   const types = './types/client/index.d.ts';
   const about = {
     name: 'concord-client',
     version,
-    description: 'The client library of Concord: locks, queues, a coherent cache and files for programs in Node',
+    description: 'Node.js client for Concord: distributed locks, job queues, a coherent cache and replicated file storage',
     license,
     type: 'commonjs',
     engines,
@@ -34,7 +38,7 @@ function writeClient(folder) {
   };
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(about, null, 2)}\n`);
   cpSync('LICENSE', join(folder, 'LICENSE'));
-  cpSync('protocol/client/README.md', join(folder, 'README.md'));
+  writeClientPages(folder);
 }
 
 const [folder] = process.argv.slice(2);
