@@ -6,7 +6,7 @@ export function parseAddress(address: string): { host: string; port: number } {
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
   if (host === undefined || port > 65_535)
-    throw new Error(`not an address: ${JSON.stringify(address)}, expected host:port`);
+    throw new Error(`invalid address ${JSON.stringify(address)}: expected host:port`);
   return { host, port };
 }
 

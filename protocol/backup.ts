@@ -124,17 +124,21 @@ export async function* backupRecords(pieces: AsyncIterable<Buffer>): AsyncGenera
   const head = await bytes.take(HEAD_BYTES);
   if (!isBackup(head)) throw unfit(describeForeign(head));
   const version = head.readUInt32BE(MAGIC.length);
-  if (version !== VERSION) throw unfit(`has format ${version}, known is ${VERSION}: take a newer release of Concord`);
+  if (version !== VERSION)
+    throw unfit(
+      `has format version ${version}, but this release reads version ${VERSION}: use a newer release of Concord`,
+    );
   hash.update(head);
   for (;;) {
     const about = await bytes.take(RECORD_HEAD_BYTES);
     const kind = about.readUInt8(0);
     const length = about.readUInt32BE(1);
-    if (length > BODY_BYTES_MAX) throw unfit('is damaged');
+    if (length > BODY_BYTES_MAX) throw unfit('is corrupt: a record exceeds the maximum length');
     const body = await bytes.take(length);
-    if (about.readUInt32BE(5) !== crcOf(kind, body)) throw unfit('is damaged');
+    if (about.readUInt32BE(5) !== crcOf(kind, body)) throw unfit('is corrupt: a record fails its checksum');
     if (kind === KIND.end) {
-      if (!hash.digest().equals(body) || !(await bytes.isOver())) throw unfit('is damaged');
+      if (!hash.digest().equals(body) || !(await bytes.isOver()))
+        throw unfit('is corrupt: its final checksum does not match, or data follows its end');
       return;
     }
     hash.update(about).update(body);
@@ -144,7 +148,7 @@ export async function* backupRecords(pieces: AsyncIterable<Buffer>): AsyncGenera
 
 /** What the first record says. */
 export function clusterIn({ kind, body }: BackupRecord): { readonly cluster: string; readonly shards: number } {
-  if (kind !== KIND.cluster) throw unfit('does not begin with its cluster');
+  if (kind !== KIND.cluster) throw unfit('is corrupt: its first record does not describe a cluster');
   const [cluster, shards] = CLUSTER.check(decode(body));
   return { cluster, shards };
 }
@@ -173,7 +177,7 @@ function crcOf(kind: number, body: Buffer): number {
 
 function describeForeign(head: Buffer): string {
   const [tool] = Object.entries(COMPRESSED).find(([, magic]) => head.toString('hex').startsWith(magic)) ?? [];
-  if (tool === undefined) return "does not have the format of Concord's backups";
+  if (tool === undefined) return 'is not a Concord backup file';
   return `is compressed with ${tool}: pipe \`${tool} -dc FILE\` into this command, with - as the file name`;
 }
 
@@ -192,7 +196,7 @@ class Taker {
   }
 
   async take(length: number): Promise<Buffer> {
-    while (this.#length < length) if (!(await this.#more())) throw unfit('is not complete: its end is missing');
+    while (this.#length < length) if (!(await this.#more())) throw unfit('is truncated: its end is missing');
     const all = this.#parts.length === 1 ? (this.#parts[0] as Buffer) : Buffer.concat(this.#parts);
     this.#parts = [all.subarray(length)];
     this.#length -= length;

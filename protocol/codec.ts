@@ -89,7 +89,7 @@ function encodeAny(value: unknown): Buffer {
   } catch (error) {
     // What was written of this value would come out in front of the next one.
     if (writer.buffers !== undefined) writer.buffers.length = 0;
-    throw new ConcordError('INVALID', `this value cannot be encoded: ${(error as Error).message}`);
+    throw new ConcordError('INVALID', `cannot encode the value as MessagePack: ${(error as Error).message}`);
   } finally {
     if (writer.buffer !== undefined && writer.buffer.length > KEPT_BYTES_MAX) writer.buffer = undefined;
   }
@@ -111,7 +111,7 @@ export function decode(bytes: Buffer): unknown {
   try {
     return reader.fetch();
   } catch (error) {
-    throw new ConcordError('BAD_MESSAGE', `not a message: ${(error as Error).message}`);
+    throw new ConcordError('BAD_MESSAGE', `invalid MessagePack: ${(error as Error).message}`);
   } finally {
     reader.buffer = undefined;
   }
@@ -132,7 +132,7 @@ function look(value: unknown): void {
   path.length = 0;
   voidAt = '';
   if (check(value, 0) > LIMITS.items_max)
-    throw new ConcordError('TOO_BIG', `a value of more than ${LIMITS.items_max} items cannot be carried`);
+    throw new ConcordError('TOO_BIG', `cannot encode a value of more than ${LIMITS.items_max} items`);
 }
 
 /** Keys and positions that lead to the value under check, for the error. One check runs at a time. */
@@ -156,7 +156,7 @@ function check(value: unknown, before: number): number {
     case 'object':
       if (value === null || types.isUint8Array(value)) break;
       if (path.length === LIMITS.depth_max)
-        refuse('a value', `nested deeper than ${LIMITS.depth_max}, or within itself`);
+        refuse('a value', `it is circular, or nested deeper than ${LIMITS.depth_max} levels`);
       return Array.isArray(value) ? checkArray(value, before + 1) : checkObject(value, before + 1);
     case 'undefined':
       if (path.length === 0) refuse('undefined', 'use null');
@@ -200,7 +200,7 @@ function isPlain(value: object): boolean {
 }
 
 function checkText(text: string): void {
-  if (/\p{Surrogate}/u.test(text)) refuse('half a surrogate pair');
+  if (/\p{Surrogate}/u.test(text)) refuse('a string with an unpaired surrogate');
 }
 
 function className(value: object): string {
@@ -218,5 +218,5 @@ function withoutVoids(value: unknown): unknown {
 }
 
 function refuse(what: string, why?: string, where = path.length === 0 ? '' : ` at ${path.join('.')}`): never {
-  throw new ConcordError('INVALID', `${what}${where} cannot be carried${why === undefined ? '' : `: ${why}`}`);
+  throw new ConcordError('INVALID', `cannot encode ${what}${where}${why === undefined ? '' : `: ${why}`}`);
 }

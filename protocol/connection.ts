@@ -153,7 +153,7 @@ export class Connection {
     handlers: ConnectionHandlers<MessageOf<'hello'>>,
   ): SocketHandlers {
     const connection = new Connection(scheduler, handlers);
-    const late = `no hello within ${LIMITS.hello_ms_max} ms`;
+    const late = `no hello message received within ${LIMITS.hello_ms_max} ms`;
     connection.#timer = deadline(scheduler, LIMITS.hello_ms_max, () => connection.refuse('HELLO_EXPECTED', late));
     connection.#greeted = (first) => {
       const hello = readHello(first);
@@ -407,7 +407,7 @@ export class Connection {
       this.#slowUntil = this.#scheduler.now() + SLOW_MS;
     else if (message.kind === 'refused') this.#refusedByThem(message);
     else if (message.kind !== this.#allowed && !mayFollow(message.kind, this.#theirs))
-      this.refuse('NOT_ALLOWED', `${message.kind} may not be sent here`);
+      this.refuse('NOT_ALLOWED', `message ${message.kind} is not allowed on this connection`);
     else {
       this.#allowed = message.kind;
       this.#owner.message(this, message);
@@ -445,7 +445,12 @@ export class Connection {
   }
 
   #cut(): void {
-    this.destroy(new ConcordError('TOO_SLOW', `more than ${LIMITS.outgoing_bytes_max} bytes wait to be sent`));
+    this.destroy(
+      new ConcordError(
+        'TOO_SLOW',
+        `the receiver reads too slowly: more than ${LIMITS.outgoing_bytes_max} bytes are waiting to be sent`,
+      ),
+    );
   }
 
   #close(reason: CloseReason): void {

@@ -74,7 +74,8 @@ export function encodeEnvelope(e: Envelope): Buffer {
  */
 export function decodeEnvelope(bytes: Buffer, from = 0): Envelope {
   reader.begin(bytes, from, ITEMS);
-  if (reader.u32() !== ENVELOPE_VERSION) throw new FieldError('an envelope of another version');
+  if (reader.u32() !== ENVELOPE_VERSION)
+    throw new FieldError(`unsupported envelope version: expected ${ENVELOPE_VERSION}`);
   const group = reader.text(LIMITS.group_length_max);
   const session = reader.u53();
   const lane = reader.u53();
@@ -93,7 +94,7 @@ const ITEMS = CHECKS.length + 1;
 /** What an item takes besides its text or bytes: at most a lead byte and a float. The array's own head fits in what the version spares. */
 const HEAD_BYTES_MAX = 9;
 
-const reader = new Reader('an envelope');
+const reader = new Reader('the envelope');
 
 function checkEnvelope(e: Envelope): void {
   if (fits(e)) return;

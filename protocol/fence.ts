@@ -9,7 +9,7 @@ export interface Fence {
 }
 
 /** Told whoever wrote something else. */
-export const FENCE_RULE = 'a fence is a lock and its token, like deploy:4711';
+export const FENCE_RULE = 'a fence must be a lock name and its fencing token, such as deploy:4711';
 
 /** As `readFence` reads it. */
 export function fenceText({ lock, token }: Fence): string {

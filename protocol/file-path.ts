@@ -5,15 +5,15 @@ import { FILES } from './services/files.js';
 export function pathProblem(path: string): string | undefined {
   const { value: bytes_max } = FILES.limits.path_bytes_max;
   if (path === '') return 'is empty';
-  if (/\p{Surrogate}/u.test(path)) return 'holds half a surrogate pair';
-  if (/\p{Cc}/u.test(path)) return 'holds a control character';
+  if (/\p{Surrogate}/u.test(path)) return 'contains an unpaired surrogate';
+  if (/\p{Cc}/u.test(path)) return 'contains a control character';
   const bytes = Buffer.byteLength(path);
-  if (bytes > bytes_max) return `has ${bytes} bytes, and at most ${bytes_max} are allowed`;
-  if (path.startsWith('/')) return 'begins with /: leave that out';
-  if (path.endsWith('/')) return 'ends with /: the name of the file is missing';
+  if (bytes > bytes_max) return `is ${bytes} bytes long; the limit is ${bytes_max}`;
+  if (path.startsWith('/')) return 'begins with /: remove the leading slash';
+  if (path.endsWith('/')) return 'ends with /: the file name is missing';
   for (const part of path.split('/')) {
-    if (part === '') return 'has two / in a row';
-    if (part === '.' || part === '..') return `has the part ${part}, which leads elsewhere`;
+    if (part === '') return 'contains two consecutive slashes';
+    if (part === '.' || part === '..') return `contains the segment "${part}", which is not allowed`;
   }
   return undefined;
 }

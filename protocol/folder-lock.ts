@@ -52,8 +52,11 @@ export async function lockFolder(folder: string, name: string): Promise<boolean>
   const own = await reach(folder, (path) => takeNext(path, name));
   // Where there can be no socket the guard has to do.
   if (own === null && guard === null) {
-    const why = 'a second process could write to the same data, for no lock can be made there';
-    throw new ConcordError('START_FAILED', `${folder} cannot be used: ${why}. Is its disk full? Else name another.`);
+    const why = 'a lock file cannot be created there, so a second process could write to the same data';
+    throw new ConcordError(
+      'START_FAILED',
+      `cannot use ${folder}: ${why}. Free some disk space, or choose another directory.`,
+    );
   }
   const free = own ?? true;
   if (!free) guard?.close();

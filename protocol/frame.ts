@@ -95,11 +95,11 @@ export class FrameDecoder {
       at++;
       if (this.#headBytes < HEAD_BYTES) return at;
     }
-    if (this.#length === 0) this.#fault = new ConcordError('BAD_FRAME', 'a frame of length 0');
+    if (this.#length === 0) this.#fault = new ConcordError('BAD_FRAME', 'invalid frame: its length is 0');
     if (this.#length > this.limit)
       this.#fault = new ConcordError(
         'FRAME_TOO_BIG',
-        `a frame of ${this.#length} bytes; at most ${this.limit} are allowed`,
+        `frame too large: ${this.#length} bytes, the limit is ${this.limit}`,
       );
     return at;
   }
@@ -255,6 +255,6 @@ function memoryFor(bytes: number): Buffer {
 
 function checkLength(length: number): void {
   if (length <= LIMITS.frame_bytes_max) return;
-  const message = `a frame of ${length} bytes; at most ${LIMITS.frame_bytes_max} are allowed`;
+  const message = `frame too large: ${length} bytes, the limit is ${LIMITS.frame_bytes_max}`;
   throw new ConcordError('FRAME_TOO_BIG', message);
 }

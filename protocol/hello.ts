@@ -22,8 +22,13 @@ function isRole(role: string): role is Role {
 export function readHello(first: unknown): MessageOf<'hello'> | ConcordError {
   const message = readFirst(first, 'hello');
   if (message instanceof ConcordError) return message;
-  if (message.kind !== 'hello') return new ConcordError('HELLO_EXPECTED', `expected hello, got ${message.kind}`);
-  if (!isRole(message.role)) return new ConcordError('BAD_MESSAGE', `hello.role is ${JSON.stringify(message.role)}`);
+  if (message.kind !== 'hello')
+    return new ConcordError('HELLO_EXPECTED', `the first message must be hello, got ${message.kind}`);
+  if (!isRole(message.role))
+    return new ConcordError(
+      'BAD_MESSAGE',
+      `hello.role must be "client" or "peer", got ${JSON.stringify(message.role)}`,
+    );
   return message;
 }
 
@@ -31,7 +36,7 @@ export function readHello(first: unknown): MessageOf<'hello'> | ConcordError {
 export function readWelcome(first: unknown): MessageOf<'welcome'> | MessageOf<'refused'> | ConcordError {
   const message = readFirst(first, 'welcome');
   if (message instanceof ConcordError || message.kind === 'welcome' || message.kind === 'refused') return message;
-  return new ConcordError('HELLO_EXPECTED', `expected welcome, got ${message.kind}`);
+  return new ConcordError('HELLO_EXPECTED', `the response to hello must be welcome, got ${message.kind}`);
 }
 
 function readFirst(first: unknown, kind: 'hello' | 'welcome'): Message | ConcordError {
@@ -49,7 +54,10 @@ function otherVersion(first: unknown, kind: 'hello' | 'welcome'): ConcordError |
   if (!Array.isArray(first) || first[0] !== MESSAGES[kind].number) return null;
   const theirs: unknown = first[1];
   if (typeof theirs !== 'number' || theirs === PROTOCOL_VERSION) return null;
-  return new ConcordError('VERSION', `the other side speaks version ${theirs}, this one ${PROTOCOL_VERSION}`);
+  return new ConcordError(
+    'VERSION',
+    `protocol version mismatch: received version ${theirs}, expected version ${PROTOCOL_VERSION}`,
+  );
 }
 
 /** True when a side may send `kind` once hello is done, its messages being those of `sender`. */

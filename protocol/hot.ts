@@ -189,7 +189,7 @@ function notWellFormed(error: unknown): undefined {
   if (!(error instanceof FieldError)) throw error;
 }
 
-const reader = new Reader('a message');
+const reader = new Reader('the message');
 
 function readCommand(body: Buffer): MessageOf<'command'> {
   reader.begin(body, 0, COMMAND_ITEMS);

@@ -1,6 +1,6 @@
 /**
  * The catalogue of messages. A message travels as one MessagePack array: its number, then its fields in the order given here.
- * Whoever receives one checks it against this catalogue before looking at it. The text form is in README.md.
+ * Whoever receives one checks it against this catalogue before looking at it. The text form is in docs/reference.md.
  */
 import { any, bytes, type Field, FieldError, flag, type Held, list, oneOf, text, tuple, u32, u53 } from './fields.js';
 import { LIMITS } from './limits.js';
@@ -381,7 +381,7 @@ for (const [name, type] of Object.entries(MESSAGES)) {
 /** The array that travels for `message`. */
 export function toArray(message: Message): unknown[] {
   const row = ROWS_BY_NAME.get(message.kind);
-  if (row === undefined) throw new FieldError(`no message ${message.kind}`);
+  if (row === undefined) throw new FieldError(`unknown message kind ${message.kind}`);
   const out: unknown[] = [row.number];
   for (const name of row.names) out.push((message as unknown as Record<string, unknown>)[name]);
   return out;
@@ -390,11 +390,11 @@ export function toArray(message: Message): unknown[] {
 /** The message in a decoded array. @throws FieldError when it is none, naming message and field. */
 export function fromArray(value: unknown): Message {
   if (!Array.isArray(value) || typeof value[0] !== 'number')
-    throw new FieldError('a message is an array with a number first');
+    throw new FieldError('a message must be an array that starts with its message number');
   const row = ROWS_BY_NUMBER[value[0]];
-  if (row === undefined) throw new FieldError(`no message has the number ${value[0]}`);
+  if (row === undefined) throw new FieldError(`unknown message number ${value[0]}`);
   if (value.length !== row.types.length + 1)
-    throw new FieldError(`${row.name} has ${row.types.length} fields, not ${value.length - 1}`);
+    throw new FieldError(`message ${row.name} must have ${row.types.length} fields, got ${value.length - 1}`);
   const out: Record<string, unknown> = { kind: row.name };
   for (let i = 0; i < row.types.length; i++) {
     const name = row.names[i] ?? '';

@@ -9,13 +9,13 @@ export { DEFAULT_QUEUE } from './services/queues.js';
 /** Every operation. */
 export const OPERATIONS = declared('operations');
 
-/** The name of an operation. */
+/** The name of a wire protocol operation, such as `queue.produce`. See protocol/docs/reference.md. */
 export type OperationName = keyof typeof OPERATIONS;
 
-/** The argument of the operation `N`. */
+/** The argument type of the wire protocol operation `N`. */
 export type ArgumentOf<N extends OperationName> = Held<(typeof OPERATIONS)[N]['argument']>;
 
-/** What it answers. */
+/** The result type of the wire protocol operation `N`. */
 export type ResultOf<N extends OperationName> = Held<(typeof OPERATIONS)[N]['result']>;
 
 /** A refusal by a state machine as it stands in a reply's `result`: [code, message, details]. */

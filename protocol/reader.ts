@@ -29,7 +29,7 @@ export class Reader {
     this.bytes = bytes;
     this.at = from;
     this.to = to;
-    if (this.count() !== items) throw new FieldError(`${this.what} is an array of ${items}`);
+    if (this.count() !== items) throw new FieldError(`${this.what} must be an array of ${items} items`);
   }
 
   /** What `read` makes of `bytes`, an array of `items` and nothing behind it; undefined when they hold anything else. */
@@ -105,7 +105,7 @@ export class Reader {
 
   /** Nothing may follow. */
   end(): void {
-    if (this.at !== this.to) throw new FieldError(`bytes after ${this.what}`);
+    if (this.at !== this.to) throw new FieldError(`unexpected bytes after ${this.what}`);
     // No hold is kept on it.
     this.bytes = NOTHING;
   }
@@ -124,13 +124,13 @@ export class Reader {
 
   private byte(): number {
     const value = this.bytes[this.at++];
-    if (value === undefined) throw new FieldError(`${this.what} cut short`);
+    if (value === undefined) throw new FieldError(`${this.what} is truncated`);
     return value;
   }
 
   private skip(length: number): number {
     const start = this.at;
-    if (length > this.to - start) throw new FieldError(`${this.what} cut short`);
+    if (length > this.to - start) throw new FieldError(`${this.what} is truncated`);
     this.at = start + length;
     return start;
   }

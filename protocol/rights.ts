@@ -55,7 +55,7 @@ export const readsMatching = (kind: Kind, pattern: string): Need => ({
 
 /** A need in words, for whoever is refused: `write queue=jobs`. */
 export function needText(need: Need): string {
-  if ('session' in need) return `session ${need.session} as one's own`;
+  if ('session' in need) return `ownership of session ${need.session}`;
   if (!('kind' in need)) return need.level;
   if (need.kind === 'all') return `${need.level} all`;
   return `${need.level} ${need.kind}=${need.name ?? '...'}`;
@@ -81,18 +81,21 @@ export function readRights(words: readonly string[]): readonly Right[] | string 
   for (const word of words) {
     if (word === 'operate' || word === 'backup') rights.push({ level: word, kind: '', names: '' });
     else if (word === 'read' || word === 'write') {
-      if (isOpen) return `${level} of what? Name it, as in \`${level} queue=jobs*\`, or say \`${level} all\``;
+      if (isOpen)
+        return `the permission \`${level}\` needs a target, such as \`${level} queue=jobs*\` or \`${level} all\``;
       level = word;
       isOpen = true;
     } else {
       const [, kind = '', names = ''] = /^([^=]*)(?:=(.*))?$/s.exec(word) ?? [];
       const isAll = word === 'all';
-      if (level === null) return `say first whether it is to read or write: \`write ${word}\``;
+      if (level === null) return `a permission must start with read or write, such as \`write ${word}\``;
       if (!isAll && (!KINDS.includes(kind as Kind) || names === ''))
-        return `${word} is neither all nor one of ${KINDS.map((one) => `${one}=name`).join(', ')}`;
+        return `invalid permission target ${word}: expected all, or one of ${KINDS.map((one) => `${one}=name`).join(', ')}`;
       rights.push({ level, kind: isAll ? 'all' : (kind as Kind), names: isAll ? '*' : names });
       isOpen = false;
     }
   }
-  return isOpen ? `${level} of what? Name it, as in \`${level} queue=jobs*\`, or say \`${level} all\`` : rights;
+  return isOpen
+    ? `the permission \`${level}\` needs a target, such as \`${level} queue=jobs*\` or \`${level} all\``
+    : rights;
 }

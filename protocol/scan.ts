@@ -78,7 +78,7 @@ export function scan(bytes: Buffer): void {
   for (;;) {
     while (left === 0) {
       if (depth === 0) {
-        if (at < end) refuse(`${end - at} bytes after the value`, at);
+        if (at < end) refuse(`${end - at} unexpected bytes after the value`, at);
         return;
       }
       depth--;
@@ -89,18 +89,18 @@ export function scan(bytes: Buffer): void {
     const isKey = inMap === 1 && (left & 1) === 0;
     left--;
     if (++items > LIMITS.items_max) refuse(`more than ${LIMITS.items_max} items`, at);
-    if (at >= end) refuse('cut short', at);
+    if (at >= end) refuse('truncated value', at);
 
     const lead = bytes[at++] ?? 0;
     const shape = SHAPES[lead] ?? REFUSED;
     const width = WIDTHS[lead] ?? 0;
-    if (end - at < width) refuse('cut short', at);
-    if (isKey && shape !== TEXT) refuse('a key that is no string', at - 1);
+    if (end - at < width) refuse('truncated value', at);
+    if (isKey && shape !== TEXT) refuse('a map key is not a string', at - 1);
     if (shape === FIXED) {
       at += width;
       continue;
     }
-    if (shape === REFUSED) refuse(`type 0x${lead.toString(16)}`, at - 1);
+    if (shape === REFUSED) refuse(`unsupported type 0x${lead.toString(16)}`, at - 1);
     if (shape === INT64) {
       if (!isSafe(bytes, at, lead === 0xd3)) refuse('an integer beyond 2^53 - 1', at - 1);
       at += width;
@@ -112,8 +112,8 @@ export function scan(bytes: Buffer): void {
     if (shape === ARRAY || shape === MAP) {
       const inside = shape === MAP ? 2 * length : length;
       // Every item takes a byte or more.
-      if (inside > end - at) refuse(`${length} items are claimed and not there`, at);
-      if (depth === LIMITS.depth_max) refuse(`nested deeper than ${LIMITS.depth_max}`, at);
+      if (inside > end - at) refuse(`a declared length of ${length} items exceeds the input`, at);
+      if (depth === LIMITS.depth_max) refuse(`nested deeper than ${LIMITS.depth_max} levels`, at);
       outerLeft[depth] = left;
       outerMap[depth] = inMap;
       depth++;
@@ -121,9 +121,9 @@ export function scan(bytes: Buffer): void {
       inMap = shape === MAP ? 1 : 0;
       continue;
     }
-    if (length > end - at) refuse(`${length} bytes are claimed and not there`, at);
+    if (length > end - at) refuse(`a declared length of ${length} bytes exceeds the input`, at);
     if (isKey && length === PROTO.length && bytes.compare(PROTO, 0, length, at, at + length) === 0)
-      refuse('the key __proto__', at);
+      refuse('the key __proto__ is not allowed', at);
     at += length;
   }
 }
@@ -137,5 +137,5 @@ function isSafe(bytes: Buffer, at: number, signed: boolean): boolean {
 }
 
 function refuse(what: string, at: number): never {
-  throw new ConcordError('BAD_MESSAGE', `not a message: ${what}, at byte ${at}`);
+  throw new ConcordError('BAD_MESSAGE', `invalid MessagePack: ${what}, at byte ${at}`);
 }

@@ -19,7 +19,7 @@ export function parseSecrets(value: unknown, origin: string): Secrets {
   if (typeof value !== 'string' && !ArrayBuffer.isView(value))
     throw fail(`must be a string or a Buffer, got ${value === null ? 'null' : typeof value}`);
   if ((typeof value === 'string' ? value.length : value.byteLength) > SECRET_BYTES_MAX)
-    throw fail(`is larger than ${SECRET_BYTES_MAX / 1024} KiB, so it holds no secret; expected ${FORMAT}`);
+    throw fail(`is larger than ${SECRET_BYTES_MAX / 1024} KiB, so it cannot be a secret; expected ${FORMAT}`);
   const text = decodeText(value).trim();
   const secrets = readSecrets(text);
   if (secrets === undefined) throw fail(diagnose(text));

@@ -17,7 +17,7 @@ export interface Secret {
 
 /** What a user may be called. */
 export const USER_NAME = /^[A-Za-z][A-Za-z0-9_.-]{0,63}$/;
-export const USER_RULE = 'a letter and up to 63 letters, digits, . _ -';
+export const USER_RULE = 'a letter followed by up to 63 letters, digits, dots, underscores or hyphens';
 
 const RANDOM_BYTES = 16;
 const SECRET = /^([A-Za-z][A-Za-z0-9_.-]{0,63})@([A-Za-z0-9_.-]{1,253})\/([A-Za-z0-9_-]{43})$/;

@@ -28,8 +28,8 @@ export function ofUtf8(bytes: Buffer, line = 1): string {
   const before = bytes.toString('utf8', 0, offset);
   const what =
     bytes[offset] === 0
-      ? 'a zero byte is no text: save it as UTF-8 (this may be UTF-16 without its mark)'
-      : 'this is no character of UTF-8: save the text as UTF-8 (this may be an older code page)';
+      ? 'unexpected NUL byte: save the text as UTF-8 (it may be UTF-16 without a byte order mark)'
+      : 'invalid UTF-8: save the text as UTF-8 (it may use a legacy code page)';
   const lines = before.split(/\r\n|\r|\n/);
   throw new TextError(what, line + lines.length - 1, (lines.at(-1) ?? '').length + 1);
 }

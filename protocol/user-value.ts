@@ -81,7 +81,7 @@ class ValueEncoder {
 
   #writeString(text: string): void {
     if (!this.#writer.string(text))
-      this.#reject('a string with half a surrogate pair', 'UTF-8 cannot represent it; use toWellFormed()');
+      this.#reject('a string with an unpaired surrogate', 'UTF-8 cannot represent it; use toWellFormed()');
   }
 
   #writeDate(date: Date): void {

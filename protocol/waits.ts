@@ -2,18 +2,29 @@
 import type { EntryTimes } from './told.js';
 
 /**
- * way: between `where` and `who`. disk: of `where`. work: `where` was at it, or at something else. line: somebody else had what was wanted, until `who` did
- * something. leader: the group `where` had none. refused: `where` answered with the code `who`, or went away. member: `where` had it, and tells no more.
+ * What a part of a request's time was spent on.
+ *
+ * - `way`: network time between `where` and `who`.
+ * - `disk`: a write to the disk of `where`.
+ * - `work`: processing on `where`, of this request or of others.
+ * - `line`: waiting for a lock, message or other resource, until the action in `who` made it available.
+ * - `leader`: waiting for the Raft group `where` to elect a leader.
+ * - `refused`: an attempt that the node `where` rejected with the error code `who`, or lost by disconnecting.
+ * - `member`: waiting for the member `where`, with no further breakdown available.
  */
 export type WaitKind = 'way' | 'disk' | 'work' | 'line' | 'leader' | 'refused' | 'member';
 
-/** A part of the time, by the clock of whoever tells it, ms. */
+/** One interval of a request's time, and what it was spent on. */
 export interface Wait {
+  /** What the time was spent on. */
   readonly what: WaitKind;
+  /** Where the time was spent: a node ID, `client`, or a Raft group. */
   readonly where: string;
-  /** '' for nobody. */
+  /** The other party or the error code, depending on `what`. Empty if there is none. */
   readonly who: string;
+  /** Start of the interval, in milliseconds on the clock of the process that reports it. */
   readonly from: number;
+  /** End of the interval, in milliseconds on the clock of the process that reports it. */
   readonly to: number;
 }
 
@@ -76,7 +87,7 @@ export function work(where: string, from: number, to: number): Wait {
 export function waitText({ what, where, who }: Pick<Wait, 'what' | 'where' | 'who'>): string {
   switch (what) {
     case 'way':
-      return where === CLIENT ? `the way to ${who} and back` : `the link between ${[where, who].sort().join(' and ')}`;
+      return where === CLIENT ? `the round trip to ${who}` : `the link between ${[where, who].sort().join(' and ')}`;
     case 'disk':
       return `the disk of ${where}`;
     case 'line':
@@ -84,9 +95,9 @@ export function waitText({ what, where, who }: Pick<Wait, 'what' | 'where' | 'wh
     case 'leader':
       return `a leader of ${where}`;
     case 'refused':
-      return `${where}, which answered ${who}`;
+      return `${where}, which returned ${who}`;
     case 'work':
-      return where === CLIENT ? 'this program' : where;
+      return where === CLIENT ? 'the client' : where;
     case 'member':
       return where;
   }

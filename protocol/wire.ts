@@ -81,7 +81,7 @@ export function checkMessage(message: MessageOf<'admin'>): void {
   }
   const bytes = encodeMessage(message).length + HEAD_BYTES_MAX;
   if (bytes <= LIMITS.frame_bytes_max) return;
-  throw new ConcordError('TOO_BIG', `${bytes} bytes; at most ${LIMITS.frame_bytes_max} are allowed`);
+  throw new ConcordError('TOO_BIG', `message too large: ${bytes} bytes, the limit is ${LIMITS.frame_bytes_max}`);
 }
 
 /**

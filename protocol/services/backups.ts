@@ -12,7 +12,7 @@ export const BACKUPS = {
     last_backup_time_seconds: gauge(
       'seconds',
       [],
-      'When the last complete backup finished, Unix time; 0 if there was none.',
+      'Unix time at which the last complete backup finished, or 0 if there has been none.',
     ),
   },
   operations: {
@@ -22,7 +22,7 @@ export const BACKUPS = {
       argument: tuple(identifier('client_time', u53)),
       result: named('recorded time', u53),
       meaning:
-        "`[the client's time, ms since 1970]` -> the recorded time: records that a complete backup has been written. The cluster's own time is recorded if it is known.",
+        "`[client time in ms since 1970]` -> the recorded time. Records that a complete backup has been written. If the cluster knows the wall-clock time, it records its own time instead of the client's.",
       text: () => 'backup completed',
     }),
   },

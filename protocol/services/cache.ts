@@ -13,18 +13,30 @@ import { command, limit, type Naming, read } from './service.js';
 import { flagText, valueText } from './text.js';
 
 const limits = {
-  value_bytes_max: limit(900_000, 'Bytes of the value of a key.'),
-  key_version_max: limit(2 ** 52 + 2 ** 40, 'Highest version in a `record`. Leaves room to increment the version.'),
-  writers_max: limit(64, 'Items of the list at the end of a `record`.'),
-  lines_per_command_max: limit(1000, 'Lines in one `line.give` or `line.recover`, and rows of one `line.list`.'),
-  cache_keys_max: limit(250_000, 'Keys of a shard that have a value, or are held by a cache; then KEY_LIMIT.'),
+  value_bytes_max: limit(900_000, 'Size of the value of a key.'),
+  key_version_max: limit(
+    2 ** 52 + 2 ** 40,
+    'Highest version in a cache `record`. Leaves room to increment the version.',
+  ),
+  writers_max: limit(64, 'Items in the list at the end of a cache `record`.'),
+  lines_per_command_max: limit(
+    1000,
+    'Cache lines in one `line.give` or `line.recover`, and rows in one `line.list` response.',
+  ),
+  cache_keys_max: limit(
+    250_000,
+    'Keys in a shard that have a value or are held by a cache. At the limit: `KEY_LIMIT`.',
+  ),
   cache_holds_max: limit(
     500_000,
-    'Holds of all lines of a shard. Further readers get values and no holds, writers KEY_LIMIT.',
+    'Cache lines of a shard that caches hold, counted once per cache. At the limit, readers get the value but cannot cache it, and writers get `KEY_LIMIT`.',
   ),
-  cache_waiting_bytes_max: limit(64 << 20, 'Bytes of the commands that wait for keys of a shard; then WAIT_LIMIT.'),
-  key_waiters_max: limit(10_000, 'Commands in line for one key; then WAIT_LIMIT.'),
-  sharers_max: limit(1000, 'Caches with a copy of one line. Further ones get the value, and no hold on it.'),
+  cache_waiting_bytes_max: limit(
+    64 << 20,
+    'Total size of the commands that wait for keys of a shard. At the limit: `WAIT_LIMIT`.',
+  ),
+  key_waiters_max: limit(10_000, 'Commands that wait for one key. At the limit: `WAIT_LIMIT`.'),
+  sharers_max: limit(1000, 'Caches that share one cache line. Further readers get the value but cannot cache it.'),
 };
 
 /** What joins two letters or emoji into one (👨‍👩‍👧), or keeps them apart (Persian). Elsewhere it would only make keys differ that look the same. */
@@ -36,7 +48,7 @@ const JOINERS = /(?<=[^\p{ASCII}\p{Cf}])[\u200c\u200d](?=[^\p{ASCII}\p{Cf}])/gu;
  */
 export const KEY: Naming = {
   fits: (name) => name !== '' && isPrintable(name.replace(JOINERS, '')),
-  rule: 'a key has 1 to 255 characters, and none of them is a control character or one that nobody sees',
+  rule: 'a key must have 1 to 255 characters, and no control or invisible characters',
 };
 
 /** What a line is asked for: a copy; the line alone if nobody else has it, else a copy; the line alone. */
@@ -45,13 +57,20 @@ export const TAKE = { S: 1, E: 2, X: 3 } as const;
 /** What a cache has, or keeps, of a line: nothing, a copy, or the line alone. */
 export const HELD = { I: 0, S: 1, E: 2 } as const;
 
-/** How a line stands in a cache. M: the only copy, newer than the row in the shard. E: the only copy. S: others may have copies. I: not here. */
+/**
+ * The state of a cache line, which is a cache's copy of a key. `M` (modified): the only copy, and newer than the shard's
+ * value. `E` (exclusive): the only copy. `S` (shared): other caches may have copies. `I` (invalid): not cached.
+ */
 export type LineState = 'M' | 'E' | 'S' | 'I';
 
 /** What can happen to a line in a cache. share, invalidate: another cache wants to read it, or to write it. */
 export type LineEvent = 'read' | 'write' | 'share' | 'invalidate' | 'flush' | 'evict';
 
-/** Why a line changed its state: an event, a copy that had expired and was asked for anew, or the end of the session. */
+/**
+ * Why a cache line changed its state. `read`, `write`: this cache accessed the key. `share`, `invalidate`: another cache
+ * wants to read or write the key. `flush`: the value was written back to its shard. `evict`: the line was evicted.
+ * `expire`: the copy had expired and was requested again. `end`: the cache's session ended.
+ */
 export type Cause = LineEvent | 'expire' | 'end';
 
 /** How a line stands in its shard. An orphan was owned by a cache whose session has ended: its backup is asked for the newest record. */
@@ -115,10 +134,10 @@ const LIST_LINES = read(87, {
   since: 2,
   needs: READ_ALL,
   argument: tuple(key, key, rows),
-  takes: 'list takes a glob, a key and a limit',
+  takes: 'invalid argument for line.list: expected [glob, after, limit]',
   result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
   meaning:
-    '`[glob, key after which to begin, limit]` -> `[[key, version, how it is held, owner, sharers, requests that wait]...]` by key: those of one shard.',
+    '`[glob, after, limit]` -> `[[key, version, ownership, owner, sharers, waiting requests]...]`. Lists the cache lines of one shard in key order, starting after the key `after`. For `ownership`, see `line.find`.',
   text: ([glob]) => `lines ${glob}`,
 });
 
@@ -128,7 +147,7 @@ const LIST_KEYS = read(89, {
   argument: tuple(key, key, rows),
   result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
   meaning:
-    '`[prefix, key after which to begin, limit]` -> `[[key, whether it has a value]...]` by key: those of one shard. Nil: a cache has the line alone, and only that one knows. There may be more behind any answer but an empty one.',
+    '`[prefix, after, limit]` -> `[[key, has a value]...]`. Lists the keys of one shard in order, starting after the key `after`. The flag is nil if a cache holds the key exclusively, because only that cache knows. Only an empty list marks the end.',
   text: ([prefix]) => `keys ${prefix}`,
 });
 
@@ -136,40 +155,56 @@ export const CACHE = {
   home: 'shard',
   limits,
   metrics: {
-    cache_hits_total: counter('reads', [], 'Reads that the cache of this node answered from memory.'),
-    cache_misses_total: counter('reads', [], 'Reads for which it had to ask a shard, or wait.'),
-    cache_writes_total: counter('writes', [], 'Writes that it was asked for.'),
-    cache_invalidations_total: counter('lines', [], 'Lines that it gave away because another cache wrote.'),
-    cache_write_backs_total: counter('records', [], 'Values that it brought to their shards.'),
-    cache_evictions_total: counter('lines', [], 'Lines that it gave back to make room, or when told to.'),
+    cache_hits_total: counter('reads', [], "Reads that this node's cache served from memory."),
+    cache_misses_total: counter('reads', [], "Reads for which this node's cache had to query a shard or wait."),
+    cache_writes_total: counter('writes', [], "Write requests received by this node's cache."),
+    cache_invalidations_total: counter(
+      'lines',
+      [],
+      "Cache lines that this node's cache invalidated because another cache wrote the key.",
+    ),
+    cache_write_backs_total: counter(
+      'records',
+      [],
+      "Modified values that this node's cache wrote back to their shards.",
+    ),
+    cache_evictions_total: counter(
+      'lines',
+      [],
+      "Cache lines evicted from this node's cache, to free space or on request.",
+    ),
     cache_transitions_total: counter(
       'changes',
       ['from', 'to', 'cause'],
-      'Changes of lines from one state to another, M, E, S or I, and why.',
+      "State transitions of cache lines in this node's cache, by cause. States: M (modified), E (exclusive), S (shared), I (invalid).",
     ),
-    cache_lines: gauge('lines', ['state'], 'Lines that it has, by state.'),
-    cache_keys: limited('keys', ['group'], 'Keys that have a value, or are held by a cache.'),
+    cache_lines: gauge('lines', ['state'], "Cache lines (cached keys) in this node's cache, by state."),
+    cache_keys: limited('keys', ['group'], 'Keys in the shard that have a value or are held by a cache.'),
     cache_holds: limited(
       'holds',
       ['group'],
-      'Lines that caches have of them; at the limit readers get values and no line.',
+      'Cache lines of the shard that caches hold, counted once per cache. At the limit, readers get values but cannot cache them.',
     ),
-    cache_orphans: limited('lines', ['group'], 'Lines whose owner is gone, and whose backup has not answered yet.'),
-    cache_waiting_bytes: limited('bytes', ['group'], 'Commands in line for a key.'),
+    cache_orphans: limited(
+      'lines',
+      ['group'],
+      "Cache lines of the shard whose owner's session has ended, and that wait for recovery from the backup replica.",
+    ),
+    cache_waiting_bytes: limited('bytes', ['group'], 'Total size of the commands that wait for a key in the shard.'),
     cache_waited_for: gauge(
       'requests',
       ['cache'],
-      'Who holds a line that others wait for: the requests in line, by the cache that has to give it. In the shards that this node leads.',
+      'Requests that wait for a cache line, by the cache that must relinquish it. Covers the shards that this node leads.',
     ),
     cache_recalls_total: counter(
       'recalls',
       [],
-      'Lines that caches were asked for, in all shards of which this node has a part.',
+      'Requests to caches to relinquish a cache line, in all shards that have a replica on this node.',
     ),
     cache_losses_total: counter(
       'lines',
       [],
-      'Opened as of their last flush, because owner and backup were gone: acknowledged writes of the second before may be lost.',
+      'Cache lines reset to their last flushed value because both the owner and the backup replica were lost. Writes acknowledged in the preceding second may be lost.',
     ),
   },
   operations: {
@@ -180,10 +215,10 @@ export const CACHE = {
       needs: ([mode], name) => [mode === TAKE.S ? reads('key', name) : writes('key', name)],
       about: KEY,
       argument: tuple(named('u32', identifier('mode', between(TAKE.S, TAKE.X))), session),
-      takes: 'the argument is none of this command',
+      takes: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
       meaning:
-        '`[mode, backup]` -> `[grant, state, record, backup]`. Mode 1 asks for a copy, 2 for the line alone if nobody else has it, 3 for the line alone. Answers PENDING first while others have to give it. Grant 0: the value, and no hold.',
+        '`[mode, backup]` -> `[grant, state, record, backup]`. Acquires a cache line. Mode 1: shared. Mode 2: exclusive if no other cache holds the line, otherwise shared. Mode 3: exclusive. `backup` is the session of the backup replica. Responds with `pending` while other caches must relinquish the line. A grant of 0 returns the value without a hold, so it must not be cached.',
       text: ([mode], name) => `take ${name} ${letterOf(TAKE, mode)}`,
     }),
     'line.give': command(81, {
@@ -195,10 +230,10 @@ export const CACHE = {
         tuple(key, identifier('grant', u53), ranged('state', u32, HELD.I, HELD.E), session, orNull(record)),
         lines_per_command_max.value,
       ),
-      takes: 'give takes lines with their grants',
+      takes: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
       result: list(flag, lines_per_command_max.value),
       meaning:
-        '`[[key, grant, state that is kept, backup, record]...]` -> whether each was done. The record is nil when the row has it. A record whose list is `[[0, 0, 0]]` keeps the stored expiry. What names another grant than the present one is not done. In the shard of all its keys.',
+        '`[[key, grant, state to keep, backup, record]...]` -> a success flag per item. Relinquishes or downgrades cache lines, and writes their values back. States: 0 none, 1 shared, 2 exclusive. The record is nil if the shard already has the value. A record whose list is `[[0, 0, 0]]` keeps the stored expiry. An item fails if its grant is not the current one. All keys must belong to the same shard.',
       text: (lines) =>
         lines.length === 1
           ? `give ${lines[0]?.[0]}, keep ${letterOf(HELD, lines[0]?.[2])}`
@@ -208,20 +243,20 @@ export const CACHE = {
       since: 2,
       needs: ([, , records]) => records.map(([key]) => writes('key', key)),
       argument: tuple(session, flag, list(tuple(key, record), lines_per_command_max.value)),
-      takes: 'recover takes a session, a flag and records',
+      takes: 'invalid argument for line.recover: expected [owner, last, [[key, record]...]]',
       result: u53,
       meaning:
-        "`[owner, last, [[key, record]...]]` -> how many were newer than their rows. The sender answers as backup of a cache whose session has ended; `last` frees that owner's lines that name it.",
+        "`[owner, last, [[key, record]...]]` -> the number of records that were newer than the stored ones. Sent by the backup replica of a cache whose session has ended. `last` frees that owner's cache lines that name the sender as their backup replica.",
       text: ([owner, , lines]) => `recover ${lines.length} lines of ${owner}`,
     }),
     'line.save': command(88, {
       since: 3,
       needs: ([, records]) => records.map(([key]) => writes('key', key)),
       argument: tuple(session, list(tuple(key, record), lines_per_command_max.value)),
-      takes: 'save takes a session and records',
+      takes: 'invalid argument for line.save: expected [owner, [[key, record]...]]',
       result: u53,
       meaning:
-        "`[owner, [[key, record]...]]` -> how many were newer than their rows. The sender is the backup of a cache that it does not hear, and writes down what it has, should it be lost too. That owner's lines stay as they are; from now on a record of it counts only if it is newer.",
+        '`[owner, [[key, record]...]]` -> the number of records that were newer than the stored ones. Sent by a backup replica that has lost contact with the owner, to persist its records in case it fails too. The owner keeps its cache lines, but from then on its records apply only if they are newer.',
       text: ([owner, lines]) => `save ${lines.length} lines of ${owner}`,
     }),
     'line.reclaim': command(154, {
@@ -230,7 +265,7 @@ export const CACHE = {
       argument: tuple(session, flag),
       result: u53,
       meaning:
-        '`[session, as backup]` -> number of lines: takes up to 1,000 lines from a session, recalled lines first. With `as backup`, frees the lines of ended owners that name the session as their backup. The leader of a shard sends it for a holder that exceeds the recall time limit.',
+        '`[session, as backup]` -> the number of cache lines. Takes up to 1,000 cache lines from a session, recalled lines first. With `as backup`, frees the lines of ended owners that name the session as their backup replica. The leader of a shard sends it for a holder that exceeds the recall time limit.',
       text: ([of, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${of}`,
     }),
     'line.write': command(83, {
@@ -240,10 +275,10 @@ export const CACHE = {
       grows: writesValue,
       about: KEY,
       argument: tuple(value, expire_ms, CONDITION),
-      takes: 'the argument is none of this command',
+      takes: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
       meaning:
-        '`[value, expire_ms, condition]` -> `[version]`. Nil deletes; 0 never expires. The condition is nil, `["version", n]` (0: there is no such key) or `["value", v]`; CONFLICT tells `version` and `value` when it does not hold. May answer PENDING first.',
+        '`[value, expire_ms, condition]` -> `[version]`. Writes a key through the log. A nil value deletes the key, and an `expire_ms` of 0 means no expiry. If the condition does not hold, fails with `CONFLICT` and the details `version` and `value`. Can respond with `pending`.',
       text: ([written, expire_ms, condition], name) => {
         const iff = condition?.[0] === 'version' ? ` --if-version ${condition[1]}` : '';
         const from = condition?.[0] === 'value' ? ` ${textOf(condition[1])}` : '';
@@ -261,7 +296,7 @@ export const CACHE = {
       argument: tuple(opaque('value', limits.value_bytes_max.value), version),
       result: tuple(u53),
       meaning:
-        '`[value, version]` -> `[version]`. Writes the value if the key has that version (0: there is no such key), and keeps the expiry of the key. Otherwise CONFLICT, with `version` and `value`. May answer PENDING first.',
+        '`[value, version]` -> `[version]`. Writes the value if the key has that version (0: the key does not exist), and keeps the expiry of the key. Otherwise fails with `CONFLICT` and the details `version` and `value`. Can respond with `pending`.',
       text: ([written, version], name) => `update ${name} ${valueText(written)} --if-version ${version}`,
     }),
     'line.read': command(84, {
@@ -270,19 +305,20 @@ export const CACHE = {
       about: KEY,
       needs: { ofName: (name) => reads('key', name) },
       argument: tuple(),
-      takes: 'the argument is none of this command',
+      takes: 'invalid argument for line.read: expected []',
       result: tuple(value, u53),
-      meaning: '`[]` -> `[value, version]`, at its place in the log: for fenced reads. May answer PENDING first.',
+      meaning:
+        '`[]` -> `[value, version]`. Reads a key through the log, as a fenced read requires. Can respond with `pending`.',
       text: (_, name) => `read ${name}`,
     }),
     'line.watch': read(85, {
       since: 2,
       needs: ([session]) => [{ session }],
       argument: tuple(session),
-      takes: 'watch takes a session',
+      takes: 'invalid argument for line.watch: expected [session]',
       result: tuple(list(tuple(key, u53, u32), LIMITS.items_max), list(tuple(session, key), LIMITS.items_max)),
       meaning:
-        '`[session]` -> `[[[key, grant, state that may be kept]...], [[owner, key]...]]`: lines that this cache has to give, and lines of dead owners that name it as backup. Later ones come as `recalls` on this connection. Asked of the leader of the shard, again after another one and on every new connection.',
+        "`[session]` -> `[[[key, grant, state to keep]...], [[owner, key]...]]`. Returns the cache lines that the cache with this session must relinquish, and the lines of ended owners for which it is the backup replica. Later ones arrive as `recalls` on the same connection. Send it to the shard's leader, and again after a leader change or a reconnect.",
       text: ([of]) => `watch lines of ${of}`,
     }),
     'line.find': read(86, {
@@ -297,7 +333,7 @@ export const CACHE = {
         ),
       ),
       meaning:
-        '`[]` -> nil, or `[version, how it is held, owner, backup, [sharers], requests that wait, bytes, time left]`. Held: 0 free, 1 shared, 2 owned, 3 owned by a session that has ended.',
+        '`[]` -> nil, or `[version, ownership, owner, backup, [sharers], waiting requests, bytes, ms to live]`. Returns the state of a cache line in its shard. Ownership: 0 free, 1 shared, 2 owned, 3 owned by a session that has ended.',
       text: (_, name) => `line ${name}`,
     }),
     'line.list': LIST_LINES,

@@ -1,6 +1,6 @@
 /**
  * The map of the cluster: who its members are, and where its shards shall live. Who votes in a group stands in the configuration of that group, which
- * follows the map (node/README.md).
+ * follows the map (node/docs/design/raft.md).
  */
 import { clamped, ranged } from '../bounds.js';
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../fields.js';
@@ -16,7 +16,7 @@ export type MemberState = (typeof MEMBER_STATES)[number];
 
 /** The names that nodes may have, and the same rule in words. */
 export const NODE_ID = /^[A-Za-z][A-Za-z0-9_.-]{0,31}$/;
-export const NODE_ID_RULE = 'a letter and up to 31 letters, digits, . _ -';
+export const NODE_ID_RULE = 'a letter followed by up to 31 letters, digits, dots, underscores or hyphens';
 
 const id = text(LIMITS.id_length_max);
 const address = text(LIMITS.address_length_max);
@@ -35,8 +35,12 @@ export const CLUSTER = {
   /** Members and their names are bounded by the protocol itself: LIMITS. */
   limits: {},
   metrics: {
-    members: limited('nodes', ['group'], 'Members of the cluster, those that are leaving among them.'),
-    member_names: limited('names', ['group'], 'Names of members and of removed ones; at the limit no new one joins.'),
+    members: limited('nodes', ['group'], 'Members of the cluster, including those that are leaving.'),
+    member_names: limited(
+      'names',
+      ['group'],
+      'Node IDs that the cluster has ever used, including those of removed members. At the limit, no new node can join.',
+    ),
   },
   operations: {
     'member.join': command(64, {
@@ -44,23 +48,23 @@ export const CLUSTER = {
       needs: OPERATE,
       grows: true,
       argument: tuple(id, address, incarnation),
-      takes: 'join takes the id, address and incarnation of a node',
+      takes: 'invalid argument for member.join: expected [id, address, incarnation]',
       result: tuple(
         named('cluster', text(LIMITS.name_length_max)),
         named('shards', u32),
-        nodes('first members'),
+        nodes('initial members'),
         list(tuple(...member), LIMITS.members_max),
         index,
       ),
       meaning:
-        '`[id, address, incarnation]` -> what a node has to know to take part: the full name of the cluster, how many shards there are, the ids of the first members, with which the log of every group begins, all members, and as of which entry that is so. Makes a node a member. Said again, it changes nothing; with another address, the member has moved there; one that was told to leave stays. A name belongs to one incarnation for ever: another one is refused with NAME_TAKEN.',
+        '`[id, address, incarnation]` -> `[full cluster name, shard count, initial members, current members, index]`. Adds a node to the cluster. The log of every Raft group starts with the initial members, and `index` is the entry as of which the member list is current. Idempotent. For an existing member, it records a changed address and cancels a pending removal. A node ID belongs to one incarnation permanently: another incarnation fails with `NAME_TAKEN`.',
       text: ([of, at]) => `join ${of} at ${at}`,
     }),
     'member.move': command(176, {
       since: 4,
       needs: OPERATE,
       argument: tuple(id, address, incarnation),
-      takes: 'move takes the id, address and incarnation of a member',
+      takes: 'invalid argument for member.move: expected [id, address, incarnation]',
       result: flag,
       meaning:
         '`[id, address, incarnation]` -> whether the node is a member. Records the new address of a member. Unlike `member.join`, it never admits a node and never cancels a removal. Nodes send it when their address has changed.',
@@ -70,20 +74,20 @@ export const CLUSTER = {
       since: 1,
       needs: OPERATE,
       argument: tuple(id),
-      takes: 'leave takes the id of a member',
+      takes: 'invalid argument for member.leave: expected [id]',
       result: state,
       meaning:
-        '`[id]` -> `"leaving"`, or `"removed"` when it is gone: the member gets nothing new, and is removed when all that it has is elsewhere. LAST_MEMBER when no other would stay.',
+        '`[id]` -> `"leaving"`, or `"removed"` once the removal is complete. Starts to remove a member: it gets no new replicas, and is removed when all its data has moved. Fails with `LAST_MEMBER` if no other member would remain.',
       text: ([of]) => `leave ${of}`,
     }),
     'member.list': read(66, {
       since: 1,
       needs: READ_ALL,
       argument: tuple(),
-      takes: 'list takes no argument',
+      takes: 'invalid argument for member.list: expected []',
       result: MEMBER_ROWS,
       meaning:
-        '`[]`: all that ever were members, by id, their state `"member"`, `"leaving"` or `"removed"`, and the index of the entry that last made each a member. TOO_BIG if they do not fit one response: use `member.page`.',
+        '`[]` -> all current and former members, in ID order. The state is `"member"`, `"leaving"` or `"removed"`, and `index` is the log entry that last admitted the member. Fails with `TOO_BIG` if the rows do not fit one response: use `member.page`.',
       text: () => 'member.list',
     }),
     'member.page': read(68, {
@@ -91,7 +95,8 @@ export const CLUSTER = {
       needs: READ_ALL,
       argument: tuple(id, clamped('most', u32, LIMITS.member_names_max)),
       result: tuple(MEMBER_ROWS, named('more', flag)),
-      meaning: '`[id after which to begin, most]` -> `[rows of member.list, whether more members follow]`.',
+      meaning:
+        '`[after, most]` -> `[rows of member.list, whether more members follow]`. Lists members, starting after the ID `after`.',
       text: () => 'member.page',
     }),
     'member.zone': command(170, {
@@ -100,7 +105,7 @@ export const CLUSTER = {
       argument: tuple(id, named('zone', text(ZONE_LENGTH_MAX))),
       result: named('changed', flag),
       meaning:
-        '`[id, zone]` -> whether the zone of the member has changed; `""` is no zone. A node sends it whenever the map differs from its `zone` setting. UNKNOWN_NODE if the node is not a member.',
+        '`[id, zone]` -> whether the zone changed. Sets the zone of a member; `""` is no zone. A node sends it whenever the cluster map differs from its `zone` setting. Fails with `UNKNOWN_NODE` if the node is not a member.',
       text: ([of, zone]) => (zone === '' ? `${of} has no zone` : `${of} is in zone ${zone}`),
     }),
     'shard.replicas': command(171, {
@@ -116,7 +121,7 @@ export const CLUSTER = {
       since: 1,
       needs: READ_ALL,
       argument: tuple(),
-      takes: 'map takes no argument',
+      takes: 'invalid argument for shard.map: expected []',
       result: list(
         tuple(
           named('shard', text(LIMITS.group_length_max)),
@@ -128,7 +133,7 @@ export const CLUSTER = {
         LIMITS.shards_max,
       ),
       meaning:
-        '`[]`: by shard, the ids that shall have a replica of it, and which of them shall lead it, or `""`; settled once the group has followed. The epoch rises with every change.',
+        '`[]` -> the target placement of each shard: the nodes that should have a replica, and the preferred leader or `""`. `settled` is true once the Raft group has reached that placement. The epoch increases with every change.',
       text: () => 'shard.map',
     }),
   },

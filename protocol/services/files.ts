@@ -29,26 +29,26 @@ import { scoped } from './scoped.js';
 import { command, limit, read, type StagedFile } from './service.js';
 
 const limits = {
-  file_bytes_max: limit(4 * 2 ** 30, 'Bytes of a file.'),
-  chunk_bytes_max: limit(1 << 19, 'Bytes of a chunk. All chunks of a file have as many, but for the last one.'),
+  file_bytes_max: limit(4 * 2 ** 30, 'Size of a file.'),
+  chunk_bytes_max: limit(1 << 19, 'Size of a file chunk. Every chunk of a file except the last has exactly this size.'),
   taking_bytes_max: limit(
     64 << 20,
-    'Bytes in `chunk_write`s that a node has under way, and as many again in those that it spreads; then OVERLOADED.',
+    'Total size of in-flight `chunk_write` requests on a node. The chunks that the node is replicating have a separate limit of the same size. At the limit: `OVERLOADED`.',
   ),
   path_bytes_max: limit(
     1024,
-    'Bytes of the path of a file. `/` stands between its parts; none of them is empty, `.` or `..`, or has control characters.',
+    'Size of a file path. Segments are separated by `/`, and must not be empty, `.` or `..`, or contain control characters.',
   ),
-  files_max: limit(100_000, 'Files, those among them that were removed within the last 24 hours.'),
-  versions_max: limit(6, 'Versions of a file that are kept: the newest one and those before it.'),
-  files_per_list_max: limit(1000, 'Files in one answer to `file.list`.'),
+  files_max: limit(100_000, 'Files in the cluster, including those removed within the last 24 hours.'),
+  versions_max: limit(6, 'Retained versions of a file, including the newest.'),
+  files_per_list_max: limit(1000, 'Files in one `file.list` response.'),
   hashes_per_message_max: limit(1000, 'Hashes in one `chunks_have`.'),
-  missing_max: limit(1000, 'Changes in one `file.holds`.'),
-  content_type_length_max: limit(255, 'Characters of the content type of a file.'),
-  metadata_max: limit(16, 'Names with a text each that somebody gives to a version of a file.'),
-  metadata_length_max: limit(1000, 'Characters of all of these together.'),
-  described_max: limit(50_000, 'Versions that have a content type or such names; then FILE_LIMIT.'),
-  staged_ms_max: limit(1_800_000, 'How long before a `file.put` its chunks may have been staged, in cluster time.'),
+  missing_max: limit(1000, 'Missing versions in one `file.holds`.'),
+  content_type_length_max: limit(255, 'Length of the content type of a file.'),
+  metadata_max: limit(16, 'Metadata entries of a file version.'),
+  metadata_length_max: limit(1000, 'Total length of the metadata names and values of a file version.'),
+  described_max: limit(50_000, 'File versions that have a content type or metadata. At the limit: `FILE_LIMIT`.'),
+  staged_ms_max: limit(1_800_000, 'Cluster time between the staging of chunks and their `file.put`.'),
 };
 
 /** Bytes of a SHA-256. */
@@ -95,7 +95,7 @@ const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
     const length = pairs.reduce((sum, [name, said]) => sum + name.length + said.length, 0);
     if (length <= metadata_length_max.value && pairs.length <= metadata_max.value) return pairs;
     throw new FieldError(
-      `expected at most ${metadata_max.value} names, with ${metadata_length_max.value} characters in all`,
+      `metadata is limited to ${metadata_max.value} entries and ${metadata_length_max.value} characters in total`,
       'TOO_BIG',
     );
   },
@@ -121,10 +121,10 @@ const LIST = read(118, {
     text(limits.path_bytes_max.value),
     clamped('limit', u32, limits.files_per_list_max.value),
   ),
-  takes: 'list takes a prefix, a path and a limit',
+  takes: 'invalid argument for file.list: expected [prefix, after, limit]',
   result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
   meaning:
-    '`[prefix, path after which to begin, limit]` -> `[[path, version, size, sha256, age_ms, nodes that have it]...]` by path. There may be more behind any answer but an empty one.',
+    '`[prefix, after, limit]` -> `[[path, version, size, sha256, age_ms, nodes that have it]...]`. Lists files in path order, starting after the path `after`. Only an empty list marks the end.',
   text: ([prefix]) => `ls ${prefix}`,
 });
 
@@ -132,18 +132,22 @@ export const FILES = {
   home: 'c',
   limits,
   metrics: {
-    files: limited('files', ['group'], 'Files, those among them that were removed within the last 24 hours.'),
-    file_chunks: gauge('chunks', [], 'Pieces of files on the disk of this node.'),
-    file_chunk_bytes: gauge('bytes', [], 'Their bytes.'),
-    file_versions_missing: gauge('versions', [], 'Versions of files of which this node does not have all bytes yet.'),
+    files: limited('files', ['group'], 'Files in the cluster, including those removed within the last 24 hours.'),
+    file_chunks: gauge('chunks', [], "File chunks on this node's disk."),
+    file_chunk_bytes: gauge('bytes', [], "Total size of the file chunks on this node's disk."),
+    file_versions_missing: gauge('versions', [], 'File versions for which this node does not yet have all chunks.'),
     file_chunks_fetched_total: counter(
       'chunks',
       [],
-      'Had from other nodes, because they were missing or damaged here.',
+      'File chunks fetched from other nodes because they were missing or corrupt on this node.',
     ),
-    file_fetched_bytes_total: counter('bytes', [], 'Their bytes.'),
-    file_chunks_damaged_total: counter('chunks', [], 'Found to be damaged, whoever has read them.'),
-    file_chunks_removed_total: counter('chunks', [], 'Removed, because no file has them.'),
+    file_fetched_bytes_total: counter('bytes', [], 'Total size of the file chunks fetched from other nodes.'),
+    file_chunks_damaged_total: counter('chunks', [], 'Corrupt file chunks detected on this node, by any read.'),
+    file_chunks_removed_total: counter(
+      'chunks',
+      [],
+      'File chunks deleted from this node because no file references them.',
+    ),
   },
   operations: {
     'file.put': command(112, {
@@ -152,20 +156,21 @@ export const FILES = {
       grows: true,
       argument: PUT,
       staged: stagedBy,
-      takes: 'put takes a path, what was staged, and a condition',
+      takes:
+        'invalid argument for file.put: expected [path, root, size, sha256, hash state, staged_at, nodes, condition]',
       result: tuple(version),
       meaning:
-        '`[path, root, size, sha256, hash state, staged_at, nodes, condition]` -> `[version]`. `nodes` and `staged_at` are what `chunks_spread` answered. The sha256 is nil where the root is it: up to one chunk. The hash state is for whoever appends, or nil: the eight words of SHA-256 after the last whole chunk, big-endian. The condition is nil or `["version", n]` (0: there is no such file); CONFLICT tells `version` when it does not hold. RESTAGE: spread the chunks again, and put again. What is put in the place of a version that the condition names keeps its description.',
+        '`[path, root, size, sha256, hash state, staged_at, nodes, condition]` -> `[version]`. Commits a new version of a file whose chunks are staged. `nodes` and `staged_at` come from `chunks_spread`. `sha256` is nil for a file of at most one chunk, whose root is its SHA-256. The hash state is nil, or the eight big-endian state words of SHA-256 after the last full chunk, which later appends continue from. If the condition does not hold, fails with `CONFLICT` and the detail `version`. After `RESTAGE`, send `chunks_spread` again and retry. If the condition names a version, the new version keeps its content type and metadata.',
       text: ([name, , bytes, , , , , iff]) => `put ${name}, ${bytes} bytes${conditionText(iff)}`,
     }),
     'file.remove': command(113, {
       since: 2,
       needs: ([path]) => [writes('file', path)],
       argument: tuple(path, condition),
-      takes: 'remove takes a path and a condition',
+      takes: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
       meaning:
-        '`[path, condition]` -> `[version]`, the number of the removal. Its versions can be read and brought back for 24 hours.',
+        '`[path, condition]` -> `[version]` of the removal. Removes a file. Its versions can be read and restored for 24 hours.',
       text: ([name, iff]) => `rm ${name}${conditionText(iff)}`,
     }),
     'file.move': command(114, {
@@ -173,10 +178,10 @@ export const FILES = {
       needs: ([from, to]) => [writes('file', from), writes('file', to)],
       grows: true,
       argument: tuple(path, path, condition),
-      takes: 'move takes two paths and a condition',
+      takes: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
       meaning:
-        '`[from, to, condition]` -> `[version]` of the file at `to`. The condition is about what was there. Earlier versions stay where they were.',
+        '`[from, to, condition]` -> `[version]` of the file at `to`. Renames a file. The condition applies to the destination. Earlier versions stay at their old path.',
       text: ([from, to, iff]) => `mv ${from} ${to}${conditionText(iff)}`,
     }),
     'file.revert': command(115, {
@@ -184,30 +189,30 @@ export const FILES = {
       needs: ([path]) => [writes('file', path)],
       grows: true,
       argument: tuple(path, version),
-      takes: 'revert takes a path and a version',
+      takes: 'invalid argument for file.revert: expected [path, version]',
       result: tuple(version),
       meaning:
-        '`[path, version]` -> `[version]`: what the file was at that version, as a new one. Also of a removed file.',
+        '`[path, version]` -> `[new version]`. Restores an earlier version of a file as a new version, even if the file was removed.',
       text: ([name, to]) => `revert ${name} ${to}`,
     }),
     'file.holds': command(116, {
       since: 2,
       needs: OPERATE,
       argument: tuple(node, version, list(version, limits.missing_max.value)),
-      takes: 'holds takes a node and versions',
+      takes: 'invalid argument for file.holds: expected [node, version, [missing version...]]',
       result: flag,
       meaning:
-        '`[node, version, missing]` -> whether it is a member. That node has the bytes of all versions up to this one, but for those that are missing. Nodes send it.',
-      text: ([id, upTo, missing]) => `${id} has the files of all changes up to ${upTo} but ${missing.length}`,
+        '`[node, version, missing]` -> whether the node is a member. Records that the node has the chunks of all file versions up to `version`, except those in `missing`. Sent by nodes.',
+      text: ([id, upTo, missing]) => `${id} has all file versions up to ${upTo}, with ${missing.length} missing`,
     }),
     'file.find': read(117, {
       since: 2,
       needs: ([path]) => [reads('file', path)],
       argument: tuple(path, version),
-      takes: 'find takes a path and a version',
+      takes: 'invalid argument for file.find: expected [path, version]',
       result: orNull(FOUND),
       meaning:
-        '`[path, version]` -> nil, or `[version, root, size, sha256, hash state, age_ms, nodes that have it, nodes that lack it]`. Version 0: the newest one, nil when the file was removed.',
+        '`[path, version]` -> nil, or `[version, root, size, sha256, hash state, age_ms, nodes that have it, nodes that lack it]`. Looks up a file version. Version 0 selects the newest, and returns nil if the file was removed.',
       text: ([name, of]) => `stat ${name}${of === 0 ? '' : ` --version ${of}`}`,
     }),
     'file.list': LIST,
@@ -216,10 +221,10 @@ export const FILES = {
       since: 2,
       needs: ([path]) => [reads('file', path)],
       argument: tuple(path),
-      takes: 'versions takes a path',
+      takes: 'invalid argument for file.versions: expected [path]',
       result: list(tuple(version, size, orNull(hash), age_ms), limits.versions_max.value + 1),
       meaning:
-        '`[path]` -> `[[version, size, sha256, age_ms]...]`, newest first; the sha256 is nil for the removal of the file. Empty when there was no such file within 24 hours.',
+        '`[path]` -> `[[version, size, sha256, age_ms]...]`. Lists the versions of a file, newest first. `sha256` is nil for a removal. The list is empty if the file has not existed within the last 24 hours.',
       text: ([name]) => `versions ${name}`,
     }),
     'file.describe': command(120, {
@@ -230,7 +235,7 @@ export const FILES = {
       staged: ([put]) => stagedBy(put),
       result: tuple(version),
       meaning:
-        "`[argument of file.put, [content type, [[name, text]...]]]` -> as `file.put`, of a file that is so described; '' and `[]` for nothing.",
+        '`[argument of file.put, [content type, [[name, value]...]]]` -> `[version]`. Works like `file.put`, and also sets the content type (`""` for none) and the metadata (`[]` for none).',
       text: ([[name, , bytes, , , , , iff], [type]]) =>
         `put ${name}, ${bytes} bytes${type === '' ? '' : ` of ${type}`}${conditionText(iff)}`,
     }),
@@ -239,7 +244,8 @@ export const FILES = {
       needs: ([path]) => [reads('file', path)],
       argument: tuple(path, version),
       result: orNull(tuple(FOUND, description)),
-      meaning: '`[path, version]` -> nil, or `[answer of file.find, [content type, [[name, text]...]]]`.',
+      meaning:
+        '`[path, version]` -> nil, or `[result of file.find, [content type, [[name, value]...]]]`. Looks up a file version with its content type and metadata.',
       text: ([name, of]) => `stat ${name}${of === 0 ? '' : ` --version ${of}`}`,
     }),
   },

@@ -14,17 +14,24 @@ export const LANES = {
   limits: {
     lanes_max: limit(
       200_000,
-      'Sessions that have run a command in a group, ended ones among them for a while; then RETRY.',
+      'Sessions that have run a command in one Raft group, including recently ended sessions. At the limit: `RETRY`.',
     ),
     lane_bytes_max: limit(
       512 << 20,
-      'Bytes of replies and outcomes that all sessions have not confirmed in a group; then WINDOW_FULL.',
+      'Total size of the unconfirmed replies and outcomes of all sessions in one Raft group. At the limit: `WINDOW_FULL`.',
     ),
-    session_bytes_max: limit(16 << 20, 'The same of one session.'),
+    session_bytes_max: limit(
+      16 << 20,
+      'Total size of the unconfirmed replies and outcomes of one session in one Raft group.',
+    ),
   },
   metrics: {
-    lanes: limited('lanes', ['group'], 'Sessions that have run a command in the group.'),
-    lane_bytes: limited('bytes', ['group'], 'Replies and outcomes kept until their sessions confirm them.'),
+    lanes: limited('lanes', ['group'], 'Sessions that have run a command in the Raft group.'),
+    lane_bytes: limited(
+      'bytes',
+      ['group'],
+      'Total size of the responses that the Raft group caches for deduplication until their sessions confirm them.',
+    ),
   },
   operations: {
     'lane.void': command(3, {
@@ -32,17 +39,19 @@ export const LANES = {
       needs: NOTHING,
       argument: tuple(),
       ignoresArgument: true,
-      result: named('the reply of the command in whose place it is sent', any),
-      meaning: '`[]`. Gives a command up: see lanes.',
+      result: named('the reply of the cancelled command', any),
+      meaning:
+        '`[]`. Cancels the command that has the same sequence number. Returns the cached reply if that command was already executed, and otherwise fails with `VOID`.',
       text: (_argument, _name, lane) => `void command ${lane}`,
     }),
     'lane.confirm': command(4, {
       since: 1,
       needs: NOTHING,
       argument: tuple(list(identifier('number', u53), LIMITS.window_max)),
-      takes: 'confirm takes lane numbers',
+      takes: 'invalid argument for lane.confirm: expected [[sequence number...]]',
       result: named('nil', any),
-      meaning: '`[numbers]`: these outcomes of pending commands have arrived and may be forgotten.',
+      meaning:
+        '`[[sequence number...]]` -> nil. Confirms that the client has received the outcomes of these commands, so that the Raft group can discard them.',
       text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_MAX).join(' ')}`,
     }),
   },

@@ -14,7 +14,10 @@ import { flagText, ownerText } from './text.js';
 /** Modes of a lock as they travel. Two owners hold one at once only in S and S, or in S and U. */
 export const LOCK_MODES = { s: 1, u: 2, x: 3 } as const;
 
-/** How a lock is held: s shared; u shared with s, and one u at a time, which may become x; x alone. */
+/**
+ * The mode of a lock. `s` (shared): any number of holders. `u` (update): one holder, compatible with shared holders, and
+ * can be upgraded to `x`. `x` (exclusive): one holder and no others.
+ */
 export type LockMode = keyof typeof LOCK_MODES;
 
 /** A mode as it travels. */
@@ -39,18 +42,21 @@ export const LOCK_NEWS = { held_too_long: 1, revoked: 2, asked: 3 } as const;
 export const FORBIDDEN_NEWS = 4;
 
 const limits = {
-  locks_per_request_max: limit(64, 'Locks that one command may ask for.'),
-  note_length_max: limit(255, 'Characters of a note that a holder leaves on its lock.'),
-  lock_rows_max: limit(500, 'Rows of one answer about locks or semaphores.'),
-  lock_sessions_max: limit(8, 'Sessions that a row of `lock.list` names.'),
-  locks_max: limit(200_000, 'Locks that are held, waited for or kept from everybody after their holder was lost.'),
-  lock_holds_max: limit(400_000, 'Holds of all sessions, and locks that they wait for.'),
-  session_holds_max: limit(100_000, 'The same of one session.'),
-  reentrancy_max: limit(1000, 'Times that one owner holds a lock.'),
-  lock_waiters_max: limit(100_000, 'Commands in line for locks.'),
-  lock_queue_max: limit(20_000, 'Commands in line for one lock.'),
-  lock_news_max: limit(100_000, 'Rows of `lock.news` that sessions have not confirmed.'),
-  session_news_max: limit(500, 'The same of one session; then the oldest goes, and `lock.find` tells what there is.'),
+  locks_per_request_max: limit(64, 'Locks in one `lock.acquire`.'),
+  note_length_max: limit(255, "Length of a holder's note on a lock."),
+  lock_rows_max: limit(500, 'Rows in one response about locks or semaphores.'),
+  lock_sessions_max: limit(8, 'Sessions in one row of `lock.list`.'),
+  locks_max: limit(200_000, 'Locks that are held, waited for, or in their lock delay after the loss of a holder.'),
+  lock_holds_max: limit(400_000, 'Lock holds and lock waits of all sessions.'),
+  session_holds_max: limit(100_000, 'Lock holds and lock waits of one session.'),
+  reentrancy_max: limit(1000, 'Reentrant acquisitions of one lock by one owner.'),
+  lock_waiters_max: limit(100_000, 'Commands that wait for locks, in total.'),
+  lock_queue_max: limit(20_000, 'Commands that wait for one lock.'),
+  lock_news_max: limit(100_000, 'Unconfirmed `lock.news` events of all sessions.'),
+  session_news_max: limit(
+    500,
+    'Unconfirmed `lock.news` events of one session. At the limit, the oldest is dropped; `lock.find` returns the current state.',
+  ),
 };
 
 const name = text(LIMITS.name_length_max);
@@ -85,13 +91,13 @@ const LIST = read(38, {
   since: 1,
   needs: READ_ALL,
   argument: either(tuple(name, ofSession, rows), tuple(name, ofSession, rows, name)),
-  takes: 'list takes a glob, a session and a limit',
+  takes: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
   result: list(
     tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
     rows_max,
   ),
   meaning:
-    '`[glob, session, limit]`: locks that are held or waited for, by name, those of one session or with 0 all. With the last name of an answer as a fourth element those that follow.',
+    '`[glob, session, limit]` or `[glob, session, limit, after]`. Lists the locks that are held or waited for, in name order, starting after the name `after`. A `session` other than 0 selects the locks of that session.',
   text: ([glob, of]) => (of === 0 ? `locks ${glob}` : `locks ${glob} of ${of}`),
 });
 
@@ -99,13 +105,13 @@ const WAITS = read(39, {
   since: 1,
   needs: READ_ALL,
   argument: either(tuple(rows), tuple(rows, skip)),
-  takes: 'waits takes a limit',
+  takes: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
   result: list(
-    tuple(session, owner, named('mode asked', u32), session, owner, lock, named('mode held', u32)),
+    tuple(session, owner, named('mode requested', u32), session, owner, lock, named('mode held', u32)),
     rows_max,
   ),
   meaning:
-    '`[limit]`, `[limit, skip]`: who waits for whom, without the first `skip`; the mode held is 0 for one who only stands before it in line.',
+    '`[limit]` or `[limit, skip]`. Lists the edges of the wait-for graph, omitting the first `skip`. Each row names a waiter and then the owner that blocks it. The mode held is 0 if that owner is only ahead in the wait queue.',
   text: () => 'waits',
 });
 
@@ -116,30 +122,46 @@ export const LOCKS = {
     locks: limited(
       'locks',
       ['group'],
-      'Locks that are held, waited for or kept from everybody after their holder was lost.',
+      'Locks that are held, waited for, or in their lock delay after the loss of a holder.',
     ),
-    lock_holds: limited('holds', ['group'], 'Holds of all locks.'),
-    lock_waiters: limited('commands', ['group'], 'Commands in line for locks.'),
-    lock_news: limited('events', ['group'], 'What befell the holds of sessions and is not confirmed by them.'),
+    lock_holds: limited('holds', ['group'], 'Current lock holds. A shared lock counts once per holder.'),
+    lock_waiters: limited('commands', ['group'], 'Commands that wait for locks.'),
+    lock_news: limited(
+      'events',
+      ['group'],
+      'Lock events, such as expiry or revocation, that their sessions have not yet confirmed.',
+    ),
     lock_acquires_total: counter(
       'locks',
       ['mode', 'result'],
-      'Locks asked for in mode s, u or x: granted at once, waited (then granted), would_block, timeout, deadlock, or refused (also given up).',
+      'Lock acquisition attempts, by mode (s, u, x) and result: granted (immediately), waited (granted after a wait), would_block, timeout, deadlock, refused (rejected or cancelled).',
     ),
-    lock_wait_seconds: histogram('seconds', [], 'Of requests that stood in line, however that ended.'),
-    lock_hold_seconds: histogram('seconds', [], 'Of holds, however they ended.'),
-    lock_deadlocks_total: counter('requests', [], 'Broken off because owners waited for each other in a circle.'),
-    lock_timeouts_total: counter('requests', [], 'Whose time to wait was up.'),
-    lock_revoked_total: counter('holds', [], "Taken away on somebody's order."),
-    lock_held_too_long_total: counter('holds', [], 'Taken away because their own time was up.'),
-    lock_holders_lost_total: counter('holds', [], 'Ended with their sessions.'),
-    lock_held: gauge('holds', ['mode'], 'By mode.'),
+    lock_wait_seconds: histogram(
+      'seconds',
+      [],
+      'Time that lock requests spent in a wait queue, whatever their result.',
+    ),
+    lock_hold_seconds: histogram('seconds', [], 'Time for which locks were held, however the hold ended.'),
+    lock_deadlocks_total: counter('requests', [], 'Lock requests aborted to resolve a deadlock.'),
+    lock_timeouts_total: counter('requests', [], 'Lock requests that timed out while waiting.'),
+    lock_revoked_total: counter('holds', [], 'Lock holds ended by a revocation.'),
+    lock_held_too_long_total: counter(
+      'holds',
+      [],
+      'Lock holds ended because they exceeded their maximum hold time (hold_ms).',
+    ),
+    lock_holders_lost_total: counter('holds', [], "Lock holds ended because the holder's session ended."),
+    lock_held: gauge('holds', ['mode'], 'Current lock holds, by mode: s (shared), u (update), x (exclusive).'),
     lock_contended_seconds: gauge(
       'seconds',
       ['lock'],
-      'How long requests have stood in line for a lock, all together: of the 20 that were waited for longest. Never less than the truth.',
+      'Total time that requests have waited for a lock, for the 20 most contended locks. Can be an overestimate, never an underestimate.',
     ),
-    lock_contended_requests: gauge('requests', ['lock'], 'How many requests that were.'),
+    lock_contended_requests: gauge(
+      'requests',
+      ['lock'],
+      'Requests that have waited for a lock, for the 20 most contended locks.',
+    ),
   },
   operations: {
     'lock.acquire': command(32, {
@@ -156,10 +178,11 @@ export const LOCKS = {
         birth,
         note,
       ),
-      takes: 'acquire takes an owner, locks with their modes, a wait, a hold, a delay, a birth and a note',
+      takes:
+        'invalid argument for lock.acquire: expected [owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]',
       result: list(granted, limits.locks_per_request_max.value),
       meaning:
-        '`[owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]` -> what is held now, in the order asked: all of the locks or none, for this owner of the session. Mode 1 is shared, 2 update, 3 exclusive. What an owner holds already in that mode or a stronger one it gets once more. In conflict with others: WOULD_BLOCK with `wait_ms` 0, else `pending`, and LOCK_TIMEOUT after that time. `hold_ms` > 0 ends the grant by itself; `delay_ms` keeps the locks from others for so long when the session ends while it holds them. `birth` is 0, or what a DEADLOCK told in its details.',
+        '`[owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]` -> the holds, in request order. Acquires all of the locks or none for one owner of the session. Modes: 1 shared, 2 update, 3 exclusive. If the owner already holds a lock in that mode or a stronger one, its hold count increases. On a conflict, fails with `WOULD_BLOCK` if `wait_ms` is 0; otherwise responds with `pending`, and fails with `LOCK_TIMEOUT` after `wait_ms`. A `hold_ms` above 0 releases the locks automatically after that time. If the session ends while it holds the locks, they stay unavailable for `delay_ms`. `birth` is 0, or the `birth` detail of a `DEADLOCK` error when retrying.',
       text: ([by, locks, wait_ms, hold_ms, delay_ms, , why]) => {
         const names = locks.map(([one]) => one).join(' ');
         const modes = locks.map(([, number]) => letterOf(number));
@@ -174,10 +197,10 @@ export const LOCKS = {
       // Affects and reveals only a hold of the caller's session.
       needs: NOTHING,
       argument: tuple(byOwner, name, shownToken, quantity('times', u32)),
-      takes: 'release takes an owner, a lock, a token and how many times',
+      takes: 'invalid argument for lock.release: expected [owner, lock, token, times]',
       result: tuple(mode, count('times still held'), token),
       meaning:
-        '`[owner, lock, token, times]`: gives it back, so many times, or with 0 altogether. A token other than 0 has to be that of the lock, else STALE_TOKEN.',
+        "`[owner, lock, token, times]`. Decreases the owner's hold count by `times`, or releases the lock completely if `times` is 0. Fails with `STALE_TOKEN` if `token` is neither 0 nor the lock's current token.",
       text: ([by, one, its, times]) =>
         `release ${one}${its === 0 ? '' : ` --token ${its}`}${times === 0 ? '' : ` x${times}`}${ownerText(by)}`,
     }),
@@ -187,20 +210,20 @@ export const LOCKS = {
       // Converting to shared mode can only weaken a hold of the caller's session.
       needs: ([, one, to]) => (to === LOCK_MODES.s ? NOTHING : [writes('lock', one)]),
       argument: tuple(byOwner, name, wantedMode, wait_ms, birth),
-      takes: 'convert takes an owner, a lock, a mode, a wait and a birth',
+      takes: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
       result: granted,
       meaning:
-        '`[owner, lock, mode, wait_ms, birth]`: changes the mode of what the owner holds, down at once, up before all who wait for the lock, but after others who hold it.',
+        "`[owner, lock, mode, wait_ms, birth]`. Changes the mode of the owner's hold. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.",
       text: ([by, one, to, wait_ms]) => `convert ${one} ${letterOf(to)}${flagText('wait', wait_ms)}${ownerText(by)}`,
     }),
     'lock.revoke': command(35, {
       since: 1,
       needs: OPERATE,
       argument: tuple(name, quantity('after_ms', u32)),
-      takes: 'revoke takes a lock and the milliseconds until then',
+      takes: 'invalid argument for lock.revoke: expected [lock, after_ms]',
       result: tuple(named('token or 0', u53), count('holders')),
       meaning:
-        '`[lock, after_ms]`: takes it from all that hold it, and tells them by `lock.news`; after 0 ms at once (the token is the one that is worth nothing now), else they are asked for it and have so long.',
+        '`[lock, after_ms]`. Revokes a lock from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked token. Otherwise the holders are asked to release the lock within `after_ms`.',
       text: ([one, after_ms]) => `revoke ${one}${flagText('after', after_ms)}`,
     }),
     'lock.news': command(36, {
@@ -208,20 +231,20 @@ export const LOCKS = {
       since: 1,
       needs: NOTHING,
       argument: tuple(identifier('seq', u53), wait_ms),
-      takes: 'news takes the last number received and the milliseconds to wait',
+      takes: 'invalid argument for lock.news: expected [seq, wait_ms]',
       result: list(
         tuple(named('seq', u53), named('kind', u53), owner, lock, token, named('ms', u53)),
         limits.session_news_max.value,
       ),
       meaning:
-        "`[seq, wait_ms]`: what befell the session's holds without its doing, and forgets the rows up to `seq`. Kind 1: held for longer than `hold_ms`, 2: revoked, 3: asked for, to be given back within `ms`, 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (token 0). Without news `pending`, and an empty list after `wait_ms`. A second one ends the first.",
-      text: ([seq, wait_ms]) => `news of locks after ${seq}${flagText('wait', wait_ms)}`,
+        "`[seq, wait_ms]`. Confirms the session's lock events up to `seq`, and returns the later ones. Kinds: 1 the hold exceeded `hold_ms`; 2 the lock was revoked; 3 the holder is asked to release it within `ms`; 4 the user has lost the permission for this lock (kind 2 follows) or semaphore (token 0). If there are no events, responds with `pending`, and with an empty list after `wait_ms`. A second `lock.news` of the session ends the first.",
+      text: ([seq, wait_ms]) => `lock events after ${seq}${flagText('wait', wait_ms)}`,
     }),
     'lock.find': read(37, {
       since: 1,
       needs: ([one]) => [reads('lock', one)],
       argument: either(tuple(name), tuple(name, skip, skip)),
-      takes: 'find takes a lock',
+      takes: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
       result: orNull(
         tuple(
           lock,
@@ -234,7 +257,7 @@ export const LOCKS = {
         ),
       ),
       meaning:
-        '`[lock]`: who holds it, and who is in the queue; at most 500 of both. `[lock, holders, queue]`: without the first so many of each.',
+        '`[lock]` or `[lock, holders to skip, waiters to skip]`. Returns up to 500 holders and 500 waiters of a lock, and their total counts.',
       text: ([one]) => `lock ${one}`,
     }),
     'lock.list': LIST,
@@ -245,10 +268,10 @@ export const LOCKS = {
       since: 1,
       needs: ([one]) => [reads('lock', one)],
       argument: tuple(name, shownToken),
-      takes: 'fence takes a lock and a token',
+      takes: 'invalid argument for lock.fence: expected [lock, token]',
       result: tuple(named('valid', flag), token),
       meaning:
-        '`[lock, token]`: valid when somebody holds the lock under that token; then the token that it has now, or 0.',
+        '`[lock, token]` -> `[valid, current token or 0]`. Checks a fencing token: `valid` is true if the lock is currently held under that token.',
       text: ([one, its]) => `fence ${one}:${its}`,
     }),
   },

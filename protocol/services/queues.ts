@@ -18,7 +18,7 @@ import { durationText, flagText, valueText } from './text.js';
 export const DEFAULT_QUEUE = 'default';
 
 /** What a queue may be called; '' is the default one. */
-export const QUEUE: Naming = { fits: isPrintable, rule: 'the name of a queue has no control characters' };
+export const QUEUE: Naming = { fits: isPrintable, rule: 'a queue name must not contain control characters' };
 
 /** The default queue has no name in envelopes. */
 const queueOf = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
@@ -28,48 +28,57 @@ const TO_WRITE = { ofName: (name: string) => writes('queue', queueOf(name)) };
 const limits = {
   queue_messages_max: limit(
     1_000_000,
-    'Messages of a queue that are not dead, and as many that are. All queues of a shard hold four times as many.',
+    'Messages in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high.',
   ),
-  queue_bytes_max: limit(1 << 30, 'Bytes of their bodies, likewise.'),
-  queue_waiters_max: limit(100_000, 'Commands in line at a queue, likewise.'),
+  queue_bytes_max: limit(
+    1 << 30,
+    'Total size of the message bodies in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high.',
+  ),
+  queue_waiters_max: limit(
+    100_000,
+    'Commands that wait for messages of one queue. The limit for a whole shard is four times as high.',
+  ),
   queues_max: limit(
     10_000,
-    'Queues of a shard that have messages or a line, and as many that have settings of their own.',
+    'Queues in a shard that have messages or waiters. Queues with their own settings have a separate limit of the same size.',
   ),
   messages_per_command_max: limit(
     1000,
-    'Messages in one `queue.produce`, `queue.consume` or `queue.ack`, and rows of one `queue.look` or `queue.list`.',
+    'Messages in one `queue.produce`, `queue.consume` or `queue.ack`, and rows in one `queue.look` or `queue.list` response.',
   ),
   moves_per_command_max: limit(10_000, 'Messages that one `queue.redrive` or `queue.purge` changes.'),
   dedup_bytes_max: limit(
     64 << 20,
-    'Bytes of the ids by which a queue knows what was produced before, with 60 more for each. All queues of a shard have four times as many.',
+    'Total size of the deduplication IDs of one queue, counting 60 extra bytes per ID. The limit for a whole shard is four times as high.',
   ),
   dedup_ids_max: limit(
     200_000,
-    'Ids of messages that come again and again, in a shard; and of all others, while a node of an earlier release is a member.',
+    'Deduplication IDs of recurring messages in a shard. While a node of an earlier release is a member, all deduplication IDs count.',
   ),
-  visibility_ms_max: limit(43_200_000, 'For how long a worker may have a message without saying so again: 12 hours.'),
+  visibility_ms_max: limit(
+    43_200_000,
+    'Longest visibility timeout: 12 hours. A worker that needs longer must extend it.',
+  ),
   max_deliver_max: limit(255, 'Highest `max_deliver` setting of a queue.'),
-  reason_length_max: limit(255, 'Characters of the reason for which a message is dead.'),
-  reasons_max: limit(10_000, 'Such reasons that a shard remembers; further messages are dead without one.'),
-  stack_length_max: limit(2000, 'Characters of what a worker tells of an error beside the reason: where it arose.'),
-  job_value_bytes_max: limit(65_536, 'Bytes of a result or of a progress that a queue keeps.'),
+  reason_length_max: limit(255, 'Length of the failure reason of a dead letter.'),
+  reasons_max: limit(10_000, 'Failure reasons that a shard stores. Further dead letters have no reason.'),
+  stack_length_max: limit(2000, 'Length of the stack trace that a worker reports with a failure.'),
+  job_value_bytes_max: limit(65_536, 'Size of a job result or a progress value.'),
   job_events_max: limit(
     100_000,
     'Job events that all queues of a shard retain. At the limit, the queue with the most events loses its oldest.',
   ),
   job_events_bytes_max: limit(
     64 << 20,
-    'Bytes of job results and other event values in a shard. At the limit, the queue with the most bytes loses its oldest events.',
+    'Total size of job results and other event values in a shard. At the limit, the queue with the most bytes loses its oldest events.',
   ),
   group_holds_max: limit(
     10_000,
-    'Message groups of a shard that wait for the handler of a removed job. At the limit, a removal unblocks the group at once.',
+    'Message groups of a shard that wait for the handler of a removed job. At the limit, a removal unblocks its message group immediately.',
   ),
-  rate_max: limit(100_000, 'Messages a second to which a queue can be limited.'),
-  schedules_max: limit(10_000, 'Schedules of all queues of a shard.'),
-  stacks_max: limit(2000, 'Such stacks that a shard remembers; further messages are dead without one.'),
+  rate_max: limit(100_000, 'Highest rate limit of a queue, in messages per second.'),
+  schedules_max: limit(10_000, 'Schedules of all queues in a shard.'),
+  stacks_max: limit(2000, 'Stack traces that a shard stores. Further dead letters have no stack trace.'),
 };
 
 /** What a queue does when nothing else was set. */
@@ -88,8 +97,12 @@ export const PRIORITY = { lowest: 0, normal: 4, highest: 9 } as const;
 export const BASIC_STATES = ['ready', 'delayed', 'taken', 'dead'] as const;
 export type BasicState = (typeof BASIC_STATES)[number];
 
-/** The states of a message. A `blocked` message waits for an earlier message of its message group. */
 export const MESSAGE_STATES = [...BASIC_STATES, 'blocked'] as const;
+
+/**
+ * The state of a message. `ready`: can be delivered. `delayed`: waits for its delay or retry backoff to end. `taken`: in
+ * flight at a worker. `dead`: in the dead-letter queue. `blocked`: waits for an earlier message of its message group.
+ */
 export type MessageState = (typeof MESSAGE_STATES)[number];
 
 /** The job events of release 0.2.0. Its operations return no others. */
@@ -148,7 +161,7 @@ const LIST = read(31, {
   needs: READ_ALL,
   argument: tuple(name, name, most),
   result: list(either(tuple(name, ...SUMMARY), tuple(name, ...SUMMARY, u32)), many.value),
-  meaning: `\`[glob, name after which to begin, most]\` -> \`[[name, ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings]...]\` by name: those of one shard. Workers are sessions that have messages or wait for some. ${BLOCKED_NOTE}`,
+  meaning: `\`[glob, after, most]\` -> \`[[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]...]\`. Lists the queues of one shard in name order, starting after the name \`after\`. Workers are sessions that have messages in flight or wait for messages. ${BLOCKED_NOTE}`,
   text: ([glob]) => `queues ${glob}`,
 });
 
@@ -156,29 +169,33 @@ export const QUEUES = {
   home: 'shard',
   limits,
   metrics: {
-    queues: limited('queues', ['group'], 'Queues that have messages, or dequeues in line.'),
+    queues: limited('queues', ['group'], 'Queues in the shard that have messages or waiting consumers.'),
     queue_messages: limited(
       'messages',
       ['group'],
-      'Messages in all of them that are not dead; one may have a quarter of the limit.',
+      'Messages in all queues of the shard, excluding dead letters. One queue can use a quarter of the limit.',
     ),
-    queue_bytes: limited('bytes', ['group'], 'Their bodies.'),
-    queue_waiters: limited('commands', ['group'], 'Commands in line for messages.'),
+    queue_bytes: limited('bytes', ['group'], 'Total size of message bodies in the shard, excluding dead letters.'),
+    queue_waiters: limited('commands', ['group'], 'Commands that wait for messages in the shard.'),
     queue_dedup_ids: limited(
       'ids',
       ['group'],
-      'Ids by which producers have called their messages of late; the limit is one of bytes, and told for ids of their length.',
+      'Deduplication IDs that the shard retains. The limit is in bytes, and is reported as a count of IDs of the current average size.',
     ),
     queue_states: gauge(
       'messages',
       ['state'],
-      'Messages in the shards that this node leads, by state: ready, delayed, blocked (behind their message group), taken, dead.',
+      'Messages in the shards that this node leads, by state: ready, delayed, blocked (by their message group), taken (in flight), dead.',
     ),
-    queue_oldest_seconds: gauge('seconds', [], 'For how long the oldest message that is ready there has been so.'),
+    queue_oldest_seconds: gauge(
+      'seconds',
+      [],
+      'Time for which the oldest ready message has been ready, in the shards that this node leads.',
+    ),
     queue_depth: gauge(
       'messages',
       ['queue', 'state'],
-      "Messages in a queue, by state: ready, delayed, blocked, taken. Reported only by the leader of the queue's shard.",
+      "Messages in a queue, by state: ready, delayed, blocked, taken (in flight). Reported only by the leader of the queue's shard.",
     ),
     queue_oldest_message_seconds: gauge(
       'seconds',
@@ -193,35 +210,67 @@ export const QUEUES = {
     queues_omitted: gauge(
       'queues',
       [],
-      'Non-empty queues in the shards that this node leads that have no metrics by name, because the setting queue_metrics limits their number.',
+      'Non-empty queues that have no per-queue metrics because of the queue_metrics setting, in the shards that this node leads.',
     ),
     queue_wait_seconds: histogram(
       'seconds',
       [],
-      'From when messages were ready until somebody was given them; where more than 8,192 wait, of a part of them.',
+      'Time from when a message became ready to its delivery. Sampled when more than 8,192 messages are waiting.',
     ),
-    queue_process_seconds: histogram('seconds', [], 'From then until their workers acknowledged them, likewise.'),
+    queue_process_seconds: histogram(
+      'seconds',
+      [],
+      'Time from the delivery of a message to its acknowledgement. Sampled when the backlog is large.',
+    ),
     queue_produced_total: counter(
       'messages',
       [],
-      'Produced. This and what follows: in all shards of which this node has a part; each member counts alike, from its start on.',
+      'Messages added to queues. Every replica of a shard counts them, so do not sum over nodes.',
     ),
-    queue_duplicates_total: counter('messages', [], 'Not produced, because one with the same dedup id had been.'),
-    queue_deliveries_total: counter('deliveries', [], 'Messages given to somebody.'),
-    queue_redeliveries_total: counter('deliveries', [], 'Of these, not for the first time.'),
-    queue_acknowledged_total: counter('messages', [], 'Done.'),
+    queue_duplicates_total: counter(
+      'messages',
+      [],
+      'Messages not added because their deduplication ID was already in use. Counted by every replica of a shard.',
+    ),
+    queue_deliveries_total: counter(
+      'deliveries',
+      [],
+      'Deliveries of messages to consumers. Counted by every replica of a shard.',
+    ),
+    queue_redeliveries_total: counter(
+      'deliveries',
+      [],
+      'Deliveries of messages that had been delivered before. Counted by every replica of a shard.',
+    ),
+    queue_acknowledged_total: counter(
+      'messages',
+      [],
+      'Messages acknowledged by workers. Counted by every replica of a shard.',
+    ),
     queue_failures_total: counter(
       'failures',
       ['cause'],
-      'Messages whose worker has failed, by cause: nack (it said so), timeout, lost (its session ended).',
+      "Failed deliveries, by cause: nack (reported by the worker), timeout (the visibility timeout expired), lost (the worker's session ended). Counted by every replica of a shard.",
     ),
-    queue_dead_total: counter('messages', [], 'Given up: they had failed too often, or were rejected.'),
-    queue_redriven_total: counter('messages', [], 'Given another chance after that.'),
-    queue_expired_total: counter('messages', [], 'Gone by themselves, because nobody had taken them in time.'),
+    queue_dead_total: counter(
+      'messages',
+      [],
+      'Messages moved to a dead-letter queue after too many failures or a rejection. Counted by every replica of a shard.',
+    ),
+    queue_redriven_total: counter(
+      'messages',
+      [],
+      'Dead letters moved back to their queue by a redrive. Counted by every replica of a shard.',
+    ),
+    queue_expired_total: counter(
+      'messages',
+      [],
+      'Messages that expired before a consumer took them. Counted by every replica of a shard.',
+    ),
     queue_stale_receipts_total: counter(
       'receipts',
       [],
-      'Shown by workers whose message had been given to another one since.',
+      'Receipts that workers presented after the message had been redelivered. Counted by every replica of a shard.',
     ),
   },
   operations: {
@@ -231,10 +280,10 @@ export const QUEUES = {
       grows: true,
       about: QUEUE,
       argument: tuple(body),
-      takes: 'enqueue takes one value, as bytes',
+      takes: 'invalid argument for queue.enqueue: expected [body], with the body as bytes',
       result: u53,
       meaning:
-        '`[body]` -> id of the message, greater than any before in this queue. Appends it, with priority 4. The body is any MessagePack value, in bytes.',
+        '`[body]` -> the message ID, which is higher than all earlier IDs in this queue. Appends a message with priority 4. The body is any MessagePack value, encoded as bytes.',
       text: ([value], queue) => `${of(queue)}enqueue(${valueText(value)})`,
     }),
     'queue.dequeue': command(17, {
@@ -243,10 +292,10 @@ export const QUEUES = {
       about: QUEUE,
       needs: TO_WRITE,
       argument: tuple(wait_ms),
-      takes: 'dequeue takes the milliseconds to wait',
+      takes: 'invalid argument for queue.dequeue: expected [wait_ms]',
       result: orNull(tuple(id, body)),
       meaning:
-        '`[wait_ms]` -> `[id, body]`, or nil when there was none: takes the first message for good; `queue.take` loses none. With 0 an empty queue answers nil at once, otherwise `pending`, and nil after that time.',
+        '`[wait_ms]` -> `[id, body]`, or nil if there is no message. Removes the first message permanently, even if the reply is lost; prefer `queue.take`. If the queue is empty and `wait_ms` is above 0, responds with `pending`, and with nil after `wait_ms`.',
       text: dequeueText,
     }),
     'queue.take': command(19, {
@@ -255,10 +304,10 @@ export const QUEUES = {
       about: QUEUE,
       needs: TO_WRITE,
       argument: tuple(wait_ms),
-      takes: 'dequeue takes the milliseconds to wait',
+      takes: 'invalid argument for queue.take: expected [wait_ms]',
       result: orNull(tuple(id, body)),
       meaning:
-        "`[wait_ms]` -> as `queue.dequeue`, but lent: the message is the session's once it has confirmed the command, and comes back when it gives the command up or ends before. A `lane.void` after it is answered VOID, whatever the command had been given.",
+        '`[wait_ms]` -> `[id, body]` or nil. Works like `queue.dequeue`, but only reserves the message until the session confirms the command. The message is requeued if the command is cancelled or the session ends first. A `lane.void` for the command returns `VOID`, even if a message was delivered.',
       text: dequeueText,
     }),
     'queue.size': read(18, {
@@ -266,9 +315,9 @@ export const QUEUES = {
       about: QUEUE,
       needs: TO_READ,
       argument: tuple(),
-      takes: 'size takes no argument',
+      takes: 'invalid argument for queue.size: expected []',
       result: u53,
-      meaning: '`[]` -> number of messages that are ready.',
+      meaning: '`[]` -> the number of ready messages.',
       text: (_, queue) => `${of(queue)}queue.size`,
     }),
     'queue.produce': command(20, {
@@ -279,7 +328,7 @@ export const QUEUES = {
       argument: tuple(PRODUCTS, every_ms),
       result: list(tuple(id, flag), many.value),
       meaning:
-        "`[[[body, delay_ms, priority, dedup id or '', expire_ms]...], every_ms]` -> `[[id, duplicate]...]`: all of them or none. Priority 9 comes first, 4 is that of `queue.enqueue`. A dedup id that was used within the window of the queue adds nothing, and answers the id of the message of then. What nobody has taken `expire_ms` after the end of its delay goes; 0: never. With `every_ms` each is delayed for so long, and comes again and again until its id is removed; with the dedup id of one that does so already, and another body, priority or time, it takes its place.",
+        '`[[[body, delay_ms, priority, dedup ID or "", expire_ms]...], every_ms]` -> `[[id, duplicate]...]`. Adds all of the messages or none. Priority 9 is delivered first; `queue.enqueue` uses 4. A deduplication ID that was used within the deduplication window adds nothing, and returns the ID of the earlier message. A message expires if it is not taken within `expire_ms` after its delay ends (0: never). With `every_ms`, each message is delayed by that interval and recurs until its ID is removed. It replaces a recurring message with the same deduplication ID if the body, priority or interval differs.',
       text: ([messages, every_ms], queue) => {
         const [first] = messages;
         if (first === undefined || messages.length > 1) return `${of(queue)}produce ${messages.length} messages`;
@@ -298,7 +347,7 @@ export const QUEUES = {
       argument: tuple(clamped('most', u32, many.value, 1), wait_ms, visibility_ms, flag),
       result: list(tuple(id, body, delivery, u32), many.value),
       meaning:
-        '`[most, wait_ms, visibility_ms, auto_ack]` -> `[[id, body, delivery, failures]...]`: takes the first messages, as many as there are and an answer can hold. Without any it answers `pending` when it may wait, and `[]` after that time. Whoever has not acknowledged a message `visibility_ms` after the command was confirmed (0: what is set for the queue) has failed, and it is ready again. Without a failure it is so when the command is given up, when the session ends before it has confirmed it, and after that time, 30 s at most. With `auto_ack` they are gone once the session has confirmed the command, as with `queue.take`.',
+        "`[most, wait_ms, visibility_ms, auto_ack]` -> `[[id, body, delivery, failures]...]`. Delivers up to `most` ready messages, as many as fit one response. If there are none and `wait_ms` is above 0, responds with `pending`, and with `[]` after `wait_ms`. A message that is not acknowledged within `visibility_ms` (0: the queue's setting) after the command is confirmed counts as failed and becomes ready again. The messages are requeued without a failure if the command is cancelled, or is not confirmed before the session ends or within `visibility_ms` (at most 30 s). With `auto_ack`, confirming the command removes the messages, as with `queue.take`.",
       text: ([most, wait_ms, visibility_ms, auto_ack], queue) =>
         `${of(queue)}consume${most === 1 ? '' : ` --n ${most}`}${flagText('wait', wait_ms)}${flagText('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
     }),
@@ -311,7 +360,7 @@ export const QUEUES = {
       argument: tuple(list(tuple(id, delivery), many.value), list(tuple(name, body, delay_ms, priority), many.value)),
       result: list(tuple(u32, delivery), many.value),
       meaning:
-        '`[[[id, delivery]...], [[queue, body, delay_ms, priority]...]]` -> `[[how, present delivery]...]`: the messages are done, and the new ones are produced, in one entry. How: 0 done; 1 done, late: it was back in its queue and nobody had it yet, or gone already; 2 stale: given again, and stays; 3 there was no such delivery. If new ones are to be produced, 2 is refused STALE_RECEIPT, and 3 and what is gone already NOT_FOUND, and nothing is done; nor is it when one of their queues is in another shard (INVALID) or full.',
+        '`[[[id, delivery]...], [[queue, body, delay_ms, priority]...]]` -> `[[status, current delivery]...]`. Acknowledges messages and adds follow-up messages atomically. Status: 0 acknowledged; 1 acknowledged late (the message was requeued but not yet redelivered, or is already gone); 2 stale (the message was redelivered, and stays); 3 unknown delivery. With follow-up messages, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if a follow-up queue is full, or in another shard (`INVALID`).',
       text: ([receipts, effects], queue) => {
         const [first] = receipts;
         const what =
@@ -327,7 +376,7 @@ export const QUEUES = {
       argument: tuple(id, delivery, orNull(delay_ms), flag),
       result: tuple(state, u53),
       meaning:
-        '`[id, delivery, delay_ms or nil, release]` -> `[state, ms until it is ready]`: the worker has failed, and it comes back after that time; nil: after 1 s, doubled with each failure up to 5 min, less up to a half of it by chance. It is dead after as many failures as are set for the queue. With `release` it is given back without a failure, and nil is at once.',
+        '`[id, delivery, delay_ms or nil, release]` -> `[state, ms until ready]`. Reports a failure, and retries the message after `delay_ms`. Nil selects exponential backoff: 1 s, doubling with each failure up to 5 minutes, reduced by a random jitter of up to 50 %. After `max_deliver` failures the message becomes a dead letter. With `release`, the message is requeued without counting a failure, and nil means immediately.',
       text: ([message, number, delay_ms, release], queue) =>
         `${of(queue)}nack ${message}.${number}${delay_ms === null ? '' : ` --delay ${durationText(delay_ms)}`}${release ? ' --release' : ''}`,
     }),
@@ -338,7 +387,7 @@ export const QUEUES = {
       argument: tuple(id, delivery, visibility_ms),
       result: u53,
       meaning:
-        '`[id, delivery, visibility_ms]` -> ms that the worker has from now on; 0: what is set for the queue. If its time was up and nobody else has the message yet, it is its own again, unless no more may be taken at once.',
+        "`[id, delivery, visibility_ms]` -> the new visibility timeout in ms. Restarts the visibility timeout of a delivery (0: the queue's setting). If the timeout has expired but the message was not redelivered, the worker gets it back, unless the queue is at its concurrency limit.",
       text: ([message, number, visibility_ms], queue) =>
         `${of(queue)}extend ${message}.${number}${visibility_ms === 0 ? '' : ` ${durationText(visibility_ms)}`}`,
     }),
@@ -348,7 +397,7 @@ export const QUEUES = {
       needs: TO_WRITE,
       argument: tuple(id, delivery, reason),
       result: state,
-      meaning: '`[id, delivery, reason]` -> `dead`: no worker gets the message until it is redriven.',
+      meaning: '`[id, delivery, reason]` -> `dead`. Moves a message to the dead-letter queue without a retry.',
       text: ([message, number, reason], queue) =>
         `${of(queue)}reject ${message}.${number}${reason === '' ? '' : ` ${JSON.stringify(reason)}`}`,
     }),
@@ -359,7 +408,7 @@ export const QUEUES = {
       argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
       result: moved,
       meaning:
-        '`[most, or 0 for all]` -> `[how many, how many dead ones are left]`: dead messages are ready again, in their places, with no failures, as many as the queue has room for. At most 10,000 by one command: send it again for the others.',
+        '`[most, or 0 for all]` -> `[redriven, dead letters left]`. Makes dead letters ready again, at their original positions and with a failure count of 0, as far as the queue has capacity. Moves at most 10,000 messages: repeat the command for the rest.',
       text: ([most], queue) => `${of(queue)}redrive ${most === 0 ? 'all' : most}`,
     }),
     'queue.purge': command(27, {
@@ -369,7 +418,7 @@ export const QUEUES = {
       argument: tuple(stateOrAll),
       result: moved,
       meaning:
-        "`[state]` -> `[how many, how many are left]`: removes all messages of that state; '': all but those that are taken. At most 10,000 by one command: send it again for the others.",
+        '`[state]` -> `[removed, left]`. Removes the messages in a state (`""`: all that are not taken). Removes at most 10,000 messages: repeat the command for the rest.',
       text: ([which], queue) => `${of(queue)}purge${which === '' ? '' : ` ${which}`}`,
     }),
     'queue.remove': command(28, {
@@ -378,7 +427,8 @@ export const QUEUES = {
       needs: TO_WRITE,
       argument: tuple(id),
       result: state,
-      meaning: '`[id]` -> the state that it had: removes one message. NOT_FOUND when it is not there.',
+      meaning:
+        '`[id]` -> the state that the message had. Removes one message. Fails with `NOT_FOUND` if it does not exist.',
       text: ([message], queue) => `${of(queue)}remove ${message}`,
     }),
     'queue.set': command(29, {
@@ -393,7 +443,7 @@ export const QUEUES = {
         orNull(flag),
       ),
       result: named('settings', QUEUE_SETTINGS),
-      meaning: `\`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\` -> all of them, as they are after it; nil leaves one as it is. Until something else is set: \`${JSON.stringify(Object.values(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. Concurrency: how many messages may be taken at once, by all workers together. \`max_deliver\`: failures after which a message is dead; 0: never. \`dedup_window_ms\`: for how long a dedup id counts; 0: the queue forgets those that it knew. While it is paused nobody is given anything.`,
+      meaning: `\`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\` -> the resulting settings. Changes the settings of a queue; nil leaves a setting unchanged. Defaults: \`${JSON.stringify(Object.values(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. \`concurrency\` limits the messages in flight across all workers. \`max_deliver\` is the number of failures after which a message becomes a dead letter (0: never). \`dedup_window_ms\` is how long a deduplication ID is retained (0 also discards the retained IDs). A paused queue delivers no messages.`,
       text: (given, queue) => {
         const names = ['concurrency', 'max-deliver', 'visibility', 'dedup-window', 'paused'];
         const shown = given.map((value, i) =>
@@ -409,7 +459,7 @@ export const QUEUES = {
       argument: tuple(stateOrAll, clamped('priority', u32, PRIORITY.highest), id, most),
       result: list(tuple(id, state, body, u32, u32, u53, reason, u32), many.value),
       meaning:
-        '`[state, priority, id, most]` -> `[[id, state, body, deliveries, failures, ms until it is ready or its worker has failed, reason, priority]...]`, state `ready`, `delayed`, `taken` or `dead`: messages in the order in which they are given out, those behind that one; `9, 0` for the first. As many as an answer can hold: only `[]` says that there are no more.',
+        '`[state, priority, id, most]` -> `[[id, state, body, deliveries, failures, ms until ready or until the visibility timeout, reason, priority]...]`. Lists messages in delivery order without taking them, starting after the message with that `priority` and `id` (`9, 0` for the first page). The state is `ready`, `delayed`, `taken` or `dead`. Only an empty list marks the end.',
       text: ([which], queue) => `${of(queue)}peek ${which}`,
     }),
     'queue.list': LIST,
@@ -421,7 +471,7 @@ export const QUEUES = {
       argument: tuple(id, delivery, orNull(delay_ms), reason, stack),
       result: tuple(state, u53),
       meaning:
-        '`[id, delivery, delay_ms or nil, reason, stack]` -> as `queue.nack`: the worker has failed, and says why, and where the error arose. Both are kept once the message is dead.',
+        '`[id, delivery, delay_ms or nil, reason, stack]` -> `[state, ms until ready]`. Works like `queue.nack`, with a failure reason and a stack trace. Both are stored if the message becomes a dead letter.',
       text: ([message, number, delay_ms, why], queue) =>
         `${of(queue)}nack ${message}.${number}${delay_ms === null ? '' : ` --delay ${durationText(delay_ms)}`} ${JSON.stringify(why)}`,
     }),
@@ -432,7 +482,7 @@ export const QUEUES = {
       argument: tuple(list(id, many.value)),
       result: list(stack, many.value),
       meaning:
-        "`[[id...]]` -> `[stack...]`: where the errors arose after which these messages were dead; '' of those of which nobody has said so. TOO_BIG if the stacks do not fit one response; those of 170 messages always do.",
+        '`[[id...]]` -> `[stack...]`. Returns the stack traces of dead letters, or `""` where none is stored. Fails with `TOO_BIG` if they do not fit one response; those of 170 messages always fit.',
       text: (_, queue) => `${of(queue)}queue.stacks`,
     }),
     'queue.find': read(98, {
@@ -441,7 +491,7 @@ export const QUEUES = {
       needs: TO_READ,
       argument: tuple(),
       result: either(tuple(...SUMMARY, u53, u32), tuple(...SUMMARY, u53, u32, u32)),
-      meaning: `\`[]\` -> \`[ready, delayed, taken, dead, age in ms of the oldest that is ready, workers, settings, keep_ms, rate]\`: as \`queue.list\` tells it, of one queue, with what \`queue.keep\` and \`queue.rate\` have set. ${BLOCKED_NOTE}`,
+      meaning: `\`[]\` -> \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. Returns the \`queue.list\` values of one queue, with its retention period and rate limit. ${BLOCKED_NOTE}`,
       text: (_, queue) => `${of(queue)}queue.find`,
     }),
     'queue.keep': command(99, {
@@ -451,7 +501,7 @@ export const QUEUES = {
       argument: tuple(quantity('keep_ms', u53)),
       result: u53,
       meaning:
-        '`[keep_ms]` -> the same: for so long the queue keeps what becomes of its jobs, their results among it. 0, as at first: not at all.',
+        '`[keep_ms]` -> `keep_ms`. Sets the retention period for job events and results. Default: 0 (not retained).',
       text: ([keep_ms], queue) => `${of(queue)}set keep=${durationText(keep_ms)}`,
     }),
     'queue.finish': command(100, {
@@ -463,7 +513,7 @@ export const QUEUES = {
       argument: tuple(id, delivery, said),
       result: tuple(u32, delivery),
       meaning:
-        '`[id, delivery, result]` -> `[how, present delivery]`, as `queue.ack`: the message is done, and has a result.',
+        '`[id, delivery, result]` -> `[status, current delivery]`. Acknowledges one message and stores its result. For the status, see `queue.ack`.',
       text: ([message, number], queue) => `${of(queue)}ack ${message}.${number}`,
     }),
     'queue.progress': command(101, {
@@ -473,7 +523,7 @@ export const QUEUES = {
       grows: true,
       argument: tuple(id, delivery, progress),
       result: flag,
-      meaning: '`[id, delivery, value]` -> whether the queue keeps it: how far the worker of that delivery is.',
+      meaning: '`[id, delivery, value]` -> whether the queue retains the value. Reports the progress of a job.',
       text: ([message, number, value], queue) =>
         `${of(queue)}progress ${message}.${number}${value === null ? '' : ` ${valueText(value)}`}`,
     }),
@@ -485,7 +535,7 @@ export const QUEUES = {
       argument: tuple(orNull(identifier('number', u53)), most, wait_ms),
       result: tuple(u53, u53, list(tuple(id, event, u53, said), many.value)),
       meaning:
-        '`[number, most, wait_ms]` -> `[number of the last one told, how many are missing, [[id, event, ms ago, value]...]]`: what has become of jobs from behind that number on, in order. Events: `progress` with its value, `completed` with the result, `failed` and `dead` with the reason. While there is nothing it may answer `pending`. With nil it tells only the number. Some are missing when they were forgotten before anybody asked.',
+        '`[number, most, wait_ms]` -> `[last event number, missed events, [[id, event, ms ago, value]...]]`. Returns the job events after the event `number`, in order: `progress` with its value, `completed` with the result, `failed` and `dead` with the reason. If there are none, it can respond with `pending`. A nil `number` returns only the current event number. Events are missed if they were discarded before the request.',
       text: (_, queue) => `${of(queue)}listen`,
     }),
     'queue.schedule': command(104, {
@@ -496,7 +546,7 @@ export const QUEUES = {
       argument: tuple(ranged('name', name, 1, LIMITS.name_length_max), body, priority, name, name, every_ms, flag),
       result: flag,
       meaning:
-        "`[name, body, priority, cron or '', time zone, every_ms, skips]` -> true: produces a message again and again, at the times that the cron expression names in that time zone ('' for UTC), or each time after that span. A schedule of that name is changed. What was missed by more than a minute is done once, or left out with `skips`.",
+        '`[name, body, priority, cron or "", time zone, every_ms, skips]` -> true. Creates or updates a schedule, which adds a message at the times of the cron expression in the time zone (`""` for UTC), or every `every_ms`. Runs that are missed by more than a minute are made up by a single run, or skipped if `skips` is true.',
       text: ([called, value, , cron, , every_ms], queue) =>
         `${of(queue)}schedule ${called} ${valueText(value)} ${cron === '' ? durationText(every_ms) : JSON.stringify(cron)}`,
     }),
@@ -506,7 +556,7 @@ export const QUEUES = {
       needs: TO_WRITE,
       argument: tuple(name),
       result: flag,
-      meaning: '`[name]` -> whether there was such a schedule: removes it.',
+      meaning: '`[name]` -> whether the schedule existed. Removes a schedule.',
       text: ([called], queue) => `${of(queue)}unschedule ${called}`,
     }),
     'queue.schedules': read(106, {
@@ -516,7 +566,7 @@ export const QUEUES = {
       argument: tuple(name, most),
       result: list(either(tuple(...SCHEDULE), tuple(...SCHEDULE, text(LIMITS.message_length_max))), many.value),
       meaning:
-        '`[name after which to begin, most]` -> `[[name, body, priority, cron, time zone, every_ms, skips, ms until it comes next or nil]...]` by name. There may be more behind any answer but an empty one. If a schedule cannot run or may run at unintended times, the reason follows as a ninth element.',
+        '`[after, most]` -> `[[name, body, priority, cron, time zone, every_ms, skips, ms until the next run or nil]...]`. Lists schedules in name order, starting after the name `after`. Only an empty list marks the end. If a schedule cannot run or may run at unintended times, the reason follows as a ninth element.',
       text: (_, queue) => `${of(queue)}schedules`,
     }),
     'queue.rate': command(107, {
@@ -526,7 +576,7 @@ export const QUEUES = {
       argument: tuple(quantity('rate', between(0, limits.rate_max.value))),
       result: u32,
       meaning:
-        '`[rate]` -> the same: of the queue no more messages a second are given out, by all workers together; 0, as at first: any number. They go out evenly, a tenth of them at once at most.',
+        '`[rate]` -> `rate`. Sets the rate limit of a queue, in deliveries per second across all workers. Default: 0 (unlimited). Deliveries are paced evenly, with bursts of at most a tenth of the rate.',
       text: ([rate], queue) => `${of(queue)}set rate=${rate}`,
     }),
     'queue.line': command(108, {
@@ -537,7 +587,7 @@ export const QUEUES = {
       argument: tuple(name, PRODUCTS),
       result: list(tuple(id, flag), many.value),
       meaning:
-        '`[group, [[body, 0, priority, dedup id, expire_ms]...]]` -> as `queue.produce`, of messages that belong together: of a group one is given out at a time, and the next one once that is done or dead, in the order in which they came. Until then they are delayed.',
+        '`[message group, [[body, 0, priority, dedup ID, expire_ms]...]]` -> `[[id, duplicate]...]`. Works like `queue.produce`, but adds the messages to a message group. A message group delivers one message at a time, in the order added: the next message waits until the previous one is acknowledged or dead. Waiting messages count as `delayed`, except where an operation reports `blocked`.',
       text: ([group, messages], queue) => `${of(queue)}produce ${messages.length} --group ${group}`,
     }),
     'queue.batch': command(109, {
@@ -548,7 +598,7 @@ export const QUEUES = {
       argument: tuple(list(body, many.value)),
       result: list(u53, many.value),
       meaning:
-        '`[[body...]]` -> `[id or 0...]`: runs `queue.enqueue` for each body in turn. 0: the queue had no room for that message. If no message is accepted, the command fails with the error of the first.',
+        '`[[body...]]` -> `[id or 0...]`. Runs `queue.enqueue` for each body in order. An ID of 0 means that the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
       text: ([bodies], queue) => `${of(queue)}enqueue ${bodies.length} messages`,
     }),
     'queue.recall': read(103, {
@@ -557,7 +607,8 @@ export const QUEUES = {
       needs: TO_READ,
       argument: tuple(id),
       result: orNull(tuple(event, u53, said)),
-      meaning: '`[id]` -> `[event, ms ago, value]`, the last that is known of a job; or nil.',
+      meaning:
+        '`[id]` -> `[event, ms ago, value]` or nil. Returns the last retained event of a job, of the kinds that `queue.listen` returns.',
       text: ([message], queue) => `${of(queue)}recall ${message}`,
     }),
     'queue.events': command(136, {
@@ -568,7 +619,7 @@ export const QUEUES = {
       argument: tuple(orNull(identifier('number', u53)), most, wait_ms),
       result: tuple(u53, u53, list(tuple(id, anyEvent, u53, said), many.value)),
       meaning:
-        '`[number, most, wait_ms]` -> as `queue.listen`, which skips the events `removed`, `purged`, `expired`, `redriven` and `released`. A `purged` or `redriven` event with a value covers several jobs: the value is a bitmap, in which bit `n % 8` of byte `n / 8` stands for job `id + n`.',
+        '`[number, most, wait_ms]`. Works like `queue.listen`, but also returns the events `removed`, `purged`, `expired`, `redriven` and `released`. A `purged` or `redriven` event with a value covers several jobs: the value is a bitmap, in which bit `n % 8` of byte `n / 8` represents job `id + n`.',
       text: (_, queue) => `${of(queue)}listen`,
     }),
     'queue.report': read(137, {
@@ -578,7 +629,7 @@ export const QUEUES = {
       argument: tuple(id),
       result: tuple(flag, orNull(tuple(anyEvent, u53, said))),
       meaning:
-        '`[id]` -> `[ended, [event, ms ago, value] or nil]`: the last retained event of a job, of any kind. `ended` is true if the job is dead or no longer in the queue.',
+        '`[id]` -> `[ended, [event, ms ago, value] or nil]`. Returns the last retained event of a job, of any kind. `ended` is true if the job is dead or no longer in the queue.',
       text: ([message], queue) => `${of(queue)}recall ${message}`,
     }),
     'queue.peek': read(138, {
@@ -588,7 +639,7 @@ export const QUEUES = {
       argument: tuple(anyStateOrAll, clamped('priority', u32, PRIORITY.highest), id, most),
       result: list(tuple(id, anyState, body, u32, u32, u53, reason, u32), many.value),
       meaning:
-        '`[state, priority, id, most]` -> as `queue.look`, but messages that wait behind their message group are `blocked` instead of `delayed`.',
+        '`[state, priority, id, most]`. Works like `queue.look`, but reports messages that wait for their message group as `blocked` instead of `delayed`.',
       text: ([which], queue) => `${of(queue)}peek ${which}`,
     }),
     'queue.clear': command(139, {
@@ -598,7 +649,7 @@ export const QUEUES = {
       argument: tuple(anyStateOrAll, identifier('below', u53)),
       result: moved,
       meaning:
-        "`[state, below]` -> `[removed, next]`: removes up to 10,000 messages in a state of `queue.peek` ('': all that are not taken), highest id first. Send 0 as `below`, then each `next` until that is 0. Messages that are produced or unblocked meanwhile have higher ids, and stay.",
+        '`[state, below]` -> `[removed, next]`. Removes up to 10,000 messages in a state of `queue.peek` (`""`: all that are not taken), highest ID first. Send 0 as `below`, then each `next` until it is 0. Messages that are added or unblocked between the commands have higher IDs, and stay.',
       text: ([which], queue) => `${of(queue)}purge${which === '' ? '' : ` ${which}`}`,
     }),
     'queue.discard': command(140, {
@@ -607,7 +658,7 @@ export const QUEUES = {
       needs: TO_WRITE,
       argument: tuple(id),
       result: anyState,
-      meaning: '`[id]` -> as `queue.remove`, but the state can be `blocked`.',
+      meaning: '`[id]` -> the state that the message had. Works like `queue.remove`, but the state can be `blocked`.',
       text: ([message], queue) => `${of(queue)}remove ${message}`,
     }),
     'queue.missing': read(141, {
@@ -618,7 +669,7 @@ export const QUEUES = {
       argument: tuple(list(id, many.value)),
       result: list(id, many.value),
       meaning:
-        '`[[id...]]` -> `[id...]`: the given messages that are not in the queue. Workers poll it to abort the handlers of removed jobs.',
+        '`[[id...]]` -> `[id...]`. Returns those of the given messages that are not in the queue. Workers poll it to abort the handlers of removed jobs.',
       text: (_, queue) => `${of(queue)}queue.missing`,
     }),
   },

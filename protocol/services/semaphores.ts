@@ -18,14 +18,14 @@ const holder = tuple(named('session', u53), named('client', name), named('owner'
 export const SEMAPHORES = {
   home: 'c',
   limits: {
-    semaphores_max: limit(10_000, 'Semaphores.'),
-    semaphore_holders_max: limit(200_000, 'Owners that have permits of a semaphore.'),
-    semaphore_waiters_max: limit(100_000, 'Commands in line for permits.'),
+    semaphores_max: limit(10_000, 'Semaphores in a cluster.'),
+    semaphore_holders_max: limit(200_000, 'Owners that hold semaphore permits, in total.'),
+    semaphore_waiters_max: limit(100_000, 'Commands that wait for semaphore permits, in total.'),
   },
   metrics: {
-    semaphores: limited('semaphores', ['group'], 'Semaphores.'),
-    semaphore_holders: limited('owners', ['group'], 'Owners that have permits of a semaphore.'),
-    semaphore_waiters: limited('commands', ['group'], 'Commands in line for permits.'),
+    semaphores: limited('semaphores', ['group'], 'Semaphores that exist in the cluster.'),
+    semaphore_holders: limited('owners', ['group'], 'Owners that hold semaphore permits.'),
+    semaphore_waiters: limited('commands', ['group'], 'Commands that wait for semaphore permits.'),
   },
   operations: {
     'sem.set': command(48, {
@@ -33,10 +33,10 @@ export const SEMAPHORES = {
       needs: ([one]) => [writes('sem', one)],
       grows: true,
       argument: tuple(name, quantity('limit', u32)),
-      takes: 'set takes a name and a number of permits',
-      result: tuple(count('limit'), count('free'), count('held by all')),
+      takes: 'invalid argument for sem.set: expected [name, limit]',
+      result: tuple(count('limit'), count('free'), count('held in total')),
       meaning:
-        '`[name, limit]`: makes a semaphore or changes its limit. With 0 it goes as soon as nobody has or wants a permit.',
+        '`[name, limit]`. Creates a semaphore or changes its limit. A limit of 0 deletes the semaphore as soon as it has no holders or waiters.',
       text: ([of, most]) => `sem ${of} set ${most}`,
     }),
     'sem.acquire': command(49, {
@@ -45,10 +45,10 @@ export const SEMAPHORES = {
       needs: ([, one]) => [writes('sem', one)],
       grows: true,
       argument: tuple(byOwner, name, somePermits, quantity('wait_ms', u32)),
-      takes: 'acquire takes an owner, a name, permits and a wait',
+      takes: 'invalid argument for sem.acquire: expected [owner, name, permits, wait_ms]',
       result: permits,
       meaning:
-        '`[owner, name, permits, wait_ms]`: first come, first served. None free: WOULD_BLOCK with `wait_ms` 0, else `pending`, and LOCK_TIMEOUT after that time.',
+        '`[owner, name, permits, wait_ms]`. Acquires permits, in order of arrival. If they are not available, fails with `WOULD_BLOCK` if `wait_ms` is 0; otherwise responds with `pending`, and fails with `LOCK_TIMEOUT` after `wait_ms`.',
       text: ([owner, of, wanted, wait_ms]) =>
         `sem ${of} acquire ${wanted}${flagText('wait', wait_ms)}${ownerText(owner)}`,
     }),
@@ -56,20 +56,21 @@ export const SEMAPHORES = {
       since: 1,
       needs: ([, one]) => [writes('sem', one)],
       argument: tuple(byOwner, name, somePermits),
-      takes: 'release takes an owner, a name and permits',
+      takes: 'invalid argument for sem.release: expected [owner, name, permits]',
       result: permits,
-      meaning: '`[owner, name, permits]`: gives them back.',
+      meaning: '`[owner, name, permits]`. Releases permits that the owner holds.',
       text: ([owner, of, given]) => `sem ${of} release ${given}${ownerText(owner)}`,
     }),
     'sem.find': read(51, {
       since: 1,
       needs: ([one]) => [reads('sem', one)],
       argument: tuple(name),
-      takes: 'find takes a name',
+      takes: 'invalid argument for sem.find: expected [name]',
       result: orNull(
         tuple(count('limit'), count('free'), list(holder, LOCKS.limits.lock_rows_max.value), count('waiters')),
       ),
-      meaning: '`[name]`: how many permits there are, who has some, and how many commands wait.',
+      meaning:
+        '`[name]`. Returns the limit, free permits, holders and number of waiting commands of a semaphore, or nil if it does not exist.',
       text: ([of]) => `sem ${of}`,
     }),
   },

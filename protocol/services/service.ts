@@ -1,6 +1,6 @@
 /**
  * What a service is, declared once: its operations, what of it has a limit, what is measured. The catalogues (operations.ts, metrics.ts), where
- * clients send its operations, how `log` tells its entries and the tables of README.md follow from that.
+ * clients send its operations, how `log` tells its entries and the tables of docs/reference.md follow from that.
  */
 import { decode } from '../codec.js';
 import type { Field } from '../fields.js';
@@ -38,12 +38,12 @@ export interface Operation<A, R, F extends Form = Form> {
   /** True if any body is accepted, because the handler never reads it. */
   readonly ignoresArgument?: true;
   /**
-   * What the refusal of any other argument says. Replies stand in the state of a group, and members of several releases have to come to the same one:
-   * so what a release has said stays. New operations need none.
+   * The error message for a malformed argument; new operations need none. It is stored with the cached response, but
+   * replica comparison ignores it, so releases can word it differently.
    */
   readonly takes?: string;
   readonly result: Field<R>;
-  /** The version of log entries (node/README.md, "Formats") that first had it. */
+  /** The version of log entries (node/docs/design/storage.md, "Formats") that first had it. */
   readonly since: number;
   /** What whoever asks for it has to be allowed. @throws when `body` holds no argument of it */
   needs(body: Buffer, name: string): readonly Need[];

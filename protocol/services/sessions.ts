@@ -9,8 +9,8 @@ import { command, limit, read } from './service.js';
 import { durationText } from './text.js';
 
 const limits = {
-  sessions_max: limit(100_000, 'Open sessions of a cluster.'),
-  session_rows_max: limit(1000, 'Rows of one answer to `session.list`, and to the admin word `sessions`.'),
+  sessions_max: limit(100_000, 'Open sessions in a cluster.'),
+  session_rows_max: limit(1000, 'Rows in one response to `session.list` or to the admin request `sessions`.'),
 };
 
 const client = text(LIMITS.name_length_max);
@@ -23,11 +23,11 @@ export const SESSIONS = {
   home: 'c',
   limits,
   metrics: {
-    sessions: limited('sessions', ['group'], 'Open sessions of the cluster.'),
+    sessions: limited('sessions', ['group'], 'Open sessions in the cluster.'),
     sessions_expired_total: counter(
       'sessions',
       [],
-      'Sessions whose end this node has proposed because they were silent for too long.',
+      'Sessions whose expiry this node proposed because no keepalive arrived within their TTL.',
     ),
   },
   operations: {
@@ -36,31 +36,31 @@ export const SESSIONS = {
       // Nodes keep each other's newest values: nobody else may pass for the cache of one.
       needs: ([name], of) => (of === OF_CACHE && nodeOfCache(name) !== undefined ? OPERATE : NOTHING),
       argument: tuple(client, ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max)),
-      takes: 'open takes the name of a client and a TTL in milliseconds',
+      takes: 'invalid argument for session.open: expected [client name, ttl_ms]',
       result: session,
       meaning:
-        '`[name of the client, TTL in ms]` -> id of the session. The name is not empty and without control characters, the TTL is 1,000 to 3,600,000. Sent with session 0 and lane 0. The cache of a node says so by the name `cache` in the envelope.',
+        "`[client name, ttl_ms]` -> the session ID. Opens a session. The name must not be empty or contain control characters. Send it with `session` 0 and `lane` 0. A node's cache identifies itself with the envelope name `cache`.",
       text: ([name, ttl_ms]) => `open session ${name} ${durationText(ttl_ms)}`,
     }),
     'session.close': command(2, {
       since: 1,
       needs: ([session]) => [{ session }],
       argument: tuple(identifier('session', u53)),
-      takes: 'close takes the id of a session',
+      takes: 'invalid argument for session.close: expected [session]',
       result: flag,
-      meaning: "`[session]`: ends it, the sender's own or another. False when it had ended before.",
+      meaning: "`[session]` -> false if the session had already ended. Ends a session, which need not be the sender's.",
       text: ([id]) => `close session ${id}`,
     }),
     'session.list': read(5, {
       since: 1,
       needs: READ_ALL,
       argument: tuple(),
-      takes: 'list takes no argument',
+      takes: 'invalid argument for session.list: expected []',
       result: list(
         tuple(session, named('client', client), named('ttl_ms', u53), named('opened', u53)),
         limits.session_rows_max.value,
       ),
-      meaning: '`[]`: the open sessions by id, each with the index of the entry that opened it.',
+      meaning: '`[]` -> the open sessions in ID order. `opened` is the index of the log entry that opened the session.',
       text: () => 'session.list',
     }),
   },

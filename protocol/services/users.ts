@@ -11,10 +11,10 @@ import { command, limit, read } from './service.js';
 import { flagText } from './text.js';
 
 const limits = {
-  users_max: limit(10_000, 'Users.'),
-  rights_max: limit(64, 'Rights of one user.'),
-  secrets_max: limit(2, 'Secrets of one user: the new one works before the old one ends.'),
-  user_rows_max: limit(1000, 'Rows of one response to `user.list` or `user.page`.'),
+  users_max: limit(10_000, 'Users in a cluster.'),
+  rights_max: limit(64, 'Permissions of one user.'),
+  secrets_max: limit(2, 'Secrets of one user. Two secrets allow rotation without downtime.'),
+  user_rows_max: limit(1000, 'Rows in one response to `user.list` or `user.page`.'),
   user_ttl_ms_max: limit(2 ** 52, 'Longest `ttl_ms` of a user. Leaves room to add the cluster time.'),
 };
 
@@ -54,7 +54,7 @@ export const USERS = {
   home: 'c',
   limits,
   metrics: {
-    users: limited('users', ['group'], 'Users, invitations that are not over among them.'),
+    users: limited('users', ['group'], 'Users of the cluster, including unexpired invitations.'),
   },
   operations: {
     'user.set': command(128, {
@@ -70,7 +70,7 @@ export const USERS = {
       ),
       result: tuple(named('rights', RIGHTS), named('secrets', u32)),
       meaning:
-        '`[name, rights or nil, secrets that stay, SHA-256 of a new secret or nil, ttl_ms]`: makes a user, or changes one. Nil leaves the rights as they are. So many of the newest secrets stay. After `ttl_ms` > 0 the user is gone.',
+        '`[name, permissions or nil, secrets to keep, SHA-256 of a new secret or nil, ttl_ms]`. Creates or updates a user. Nil leaves the permissions unchanged. The newest existing secrets are kept, up to the given number. A `ttl_ms` above 0 removes the user after that time.',
       text: ([of, rights, , secret, ttl_ms]) => {
         const may = rights === null ? '' : ` ${rightsText(unpackRights(rights))}`;
         return `user ${of}${may}${secret === null ? '' : ' with a new secret'}${flagText('expire', ttl_ms)}`;
@@ -80,8 +80,9 @@ export const USERS = {
       since: 3,
       needs: OPERATE,
       argument: tuple(name),
-      result: named('whether there was one', orNull(name)),
-      meaning: '`[name]` -> its name, or nil when there was none: its connections are closed and its sessions end.',
+      result: named('name or null', orNull(name)),
+      meaning:
+        '`[name]` -> the name, or nil if the user did not exist. Removes a user, closes their connections and ends their sessions.',
       text: ([of]) => `user ${of} remove`,
     }),
     'user.list': read(130, {
@@ -90,7 +91,7 @@ export const USERS = {
       argument: tuple(name, most),
       result: USER_ROWS,
       meaning:
-        '`[name after which to begin, most]`: users by name, and what each may do. Returns fewer than `most` if they do not fit one response: only an empty list marks the end.',
+        '`[after, most]`. Lists users and their permissions in name order, starting after the name `after`. Returns fewer than `most` if they do not fit one response: only an empty list marks the end.',
       text: () => 'user.list',
     }),
     'user.page': read(131, {
@@ -98,7 +99,8 @@ export const USERS = {
       needs: OPERATE,
       argument: tuple(name, most),
       result: tuple(USER_ROWS, named('more', flag)),
-      meaning: '`[name after which to begin, most]` -> `[rows of user.list, whether more users follow]`.',
+      meaning:
+        '`[after, most]` -> `[rows of user.list, whether more users follow]`. Lists users, starting after the name `after`.',
       text: () => 'user.page',
     }),
     'user.secret': command(166, {
@@ -113,7 +115,7 @@ export const USERS = {
       ),
       result: tuple(named('rights', RIGHTS), named('secrets', u32)),
       meaning:
-        '`[name, SHA-256 of a new secret, ID of its authority, replaces]`: adds a secret to a user and records its certificate authority. The newest previous secret stays. With `replaces`, the newest secret that is not for this authority stays, if there is one.',
+        '`[name, SHA-256 of a new secret, CA ID, replaces]`. Adds a secret to a user and records its certificate authority (CA). The newest previous secret is kept. With `replaces`, the newest secret for a different CA is kept instead, if there is one.',
       text: ([of]) => `user ${of} with a new secret`,
     }),
     'user.authorities': read(167, {
@@ -125,7 +127,7 @@ export const USERS = {
         named('more', flag),
       ),
       meaning:
-        '`[name after which to begin, most]` -> `[rows, whether more users follow]`: the certificate authority of each secret of each user, the newest first. Nil for a secret that was added by `user.set`. The list of an invitation is empty.',
+        '`[after, most]` -> `[rows, whether more users follow]`. Lists the certificate authority of each secret of each user, newest secret first, starting after the name `after`. The authority is nil for a secret that `user.set` added. An invitation has an empty list.',
       text: () => 'user.authorities',
     }),
   },

@@ -41,23 +41,23 @@ describe('the format of backups', () => {
 
   it('refuses a backup that ends too early, wherever that is', async () => {
     for (let end = 0; end < WHOLE.length; end++)
-      expect(await refusal(WHOLE.subarray(0, end)), `${end} bytes`).to.contain('not complete');
+      expect(await refusal(WHOLE.subarray(0, end)), `${end} bytes`).to.contain('is truncated');
   });
 
   it('refuses a backup in which any byte has changed, or to which one was added', async () => {
     for (let at = 0; at < WHOLE.length; at++) {
       const damaged = Buffer.from(WHOLE);
       damaged[at] = (damaged[at] as number) ^ 1;
-      expect(await refusal(damaged), `byte ${at}`).to.match(/damaged|no backup|format|not complete/);
+      expect(await refusal(damaged), `byte ${at}`).to.match(/corrupt|not a Concord backup|format|truncated/);
     }
-    expect(await refusal(Buffer.concat([WHOLE, Buffer.from([0])]))).to.contain('damaged');
+    expect(await refusal(Buffer.concat([WHOLE, Buffer.from([0])]))).to.contain('corrupt');
   });
 
   it('refuses a backup from which a whole record was taken', async () => {
     const other = new BackupWriter();
     const head = other.begin('concord#1', 4);
     other.add(KIND.rows, Buffer.from('lost'));
-    expect(await refusal(Buffer.concat([head, other.end()]))).to.contain('damaged');
+    expect(await refusal(Buffer.concat([head, other.end()]))).to.contain('corrupt');
   });
 });
 

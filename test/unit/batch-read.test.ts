@@ -212,7 +212,7 @@ steps:
       writeFileSync(file, Buffer.from('size\nenqueue "é"\n', 'latin1'));
       expect(() => readBatch(file, { set: new Map() })).to.throw(
         ConcordError,
-        'b.txt:2:10: this is no character of UTF-8',
+        'b.txt:2:10: invalid UTF-8',
       );
       writeFileSync(file, 'x'.repeat(BATCH_LIMITS.file_bytes_max + 1));
       expect(() => readBatch(file, { set: new Map() })).to.throw(ConcordError, 'bytes');

@@ -42,7 +42,7 @@ describe('client: arguments', () => {
     },
     'timeout_ms has to be above 0': { timeout_ms: '5000' },
     'node is the id of a node, not 1': { node: 1 },
-    'a fence is a lock and its token': { fence: null },
+    'a fence must be a lock name and its fencing token': { fence: null },
     'onReceipt is a function': { onReceipt: 'told' },
     'options are an object': 'soon',
   };

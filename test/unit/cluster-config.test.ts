@@ -175,7 +175,7 @@ describe('the data folder of a configuration', () => {
     writeFileSync(file, Buffer.from(`\uFEFF${text}`, 'utf16le'));
     expect(await dataFolder(file, null)).to.equal(join(home, '../data/é'));
     writeFileSync(file, Buffer.from(text, 'latin1'));
-    expect(() => readConfig(file)).to.throw(ConcordError, 'line 3, column 15: this is no character of UTF-8');
+    expect(() => readConfig(file)).to.throw(ConcordError, 'line 3, column 15: invalid UTF-8');
   });
 
   it('is the named one, when one is named', async () => {

@@ -131,7 +131,7 @@ describe('entries in words', () => {
     expect(said('lock.convert', [3, 'red', 2, 1000, 0])).to.equal('convert red u --wait 1s (owner 3)');
     expect(said('lock.revoke', ['red', 10_000])).to.equal('revoke red --after 10s');
     expect(said('lock.revoke', ['red', 0])).to.equal('revoke red');
-    expect(said('lock.news', [5, 60_000])).to.equal('news of locks after 5 --wait 1m');
+    expect(said('lock.news', [5, 60_000])).to.equal('lock events after 5 --wait 1m');
     expect(said('lock.find', ['red'])).to.equal('lock red');
     expect(said('lock.list', ['r*', 0, 9])).to.equal('locks r*');
     expect(said('lock.list', ['r*', B, 9])).to.equal('locks r* of 12');

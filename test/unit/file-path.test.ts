@@ -11,12 +11,12 @@ describe('path of a file', () => {
     ['', 'is empty'],
     ['/etc/passwd', 'begins with /'],
     ['docs/', 'ends with /'],
-    ['docs//notes', 'two / in a row'],
-    ['../up', 'the part ..'],
-    ['a/./b', 'the part .'],
+    ['docs//notes', 'two consecutive slashes'],
+    ['../up', 'the segment ".."'],
+    ['a/./b', 'the segment "."'],
     ['a\nb', 'control character'],
     ['\ud800', 'surrogate'],
-    ['ü'.repeat(513), 'has 1026 bytes'],
+    ['ü'.repeat(513), 'is 1026 bytes long'],
   ];
   for (const [path, why] of wrong)
     it(`is not ${JSON.stringify(path.slice(0, 20))}`, () => expect(pathProblem(path)).to.include(why));

@@ -120,7 +120,7 @@ describe('the lock of a folder', () => {
       this.skip();
     }
     expect(await takeOn('darwin', folder, ...apart, ...full(0))).to.match(
-      /^\S+ cannot be used: a second process could/,
+      /^cannot use \S+: a lock file cannot be created there/,
     );
     expect(await takeOn('darwin', folder, ...apart, ...full(1))).to.equal('true');
   });

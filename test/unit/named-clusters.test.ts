@@ -51,7 +51,7 @@ describe('a cluster by its name', () => {
     writeFileSync(clustersFile(), Buffer.from('\uFEFFprod: a:1\r\n', 'utf16le'));
     expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1']);
     writeFileSync(clustersFile(), Buffer.from('# n\u00E4chste\nprod: a:1\n', 'latin1'));
-    expect(() => namedCluster('prod', clustersFile())).to.throw('line 1, column 4: this is no character of UTF-8');
+    expect(() => namedCluster('prod', clustersFile())).to.throw('line 1, column 4: invalid UTF-8');
   });
 
   it('is told to be unknown, or written wrong, with what to do', () => {

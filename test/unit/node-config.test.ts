@@ -260,7 +260,7 @@ describe("a node's configuration", () => {
 
     const cases: [why: string, flags: Record<string, string | undefined>, complaint: RegExp][] = [
       ['without an id', { id: undefined }, /^command line: id: /],
-      ['with an id that is no name', { id: '1n' }, /^command line: id: is a letter and up to 31/],
+      ['with an id that is no name', { id: '1n' }, /^command line: id: is a letter followed by up to 31/],
       ['without a folder', { data: undefined }, /^command line: data: /],
       ['without peers', { peers: undefined }, /^command line: peers: /],
       [
@@ -320,7 +320,7 @@ describe("a node's configuration", () => {
       ],
       ['with a setting that does not exist', `${FILE}\nelection: 5\n`, /: election: is no setting$/],
       ['that is no YAML', '{', /node\.yaml: /],
-      ['in an older code page', Buffer.from(`${FILE}# é`, 'latin1'), /line 9, column 3: this is no character of UTF-8/],
+      ['in an older code page', Buffer.from(`${FILE}# é`, 'latin1'), /line 9, column 3: invalid UTF-8/],
       ['that is no map', '- 1', /has to be a map of settings/],
       ['with a setting of another type', FILE.replace('3000', 'soon'), /election_ms: /],
     ];

@@ -24,18 +24,20 @@ describe('an operation', () => {
 
   it('is about something that may be called so, whatever its argument', () => {
     expect(text(send('queue.enqueue', [1], 'a\u0007'))).to.equal(
-      'INVALID: the name of a queue has no control characters',
+      'INVALID: a queue name must not contain control characters',
     );
-    expect(text(send('line.read', [], ''))).to.match(/^INVALID: a key has 1 to 255 characters/);
+    expect(text(send('line.read', [], ''))).to.match(/^INVALID: a key must have 1 to 255 characters/);
   });
 
   // Replies are part of the state: members of several releases come to the same one.
   it('is refused in the words of the releases before where its argument is none', () => {
-    expect(text(send('queue.enqueue', [1]))).to.equal('INVALID: enqueue takes one value, as bytes');
-    expect(text(send('queue.take', []))).to.equal('INVALID: dequeue takes the milliseconds to wait');
+    expect(text(send('queue.enqueue', [1]))).to.equal(
+      'INVALID: invalid argument for queue.enqueue: expected [body], with the body as bytes',
+    );
+    expect(text(send('queue.take', []))).to.equal('INVALID: invalid argument for queue.take: expected [wait_ms]');
     expect(text(send('queue.produce', []))).to.equal(
       'INVALID: queue.produce has other arguments: see protocol/README.md',
     );
-    expect(text(send('line.take', [4, 0], 'k'))).to.equal('INVALID: the argument is none of this command');
+    expect(text(send('line.take', [4, 0], 'k'))).to.equal('INVALID: invalid argument for line.read: expected []');
   });
 });

@@ -45,9 +45,9 @@ describe('scan', () => {
 
   it('refuses counts and lengths that are claimed and not there', () => {
     for (const lead of [0xdd, 0xdf, 0xdb, 0xc6])
-      expect(refused(bytes(lead, 0xff, 0xff, 0xff, 0xff, 1)), lead.toString(16)).to.match(/claimed/);
-    expect(refused(bytes(0x92, 1))).to.match(/claimed/);
-    expect(refused(bytes(0x81, text('k')))).to.match(/cut short/);
+      expect(refused(bytes(lead, 0xff, 0xff, 0xff, 0xff, 1)), lead.toString(16)).to.match(/exceeds the input/);
+    expect(refused(bytes(0x92, 1))).to.match(/exceeds the input/);
+    expect(refused(bytes(0x81, text('k')))).to.match(/truncated/);
   });
 
   it('refuses every cut of a good value', () => {
@@ -67,8 +67,8 @@ describe('scan', () => {
   });
 
   it('refuses keys that are no strings, and __proto__ in any form of string', () => {
-    expect(refused(bytes(0x81, 1, 1))).to.match(/no string/);
-    expect(refused(bytes(0x81, 0xc4, 1, 1, 1))).to.match(/no string/);
+    expect(refused(bytes(0x81, 1, 1))).to.match(/not a string/);
+    expect(refused(bytes(0x81, 0xc4, 1, 1, 1))).to.match(/not a string/);
     const name = [...Buffer.from('__proto__')];
     for (const form of [[0xa9], [0xd9, 9], [0xda, 0, 9], [0xdb, 0, 0, 0, 9]])
       expect(refused(bytes(0x81, form, name, 1))).to.match(/__proto__/);
@@ -77,7 +77,7 @@ describe('scan', () => {
   });
 
   it('refuses a map inside a map key position but takes maps as values', () => {
-    expect(refused(bytes(0x81, 0x80, 1))).to.match(/no string/);
+    expect(refused(bytes(0x81, 0x80, 1))).to.match(/not a string/);
     expect(refused(bytes(0x82, text('a'), 0x81, text('b'), 1, text('c'), 0x90))).to.equal('accepted');
   });
 

@@ -42,7 +42,7 @@ describe('addresses', () => {
 
   it('are refused when they are none', () => {
     for (const bad of ['', 'n1', 'n1:', ':7101', 'n1:x', 'n1:65536', '::1:7101', '[::1]', 'n1:7101 ', 'n1:-1', '[]:1'])
-      expect(() => parseAddress(bad), bad).to.throw(/not an address/);
+      expect(() => parseAddress(bad), bad).to.throw(/invalid address/);
   });
 });
 
@@ -66,11 +66,11 @@ describe('the real network', () => {
     const closed = await new Promise<Error | null>((resolve) => {
       network.connect('nowhere', { open() {}, data() {}, drain() {}, close: resolve });
     });
-    expect(closed?.message).to.match(/not an address/);
+    expect(closed?.message).to.match(/invalid address/);
     const refused = await new Promise<Error | null>((resolve) => {
       network.listen('nowhere', () => ({ open() {}, data() {}, drain() {}, close() {} }), resolve);
     });
-    expect(refused?.message).to.match(/not an address/);
+    expect(refused?.message).to.match(/invalid address/);
   });
 
   it('reaches an IPv6 address', async () => {

@@ -107,7 +107,7 @@ describe('user values', () => {
     'a Generator': '(function* () {})()',
     'a Bag': 'new (class Bag { #items = [1]; *[Symbol.iterator]() { yield* this.#items; } })()',
     'an invalid Date': 'new Date(NaN)',
-    'a string with half a surrogate pair': '"\\ud800"',
+    'a string with an unpaired surrogate': '"\\ud800"',
   };
   for (const [name, source] of Object.entries(lossy))
     it(`are rejected with the path of ${name}`, () => {
