@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A client of Concord written from protocol/README.md alone, with nothing but the standard library.
+"""A client of Concord written from the protocol guide and reference alone, with nothing but the standard library.
 
 Usage: client.py host:port [host:port ...]
 

@@ -1,5 +1,5 @@
 /**
- * Runs client.py, the client that was written from protocol/README.md alone, against three real nodes. `npm run test:python`; not part
+ * Runs client.py, the client that was written from the protocol guide and reference alone, against three real nodes. `npm run test:python`; not part
  * of `npm test`, which needs nothing but Node. The first argument names the folder of the compiled project, default dist.
  */
 import { spawnSync } from 'node:child_process';

@@ -1,6 +1,6 @@
-/** protocol/README.md says what the code does: tables, numbers, and every example byte for byte. UPDATE=1 writes what is generated. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+/** The protocol guide and reference match the code: tables, numbers and example bytes. UPDATE=1 regenerates them. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { decode, encode } from '../../protocol/codec.js';
 import { decodeEnvelope } from '../../protocol/envelope.js';
@@ -12,13 +12,17 @@ import { OPERATIONS, operationOf } from '../../protocol/operations.js';
 import { declared } from '../../protocol/services/services.js';
 import { groupOfShard, shardOf } from '../../protocol/shards.js';
 import { decodeMessage } from '../../protocol/wire.js';
-import { exampleIn, messageExamples, part, readNotation, renew } from './wire-page.js';
+import { projectRoot } from '../mutations/source.js';
+import { exampleIn, messageExamples, type PartName, part, readNotation, renew } from './wire-page.js';
 
-/** The page, from wherever the compiled tests lie below the project. */
-function findPage(): string {
-  let folder = import.meta.dirname;
-  while (!existsSync(join(folder, 'protocol', 'README.md')) && folder !== dirname(folder)) folder = dirname(folder);
-  return join(folder, 'protocol', 'README.md');
+const GUIDE_PARTS = ['shards'] as const;
+const REFERENCE_PARTS = ['envelope', 'operations', 'messages', 'limits'] as const;
+
+/** Reads a page. With UPDATE=1, regenerates its parts first. */
+function readPage(path: string, parts: readonly PartName[]): string {
+  const file = join(projectRoot(), path);
+  if (process.env['UPDATE'] === '1') writeFileSync(file, renew(readFileSync(file, 'utf8'), parts));
+  return readFileSync(file, 'utf8');
 }
 
 /** The bodies of the frames in `bytes`. */
@@ -29,42 +33,40 @@ function bodiesIn(bytes: Buffer): Buffer[] {
   return bodies;
 }
 
-describe('protocol/README.md', () => {
-  const file = findPage();
-  let page: string;
+describe('protocol/README.md and protocol/docs/reference.md', () => {
+  let guide: string;
+  let reference: string;
 
   before(() => {
-    page = readFileSync(file, 'utf8');
-    if (process.env['UPDATE'] !== '1') return;
-    page = renew(page);
-    writeFileSync(file, page);
+    guide = readPage('protocol/README.md', GUIDE_PARTS);
+    reference = readPage('protocol/docs/reference.md', REFERENCE_PARTS);
   });
 
   it('has its tables and examples as the code has them', () => {
-    expect(page).to.equal(renew(page));
+    expect(guide).to.equal(renew(guide, GUIDE_PARTS));
+    expect(reference).to.equal(renew(reference, REFERENCE_PARTS));
   });
 
   it('explains everything that it lists', () => {
-    expect(page).to.not.include('TODO');
-    for (const name of ['envelope', 'operations', 'messages', 'errors', 'limits'])
-      for (const line of part(page, name).split('\n'))
+    expect(reference).to.not.include('TODO');
+    for (const name of REFERENCE_PARTS)
+      for (const line of part(reference, name).split('\n'))
         if (line.startsWith('|')) expect(line, name).to.not.match(/\|\s*\|/);
   });
 
-  it('lists every message, operation, error and limit, and no other', () => {
+  it('lists every message, operation and limit, and no other', () => {
     const names = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match[1]);
-    expect(names(part(page, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
+    expect(names(part(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
     for (const [name, catalogue] of Object.entries({
       operations: OPERATIONS,
-      errors: CODES,
       limits: { ...LIMITS, ...declared('limits') },
     }))
-      expect(names(part(page, name), /^\| `([\w.]+)`/gm)).to.deep.equal(Object.keys(catalogue));
+      expect(names(part(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(Object.keys(catalogue));
   });
 
   for (const kind of Object.keys(MESSAGES))
     it(`has an example of ${kind} that is one, in both directions`, () => {
-      const example = messageExamples(page).get(kind);
+      const example = messageExamples(reference).get(kind);
       expect(example?.array, 'an example').to.not.equal(undefined);
       const array = readNotation(example?.array ?? '');
       const bodies = bodiesIn(Buffer.from(example?.hex ?? '', 'hex'));
@@ -76,18 +78,20 @@ describe('protocol/README.md', () => {
     });
 
   it('has an example of an envelope, which the example of a command carries', () => {
-    const example = exampleIn(part(page, 'envelope'));
+    const example = exampleIn(part(reference, 'envelope'));
     const bytes = Buffer.from(example.hex, 'hex');
     expect(decode(bytes)).to.deep.equal(readNotation(example.array));
     const { operation, body } = decodeEnvelope(bytes);
     expect(operationOf(operation)?.name).to.equal('queue.enqueue');
     expect(OPERATIONS['queue.enqueue'].argument.check(decode(body))).to.deep.equal([encode('hi')]);
-    const command = fromArray(readNotation(messageExamples(page).get('command')?.array ?? '')) as MessageOf<'command'>;
+    const command = fromArray(
+      readNotation(messageExamples(reference).get('command')?.array ?? ''),
+    ) as MessageOf<'command'>;
     expect(command.envelope.toString('hex')).to.equal(example.hex);
   });
 
   it('shows a conversation of messages that there are, whole', () => {
-    const lines = [...page.matchAll(/^[<>] (\[.*\])(?: {2,}.*)?$/gm)].map(([, array = '']) => array);
+    const lines = [...guide.matchAll(/^[<>] (\[.*\])(?: {2,}.*)?$/gm)].map(([, array = '']) => array);
     expect(lines.length).to.be.above(10);
     for (const line of lines) {
       let text = line;
@@ -101,14 +105,14 @@ describe('protocol/README.md', () => {
   });
 
   it('says rightly which shard keeps a queue', () => {
-    const [, ...said] = /Of 32 shards `(\w+)` is in `(s\d+)`,\s+`(\w+)` in `(s\d+)`/.exec(page) ?? [];
+    const [, ...said] = /With 32 shards, `(\w+)` is in `(s\d+)` and `(\w+)` is in `(s\d+)`/.exec(guide) ?? [];
     const [one = '', , other = ''] = said;
     expect(said).to.deep.equal([one, groupOfShard(shardOf(one, 32)), other, groupOfShard(shardOf(other, 32))]);
   });
 
   it('names only codes, messages and operations that exist', () => {
     const known = new Set([...Object.keys(CODES), ...Object.keys(MESSAGES), ...Object.keys(OPERATIONS)]);
-    for (const [, name = ''] of page.matchAll(/`([A-Z][A-Z]+(?:_[A-Z]+)*|[a-z]+\.[a-z]+)`/g))
+    for (const [, name = ''] of (guide + reference).matchAll(/`([A-Z][A-Z]+(?:_[A-Z]+)*|[a-z]+\.[a-z]+)`/g))
       if (name !== 'UPDATE' && !name.startsWith('CLOCK_')) expect([...known], name).to.include(name);
   });
 });

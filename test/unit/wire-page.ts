@@ -1,7 +1,6 @@
-/** The generated parts of protocol/README.md: read off the page what people wrote, and set beside it what the code says. */
+/** Generates parts of protocol/README.md and protocol/docs/reference.md, and keeps their hand-written descriptions. */
 import { encode } from '../../protocol/codec.js';
 import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
-import { CODES } from '../../protocol/errors.js';
 import type { Field } from '../../protocol/fields.js';
 import { FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -25,6 +24,10 @@ const TYPES_BY_MAX = new Map([
   [Number.MAX_SAFE_INTEGER, 'u53'],
 ]);
 
+const PARTS = { shards, envelope, operations, messages, limits };
+
+export type PartName = keyof typeof PARTS;
+
 /** An example on the page: the array as written, and the bytes beneath it. */
 export interface Example {
   readonly array: string;
@@ -36,13 +39,12 @@ export function part(page: string, name: string): string {
   return split(page, name)[1];
 }
 
-/** The page with all generated parts as the code has them; what people wrote there is kept. */
-export function renew(page: string): string {
-  const parts = { shards, envelope, operations, messages, errors, limits };
+/** The page with the named parts as the code has them; what people wrote there is kept. */
+export function renew(page: string, names: readonly PartName[]): string {
   let renewed = page;
-  for (const [name, write] of Object.entries(parts)) {
+  for (const name of names) {
     const [before, inside, after] = split(renewed, name);
-    renewed = `${before}\n${write(inside).trim()}\n${after}`;
+    renewed = `${before}\n${PARTS[name](inside).trim()}\n${after}`;
   }
   return renewed;
 }
@@ -55,7 +57,7 @@ export function messageExamples(page: string): Map<string, Example> {
 /** The one example in a text. */
 export function exampleIn(body: string): Example {
   const lines = body.split('\n');
-  const array = lines.find((line) => line.startsWith('[')) ?? '';
+  const array = lines.find((line) => /^\[\d/.test(line)) ?? '';
   const hex = lines.filter((line) => /^[0-9a-f]{2}( [0-9a-f]{2})*$/.test(line)).join(' ');
   return { array, hex: hex.replaceAll(' ', '') };
 }
@@ -80,7 +82,7 @@ function shards(inside: string): string {
     const hash = hashOf(name).toString(16).padStart(8, '0');
     return row(code(name), code(hashedPart(name)), code(hash), shardOf(name, 32), shardOf(name, 7));
   });
-  return [table('Name', 'Hashed', 'CRC-32', 'Of 32 shards', 'Of 7'), ...rows].join('\n');
+  return [table('Name', 'Hashed part', 'CRC-32', 'Shard of 32', 'Shard of 7'), ...rows].join('\n');
 }
 
 function envelope(inside: string): string {
@@ -133,24 +135,16 @@ function messages(inside: string): string {
     .map(([name, { number, sender, fields }]) => {
       const body = written.get(name) ?? '';
       const meanings = cells(body);
-      const said = body.split('\n').find((line) => /^[A-Z]/.test(line)) ?? 'TODO';
+      const said = /^[A-Z].*(\n.+)*/m.exec(body)?.[0] ?? 'TODO';
       const rows = Object.entries<Field<unknown>>(fields).map(([field, { holds }]) =>
         row(code(field), holds, meaningIn(meanings, field)),
       );
       const { array } = exampleIn(body);
       const head = `### ${code(name)} · ${number} · ${SENDERS[sender]}`;
-      return [head, '', said, '', table('Field', 'Type', 'Meaning'), ...rows, '', ...block(array, frame(array))].join(
-        '\n',
-      );
+      const fieldTable = rows.length === 0 ? [] : [table('Field', 'Type', 'Meaning'), ...rows, ''];
+      return [head, '', said, '', ...fieldTable, ...block(array, frame(array))].join('\n');
     })
     .join('\n\n');
-}
-
-function errors(): string {
-  const rows = Object.entries(CODES).map(([name, { definite, meaning, hint }]) =>
-    row(code(name), definite ? 'yes' : 'no', meaning, hint),
-  );
-  return [table('Code', 'Definite', 'Meaning', 'Hint'), ...rows].join('\n');
 }
 
 function limits(inside: string): string {
@@ -161,7 +155,7 @@ function limits(inside: string): string {
   const ofServices = Object.entries<Limit>(declared('limits')).map(([name, { value, meaning }]) =>
     row(code(name), value.toLocaleString('en-US'), meaning),
   );
-  return [table('Name', 'Value', 'Meaning'), ...rows, ...ofServices].join('\n');
+  return [table('Name', 'Value', 'What it limits'), ...rows, ...ofServices].join('\n');
 }
 
 /** [name, text] of each section that begins with "### name". */
