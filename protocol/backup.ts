@@ -177,7 +177,7 @@ function crcOf(kind: number, body: Buffer): number {
 
 function describeForeign(head: Buffer): string {
   const [tool] = Object.entries(COMPRESSED).find(([, magic]) => head.toString('hex').startsWith(magic)) ?? [];
-  if (tool === undefined) return 'is not a Concord backup file';
+  if (tool === undefined) return "does not have the format of Concord's backups";
   return `is compressed with ${tool}: pipe \`${tool} -dc FILE\` into this command, with - as the file name`;
 }
 

@@ -48,7 +48,7 @@ describe('the format of backups', () => {
     for (let at = 0; at < WHOLE.length; at++) {
       const damaged = Buffer.from(WHOLE);
       damaged[at] = (damaged[at] as number) ^ 1;
-      expect(await refusal(damaged), `byte ${at}`).to.match(/corrupt|not a Concord backup|format|truncated/);
+      expect(await refusal(damaged), `byte ${at}`).to.match(/corrupt|format|truncated/);
     }
     expect(await refusal(Buffer.concat([WHOLE, Buffer.from([0])]))).to.contain('corrupt');
   });

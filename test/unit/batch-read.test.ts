@@ -210,10 +210,7 @@ steps:
       writeFileSync(file, Buffer.from('\uFEFFsize\r\nenqueue "é"\r\n', 'utf16le'));
       expect(readBatch(file, { set: new Map() }).clients[0]?.steps).to.have.length(2);
       writeFileSync(file, Buffer.from('size\nenqueue "é"\n', 'latin1'));
-      expect(() => readBatch(file, { set: new Map() })).to.throw(
-        ConcordError,
-        'b.txt:2:10: invalid UTF-8',
-      );
+      expect(() => readBatch(file, { set: new Map() })).to.throw(ConcordError, 'b.txt:2:10: invalid UTF-8');
       writeFileSync(file, 'x'.repeat(BATCH_LIMITS.file_bytes_max + 1));
       expect(() => readBatch(file, { set: new Map() })).to.throw(ConcordError, 'bytes');
     } finally {

@@ -132,7 +132,7 @@ describe('encode and decode', () => {
 
   it('refuse what would arrive as something else', () => {
     class Thing {}
-    expect(refused(new Map([[1, 2]]))).to.match(/a Map .*plain object/);
+    expect(refused(new Map([[1, 2]]))).to.match(/a Map: .*plain object/);
     expect(refused({ list: [new Set([1])] })).to.match(/a Set at list\.0/);
     expect(refused(new Date(0))).to.match(/a Date/);
     expect(refused(new ArrayBuffer(3))).to.match(/an? ArrayBuffer/);
@@ -218,6 +218,6 @@ describe('checkEncodable', () => {
     expect(() => checkEncodable({ a: [1n] })).to.throw(/at a\.0/);
     expect(() => checkEncodable([{ b: 1n }])).to.throw(/at 0\.b/);
     expect(() => checkEncodable({ a: [1] })).to.not.throw();
-    expect(() => checkEncodable({ a: { b: undefined } })).to.throw(/undefined at a\.b .*null/);
+    expect(() => checkEncodable({ a: { b: undefined } })).to.throw(/undefined at a\.b: .*null/);
   });
 });

@@ -29,8 +29,7 @@ describe('an operation', () => {
     expect(text(send('line.read', [], ''))).to.match(/^INVALID: a key must have 1 to 255 characters/);
   });
 
-  // Replies are part of the state: members of several releases come to the same one.
-  it('is refused in the words of the releases before where its argument is none', () => {
+  it('rejects a malformed argument with the message that its declaration gives', () => {
     expect(text(send('queue.enqueue', [1]))).to.equal(
       'INVALID: invalid argument for queue.enqueue: expected [body], with the body as bytes',
     );
@@ -38,6 +37,8 @@ describe('an operation', () => {
     expect(text(send('queue.produce', []))).to.equal(
       'INVALID: queue.produce has other arguments: see protocol/README.md',
     );
-    expect(text(send('line.take', [4, 0], 'k'))).to.equal('INVALID: invalid argument for line.read: expected []');
+    expect(text(send('line.take', [4, 0], 'k'))).to.equal(
+      'INVALID: invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
+    );
   });
 });
