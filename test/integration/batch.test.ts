@@ -134,8 +134,8 @@ describe('concord run', function () {
     const batch = file('bad.yaml', 'version: 1\ntemp: true\nsteps:\n  - enqueu(5)\n  - run: size\n    expet: 5\n');
     const told = [
       `${batch}:4:5: there is no word "enqueu"; did you mean enqueue?`,
-      `${batch}:6:5: expet means nothing here; did you mean expect?`,
-      '2 mistakes; nothing was run\n',
+      `${batch}:6:5: unexpected key expet; did you mean expect?`,
+      '2 errors; nothing was run\n',
     ].join('\n');
     expect(await run([batch])).to.deep.equal({ code: 2, out: '', err: told });
     expect(await run([batch, '--check'])).to.deep.equal({ code: 2, out: '', err: told });
@@ -144,13 +144,13 @@ describe('concord run', function () {
     expect(code).to.equal(2);
     expect((end['error'] as { details: { mistakes: unknown } }).details.mistakes).to.deep.equal([
       { line: 4, column: 5, message: 'there is no word "enqueu"; did you mean enqueue?' },
-      { line: 6, column: 5, message: 'expet means nothing here; did you mean expect?' },
+      { line: 6, column: 5, message: 'unexpected key expet; did you mean expect?' },
     ]);
   });
 
   it('finds no mistake in a good file without a cluster, and tells misuse and what cannot be reached', async () => {
     const batch = file('good.txt', 'size\n');
-    expect(await run([batch, '--check'])).to.deep.equal({ code: 0, out: `${batch}: 1 step, no mistakes\n`, err: '' });
+    expect(await run([batch, '--check'])).to.deep.equal({ code: 0, out: `${batch}: 1 step, no errors\n`, err: '' });
     expect(await run([join(home, 'none.yaml')])).to.include({ code: 2, out: '' });
     expect(await run([])).to.include({ code: 2, out: '' });
     expect(await run([batch, '--set', 'x'])).to.include({ code: 2, out: '' });

@@ -26,6 +26,6 @@ describe('concord drill', function () {
     const { code, text } = await played(['drill', join(DRILLS, 'leader-killed.yaml'), '--json', '--junit', file]);
     expect(code).to.equal(2);
     expect(text.trim().split('\n'), 'no verdict').to.have.length(1);
-    expect(JSON.parse(text).error.message).to.include(`${file} cannot be written`);
+    expect(JSON.parse(text).error.message).to.include(`cannot write ${file}`);
   });
 });

@@ -95,7 +95,7 @@ describe('the example of the library', function () {
     expect(readFileSync(verdicts, 'utf8')).to.include('<testsuite name="rolling-restart"');
     const recording = recordingIn(readFileSync(join(cluster.folder, 'leader-killed.recording')), 'leader-killed');
     const told = recording.stateAt(recording.to).feed.map((event) => event.text);
-    expect(told.join('\n')).to.match(/the drill begins\n(?:.*\n)*.*the drill: kill n\d/);
+    expect(told.join('\n')).to.match(/drill started\n(?:.*\n)*.*drill step: kill n\d/);
     expect(recording.opens).to.be.within(recording.from, recording.to);
     expect(jobs.length).to.be.above(10);
     for (const [i, job] of jobs.entries()) {

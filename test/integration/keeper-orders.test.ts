@@ -75,7 +75,7 @@ describe('the keeper', () => {
       const keeper = await cluster.up();
       process.kill(nodeOf(keeper, 'n1').pid ?? 0, 'SIGKILL');
       await reached(keeper, { n1: 'failed' });
-      expect(nodeOf(keeper, 'n1')).to.include({ pid: null, reason: 'was ended by SIGKILL' });
+      expect(nodeOf(keeper, 'n1')).to.include({ pid: null, reason: 'was terminated by SIGKILL' });
 
       cluster.conduct('n1', 'throws');
       const thrown = await refusal(keeper.order('start', 'n1'), 'START_FAILED');

@@ -67,7 +67,7 @@ export async function playRoutine(site: Site): Promise<void> {
   for (const user of ['root-n2', 'root-n3', 'root-n4', 'worker']) await concord('user', user, 'secret');
   const renewed = await m3.run([TERMINAL, 'certs', 'renew', '--yes']);
   need(
-    /no other is trusted/.test(renewed),
+    /the old one is no longer trusted/.test(renewed),
     'root has them forget the old one, on a node that changes its own meanwhile',
   );
   need(/up 4 of 4/.test(await concord('status')), 'and the operator has a secret for the new one');

@@ -62,7 +62,7 @@ describe('the screen in a terminal', () => {
     const address = `127.0.0.1:${(silent.address() as AddressInfo).port}`;
     const terminal = new PseudoTerminal(MAIN, ['--connect', address]);
     open.push(terminal);
-    await terminal.shows(`no answer from ${address} yet; Ctrl-C gives up`);
+    await terminal.shows(`no response from ${address} yet; press Ctrl-C to cancel`);
     terminal.keys('\u0003');
     await terminal.exited;
     silent.close();

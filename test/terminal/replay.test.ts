@@ -24,7 +24,7 @@ function failedDrill(): Buffer {
   const happens = (kind: 'process' | 'warn', text: string) =>
     screen.store.dispatch({ kind: 'event', event: event(kind, text) });
   for (let second = 0; second < 12; second++) screen.pass(1000);
-  happens('process', 'the drill begins');
+  happens('process', 'drill started');
   screen.pass(2000).processes(['n1', 'killed'], ['n2'], ['n3']).tell(down('n1', EVIL));
   screen
     .pass(340)
@@ -32,15 +32,15 @@ function failedDrill(): Buffer {
       status('n2', { c: leading('n2', { term: 4, since_ms: 10 }), s0: leading('n2', { term: 8, since_ms: 10 }) }),
       status('n3', { c: group({ term: 4, leader: 'n2' }), s0: group({ term: 8, leader: 'n2' }) }),
     );
-  happens('process', 'the drill: kill n1');
+  happens('process', 'drill step: kill n1');
   const id = screen.state.nextId;
   screen.store.dispatch({ kind: 'output', change: { do: 'queued', id, line: 'read note' } });
   screen.store.dispatch({ kind: 'output', change: { do: 'replied', id, reply: reply('read note', EVIL) } });
   for (let second = 0; second < 5; second++) screen.pass(1000);
-  happens('warn', 'the drill: size');
+  happens('warn', 'drill step: size');
   const told = [...screen.recording.told()];
   const killed = told.find((each) => each.told.kind === 'processes' && each.at > 13_000) as Timed;
-  const failure = event('down', 'message 78 was acknowledged and never came out');
+  const failure = event('down', 'message 78 was acknowledged but never delivered');
   const lost: Timed = { at: killed.at - 150, wall: killed.wall - 150, told: { kind: 'event', event: failure } };
   const recording = recordingOf(
     'leader-killed',

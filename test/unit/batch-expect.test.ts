@@ -79,7 +79,7 @@ describe('variables of a batch', () => {
 
   it('need names that can be read, and values', () => {
     for (const text of [`\${}`, `\${a b}`, `\${1}`, `x \${a`]) expect(() => template(text)).to.throw(BadTemplate);
-    expect(() => filled(`enqueue(\${x})`, {})).to.throw(NoValue, `\${x} has no value`);
+    expect(() => filled(`enqueue(\${x})`, {})).to.throw(NoValue, `variable \${x} has no value`);
   });
 
   it('keep their kind where a text is nothing else', () => {

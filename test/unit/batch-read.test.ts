@@ -48,9 +48,7 @@ describe('a batch file', () => {
     const text = steps('- &first {run: size, within: 2s}', '- <<: *first', '  expect: 2');
     const [first, second] = read(text).clients[0]?.steps ?? [];
     expect([first, second].map((step) => step && 'within_ms' in step && step.within_ms)).to.deep.equal([2000, 2000]);
-    expect(mistakes(text.replace('expect', 'expct'))).to.deep.equal([
-      '5:5 expct means nothing here; did you mean expect?',
-    ]);
+    expect(mistakes(text.replace('expect', 'expct'))).to.deep.equal(['5:5 unexpected key expct; did you mean expect?']);
   });
 
   it('takes what only looks like a number for the text that it is at the prompt', () => {
@@ -139,10 +137,10 @@ steps:
     expect(batch.target).to.deep.equal({ kind: 'temp', nodes: 3, faults: 'hold-writes' });
     expect(read(steps('- size')).drill).to.deep.equal({ outage_ms: 10_000, durability: 'memory', size: 0 });
     expect(mistakes(`faults: hold-writes\n${steps('- size')}`)).to.deep.equal([
-      '1:1 only nodes that are made for this batch have these faults: temp: true',
+      '1:1 `faults` applies only to a temporary cluster: add `temp: true`',
     ]);
     expect(mistakes(`drill: {outage: soon}\n${steps('- size')}`)).to.deep.equal([
-      '1:17 expected a time such as 200ms, 5s or 2m, not "soon"',
+      '1:17 expected a duration such as 200ms, 5s or 2m, got "soon"',
     ]);
   });
 
@@ -169,9 +167,9 @@ steps:
     expect(read(text, 'b.yaml', { n: 7 }).clients[0]?.steps[0]).to.deep.include({
       repeat: { times: 7, pace_ms: 5000 },
     });
-    expect(mistakes(text, 'b.yaml', { m: 7 })).to.deep.equal(['1:1 --set m: vars names no such variable']);
+    expect(mistakes(text, 'b.yaml', { m: 7 })).to.deep.equal(['1:1 --set m: this variable is not defined in `vars`']);
     expect(mistakes(text, 'b.yaml', { n: 'many' })).to.deep.equal([
-      '5:13 expected a whole number of 1 to 1000000, not "many"',
+      '5:13 expected an integer from 1 to 1000000, got "many"',
     ]);
   });
 
@@ -203,7 +201,7 @@ steps:
     try {
       const file = join(folder, 'b.txt');
       expect(() => readBatch(file, { set: new Map() }))
-        .to.throw(ConcordError, 'cannot be read')
+        .to.throw(ConcordError, 'cannot read')
         .with.property('code', 'USAGE');
       writeFileSync(file, 'size\n'.repeat(BATCH_LIMITS.steps_max));
       expect(readBatch(file, { set: new Map() }).clients[0]?.steps).to.have.length(BATCH_LIMITS.steps_max);
@@ -224,24 +222,24 @@ steps:
 
 describe('the mistakes of a batch file', () => {
   const TABLE: readonly (readonly [what: string, text: string, ...told: string[]])[] = [
-    ['nothing in it', '', '1:1 expected a batch: version: 1, and steps or clients'],
-    ['no version', 'steps: [size]\n', '1:1 the version is missing: version: 1'],
+    ['nothing in it', '', '1:1 expected a batch file with `version: 1` and either `steps` or `clients`'],
+    ['no version', 'steps: [size]\n', '1:1 the format version is missing: add `version: 1`'],
     [
       'another version, before anything else',
       'name: x\nversion: 2\nstesp: []\n',
-      '2:10 version 2 is not known; this Concord reads version 1: run the Concord it was written for, or write it anew',
+      '2:10 unsupported batch file version 2; this release reads version 1: use the release that the file was written for, or convert the file',
     ],
-    ['nothing to do', 'version: 1\n', '1:1 there is nothing to do: expected steps, or clients with steps'],
-    ['an unknown key', `${steps('- size')}nmae: x\n`, '4:1 nmae means nothing here; did you mean name?'],
+    ['nothing to do', 'version: 1\n', '1:1 the batch has no steps: add `steps`, or `clients` with steps'],
+    ['an unknown key', `${steps('- size')}nmae: x\n`, '4:1 unexpected key nmae; did you mean name?'],
     [
       'a key of another place',
       steps('- do: [size]', '  expect: 5'),
-      '4:5 expect means nothing here: it belongs elsewhere',
+      '4:5 unexpected key expect: it is valid only in another part of the file',
     ],
     [
       'a timeout',
       steps('- {run: size, timeout: 5s}'),
-      '3:17 timeout means nothing here: write --timeout 5s behind the command',
+      '3:17 unexpected key timeout: add --timeout 5s to the command instead',
     ],
     ['a key twice', 'version: 1\nversion: 1\n', '2:1 Map keys must be unique'],
     ['an unknown word', steps('- size', '- enqueu(5)'), '4:5 there is no word "enqueu"; did you mean enqueue?'],
@@ -252,99 +250,107 @@ describe('the mistakes of a batch file', () => {
       steps('- run: size --timeot 5s'),
       '3:15 there is no flag --timeot here; did you mean --timeout?',
     ],
-    ['what destroys', steps('- session 4 kill'), '3:5 session destroys something here: add --yes'],
-    ['an exit', steps('- exit'), '3:5 a batch ends with its last step: exit means nothing here'],
+    ['what destroys', steps('- session 4 kill'), '3:5 this session command is destructive: add --yes to confirm it'],
+    ['an exit', steps('- exit'), '3:5 `exit` is not allowed here: a batch ends after its last step'],
     [
       'a command that YAML reads as a map',
       steps('- enqueue({a: 1})'),
-      '3:5 expected a command, or a step with one of run, do, barrier, sleep, vanish; a command with ": " in it needs quotes',
+      '3:5 expected a command, or a step with one of the keys run, do, barrier, sleep or vanish; put quotes around a command that contains ": "',
     ],
     [
       'the same behind run',
       steps('- run: enqueue({a: 1})'),
-      '3:10 Nested mappings are not allowed in compact mappings; a command with ": " in it needs quotes',
+      '3:10 Nested mappings are not allowed in compact mappings; put quotes around a command that contains ": "',
     ],
-    ['no step', steps('- 5'), '3:5 expected a command, or a step with one of run, do, barrier, sleep, vanish'],
+    [
+      'no step',
+      steps('- 5'),
+      '3:5 expected a command, or a step with one of the keys run, do, barrier, sleep or vanish',
+    ],
     [
       'a TTL that no session may have',
       'version: 1\nclients:\n  - {name: a, ttl: 10ms, steps: [size]}\n',
-      '3:20 the TTL of a session is 1000 to 3600000 ms',
+      '3:20 the session TTL must be between 1000 and 3600000 ms',
     ],
-    ['nobody who vanishes', steps('- vanish: nobody'), '3:13 there is no client nobody; there are main'],
-    ['two steps in one', steps('- {run: size, sleep: 1s}'), '3:5 a step is one of run and sleep, not both'],
-    ['an empty do', steps('- do: []'), '3:9 there are no steps'],
+    ['nobody who vanishes', steps('- vanish: nobody'), '3:13 unknown client nobody; the clients are main'],
+    ['two steps in one', steps('- {run: size, sleep: 1s}'), '3:5 a step can have only one of the keys run and sleep'],
+    ['an empty do', steps('- do: []'), '3:9 expected at least one step'],
     ['a mistake inside do', steps('- do:', '    - do: [sise]'), '4:14 there is no word "sise"; did you mean size?'],
-    ['an unknown variable', steps(`- enqueue(\${jobz})`), `3:13 \${jobz} is neither in vars nor captured before`],
+    [
+      'an unknown variable',
+      steps(`- enqueue(\${jobz})`),
+      `3:13 variable \${jobz} is not defined in \`vars\` or captured by an earlier step`,
+    ],
     [
       'a mistyped one',
       `vars: {jobs: 1}\n${steps(`- enqueue(a-\${jobz})`)}`,
-      `4:15 \${jobz} is neither in vars nor captured before; did you mean \${jobs}?`,
+      `4:15 variable \${jobz} is not defined in \`vars\` or captured by an earlier step; did you mean \${jobs}?`,
     ],
     [
       'no variable at all',
       steps(`- enqueue(\${a b})`),
-      `3:13 a variable looks like \${name}; $\${ stands for \${ itself`,
+      `3:13 invalid variable reference: write \${name}, or $\${ for a literal \${`,
     ],
     [
       'a count outside of repeats',
       steps(`- enqueue(\${i})`),
-      `3:13 \${i} is neither in vars nor captured before: i counts repeats`,
+      `3:13 variable \${i} is not defined in \`vars\` or captured by an earlier step; it is defined only inside a step with \`repeat\``,
     ],
     [
       'a variable of an expectation',
       steps('- run: size', `  expect: {equals: [1, {a: "x\${y}"}]}`),
-      `4:32 \${y} is neither in vars nor captured before`,
+      `4:32 variable \${y} is not defined in \`vars\` or captured by an earlier step`,
     ],
     [
       'one captured later',
       steps(`- enqueue(\${id})`, '- {run: size, capture: {id: result}}'),
-      `3:13 \${id} is neither in vars nor captured before`,
+      `3:13 variable \${id} is not defined in \`vars\` or captured by an earlier step`,
     ],
-    ['a variable that is given', `vars: {i: 1}\n${steps('- size')}`, '1:8 i is given by Concord: use another name'],
+    ['a variable that is given', `vars: {i: 1}\n${steps('- size')}`, '1:8 i is a built-in variable: use another name'],
     [
       'a bad name',
       `vars: {a-b: 1}\n${steps('- size')}`,
-      '1:8 expected a name: letters, digits and _, not a digit first',
+      '1:8 expected a variable name of letters, digits and _ that does not start with a digit',
     ],
     [
       'a capture over a variable',
       `vars: {x: 1}\n${steps('- {run: size, capture: {x: result}}')}`,
-      '4:27 x is one of vars: use another name',
+      '4:27 x is already defined in `vars`: use another name',
     ],
     [
       'an unknown condition',
       steps('- run: size', '  expect: {abov: 3}'),
-      '4:14 abov means nothing here; did you mean above?',
+      '4:14 unexpected key abov; did you mean above?',
     ],
     [
       'a result whose field has two letters',
       steps('- run: enqueue 5', '  expect: {id: 1}'),
-      '4:14 id means nothing here; to expect an object, write equals: { ... }',
+      '4:14 unexpected key id; to expect an object, write equals: { ... }',
     ],
     [
       'a step whose kind is mistyped',
       steps('- rnu: size'),
-      '3:5 expected a command, or a step with one of run, do, barrier, sleep, vanish; did you mean run?',
+      '3:5 expected a command, or a step with one of the keys run, do, barrier, sleep or vanish; did you mean run?',
     ],
     [
       'an object as a value',
       steps('- run: size', '  expect: {queue: default}'),
-      '4:14 queue means nothing here; to expect an object, write equals: { ... }',
+      '4:14 unexpected key queue; to expect an object, write equals: { ... }',
     ],
     [
       'an unknown code',
       steps('- run: size', '  expect: {error: NO_LEADR}'),
-      '4:21 there is no error NO_LEADR; did you mean NO_LEADER?',
+      '4:21 unknown error code NO_LEADR; did you mean NO_LEADER?',
     ],
     [
       'a field outside of the reply',
       steps('- run: size', '  expect: {field: leader, equals: n1}'),
-      '4:21 a field is one of the reply, such as result.id, node or error.code; did you mean result.leader?',
+      '4:21 expected the path of a reply field, such as result.id, node or error.code; did you mean result.leader?',
     ],
     [
       'a field without a condition',
       steps('- run: size', '  expect: {field: node}'),
-      '4:13 a field needs a condition: equals, not, match, in, above or below',
+      '4:13 `field` needs a condition: equals, not, match, in, above or below',
     ],
     [
       'a broken pattern',
@@ -354,7 +360,7 @@ describe('the mistakes of a batch file', () => {
     [
       'a pattern without slashes',
       steps('- run: size', '  expect: {match: a}'),
-      '4:21 a pattern stands between slashes: /^job-/',
+      '4:21 expected a regular expression between slashes, such as /^job-/',
     ],
     [
       'a bound that is no number',
@@ -364,68 +370,72 @@ describe('the mistakes of a batch file', () => {
     [
       'a time without its unit',
       steps('- {run: size, within: 5}'),
-      '3:25 expected a time such as 200ms, 5s or 2m, not 5',
+      '3:25 expected a duration such as 200ms, 5s or 2m, got 5',
     ],
-    ['a count of none', steps('- {run: size, repeat: 0}'), '3:25 expected a whole number of 1 to 1000000, not 0'],
+    ['a count of none', steps('- {run: size, repeat: 0}'), '3:25 expected an integer from 1 to 1000000, got 0'],
     [
       'a pace without repeat',
       steps('- {run: size, pace: 1s}'),
-      '3:17 pace is the time between repeats: there is no repeat',
+      '3:17 `pace` is the delay between repetitions, so it requires `repeat`',
     ],
     [
       'a captured value as a quantity',
       steps('- {run: size, capture: {n: result}}', `- {run: size, repeat: "\${n}"}`),
-      `4:25 \${n} has no value: only vars stand here`,
+      `4:25 variable \${n} has no value: a count or duration can use only variables from \`vars\``,
     ],
-    ['an unknown client', steps('- {run: size, as: mian}'), '3:21 there is no client mian; did you mean main?'],
+    ['an unknown client', steps('- {run: size, as: mian}'), '3:21 unknown client mian; did you mean main?'],
     [
       'two clients of a name',
       'version: 1\nclients: [{name: a-1}, {name: a, count: 1}]\n',
-      '2:18 there are two clients a-1',
-      '2:31 there are two clients a-1',
+      '2:18 duplicate client name a-1',
+      '2:31 duplicate client name a-1',
     ],
     [
       'steps beside clients',
       `${steps('- size')}clients: [{name: a}]\n`,
-      '2:1 steps stands inside a client where there are clients',
+      '2:1 `steps` must be inside a client if the batch has `clients`',
     ],
-    ['a barrier for one', steps('- barrier: go'), '3:5 only one client comes to the barrier go'],
+    ['a barrier for one', steps('- barrier: go'), '3:5 barrier go is used by only one client, but needs at least two'],
     [
       'a mistyped barrier',
       'version: 1\nclients:\n  - {name: a, count: 2, steps: [barrier: start]}\n  - {name: b, steps: [barrier: strat]}\n',
-      '4:23 only one client comes to the barrier strat; did you mean start?',
+      '4:23 barrier strat is used by only one client, but needs at least two; did you mean start?',
     ],
     [
       'a barrier at the end',
       'version: 1\nclients:\n  - {name: a, count: 2, finally: [barrier: x]}\n',
-      '3:35 a barrier cannot stand in finally: some client may have stopped long before',
+      '3:35 a barrier is not allowed in `finally`, because another client may already have stopped',
     ],
     [
       'temp and connect',
       `${steps('- size')}temp: true\nconnect: a:1\n`,
-      '4:1 a batch has either temp or connect, not both',
+      '4:1 a batch can set `temp` or `connect`, but not both',
     ],
-    ['no address', `${steps('- size')}connect: [a:1, b]\n`, '4:16 "b" is no host:port'],
-    ['too many nodes', `${steps('- size')}temp: {nodes: 10}\n`, '4:15 expected true, or { nodes: 1 to 9 }'],
+    ['no address', `${steps('- size')}connect: [a:1, b]\n`, '4:16 invalid address "b": expected host:port'],
+    [
+      'too many nodes',
+      `${steps('- size')}temp: {nodes: 10}\n`,
+      '4:15 expected true, or { nodes: N } with N from 1 to 9',
+    ],
     [
       'too many clients',
       'version: 1\nclients: [{name: a, count: 65}]\n',
-      '2:28 expected a whole number of 1 to 64, not 65',
+      '2:28 expected an integer from 1 to 64, got 65',
     ],
     [
       'too many commands',
       steps('- repeat: 1000', '  do: [{run: size, repeat: 1001}]'),
-      '1:1 1001000 commands are too many: steps, repeats and clients make at most 1000000',
+      '1:1 the batch would run 1001000 commands across all repeats and clients; the maximum is 1000000',
     ],
     [
       'a number that would be rounded',
       steps('- {run: size, expect: {above: 9007199254740993}}'),
-      '3:33 9007199254740993 would be rounded to 9007199254740992: put it in quotes',
+      '3:33 the number 9007199254740993 would be rounded to 9007199254740992: put it in quotes to use it as a string',
     ],
     [
       'a version in quotes',
       steps('- size').replace('1', '"1"'),
-      '1:10 version "1" is not known; write it without quotes',
+      '1:10 unsupported batch file version "1"; write the version number without quotes',
     ],
     [
       'a second document',

@@ -60,7 +60,7 @@ describe('the text of a batch', () => {
       'ok     3.0 ms  other  session 4  → INVALID, as expected',
       'ok     3.0 ms  other  sleep 5ms',
       'MISS   3.0 ms  other  size',
-      '    b.yaml:17:9  step 3 of other, 3 tries',
+      '    b.yaml:17:9  step 3 of other, 3 attempts',
       '    - expected  + got',
       '    - below 0',
       '    + 3',
@@ -73,7 +73,7 @@ describe('the text of a batch', () => {
     const [put, taken, , , ...missed] = text(await play(batch, { cluster: cluster() }));
     expect(put).to.have.lengthOf(80);
     expect(taken).to.include('THE-END');
-    expect(missed.join('\n')).to.include(`taken out: ${body}`);
+    expect(missed.join('\n')).to.include(`removed from the queue: ${body}`);
   });
 
   it('says with its place what else there is to say of an answer', async () => {
@@ -88,7 +88,7 @@ describe('the text of a batch', () => {
     expect(text(played)).to.deep.equal([
       'MISS   3.0 ms  size',
       '    b.yaml:3:5  step 1',
-      '    x cannot be captured: the reply has no result.id',
+      '    cannot capture x: the reply has no field result.id',
     ]);
   });
 
@@ -110,16 +110,16 @@ describe('the text of a batch', () => {
       'b: b.yaml on a temporary cluster of 3 nodes',
     );
     expect(endText(played.batch, totals, PLAIN)).to.equal(
-      'b: 5 of 8 steps of 2 clients held, 2 missed, 1 not run; 8 commands, 1.2 s',
+      'b: 5 of 8 steps in 2 clients passed, 2 failed, 1 not run; 8 commands, 1.2 s',
     );
     const good = { ...totals, clients: 1, steps: 3, held: 3, missed: 0, skipped: 0 };
-    expect(endText(played.batch, good, PLAIN)).to.equal('b: all 3 steps held; 8 commands, 1.2 s');
+    expect(endText(played.batch, good, PLAIN)).to.equal('b: all 3 steps passed; 8 commands, 1.2 s');
   });
 
   it('names mistakes as compilers do', () => {
     const mistakes = [{ line: 3, column: 5, message: 'no\u001b[2J' }];
-    expect(mistakesText('b.yaml', mistakes, 1)).to.equal('b.yaml:3:5: no\\u001b[2J\n1 mistake; nothing was run');
-    expect(mistakesText('b.yaml', mistakes, 9)).to.contain('and 8 more\n9 mistakes');
+    expect(mistakesText('b.yaml', mistakes, 1)).to.equal('b.yaml:3:5: no\\u001b[2J\n1 error; nothing was run');
+    expect(mistakesText('b.yaml', mistakes, 9)).to.contain('and 8 more\n9 errors');
   });
 });
 

@@ -97,7 +97,7 @@ describe('the steps of a batch', () => {
 
   it('miss where there is nothing to capture, or too much of it', async () => {
     const nothing = await play(steps('- run: size', '  capture: {x: result.id}'));
-    expect(miss(nothing).why).to.equal('x cannot be captured: the reply has no result.id');
+    expect(miss(nothing).why).to.equal('cannot capture x: the reply has no field result.id');
     const large = 'x'.repeat(900_000);
     const cluster = queueCluster({ 'queue.size': large });
     const captures = ['a', 'b', 'c'].map((name) => `- {run: size, capture: {${name}: result}}`);
@@ -202,7 +202,7 @@ describe('the steps of a batch', () => {
       pass = way;
     };
     const played = await play(steps('- {run: size, within: 1s}'), { cluster, clock });
-    expect(miss(played).why).to.equal('it held only after 2.0 s');
+    expect(miss(played).why).to.equal('the expectation was met only after 2.0 s, later than `within` allows');
     expect(played.totals.code).to.equal(EXIT.failed);
   });
 
@@ -349,12 +349,12 @@ describe('the clients of a batch', () => {
     );
     const played = await play(text);
     expect(played.lines).to.deep.equal(['a size missed', 'b barrier x missed']);
-    expect(played.ended[1]?.why).to.equal('a ended without coming to x');
+    expect(played.ended[1]?.why).to.equal('client a ended before it reached barrier x');
     const early = clients(
       '- {name: a, steps: [{barrier: x}]}',
       '- {name: b, steps: [{repeat: 2, do: [{barrier: x}]}]}',
     );
-    expect((await play(early)).ended.at(-1)?.why).to.equal('a ended without coming to x');
+    expect((await play(early)).ended.at(-1)?.why).to.equal('client a ended before it reached barrier x');
   });
 
   it('do not wait for each other at different barriers', async () => {
@@ -364,7 +364,7 @@ describe('the clients of a batch', () => {
     );
     const played = await play(text);
     expect(played.totals).to.include({ missed: 2, code: EXIT.failed });
-    expect(played.ended[0]?.why).to.equal('the clients wait for each other at different barriers');
+    expect(played.ended[0]?.why).to.equal('deadlock: the clients are waiting for each other at different barriers');
   });
 
   it('are let go from barriers by an interruption', async () => {

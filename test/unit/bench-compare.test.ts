@@ -86,7 +86,7 @@ describe('servers that are compared', () => {
     expect(text).to.match(/^Concord +1\.2\.3 +write +3 +on the disks of a majority$/m);
     expect(text).to.match(/^Redis +7\.0\.15 +write +1 +in memory only$/m);
     expect(text).to.contain('! Redis, 65536 in flight: 3 commands failed: 1 UNREACHABLE, 2 INVALID');
-    expect(text).to.contain('! Redis, 65536 in flight: the load had no more to give');
+    expect(text).to.contain('! Redis, 65536 in flight: the load generator may be the bottleneck');
     expect(text).to.contain('! Redis, 65536 in flight: 2 elections');
     expect(text).to.not.contain('! Concord');
   });
@@ -456,7 +456,7 @@ describe('the processes of other servers', () => {
     expect(await failure('sh', '-c', 'echo no such option; exit 1')).to.match(
       /^START_FAILED Mock at .*no such option$/,
     );
-    expect(await failure('/nowhere/mock')).to.match(/^START_FAILED Mock at .* ended at once$/);
+    expect(await failure('/nowhere/mock')).to.match(/^START_FAILED Mock at .* exited during startup$/);
   });
 
   /** Has this program be the redis-server that is held. */

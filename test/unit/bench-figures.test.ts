@@ -165,7 +165,7 @@ describe('the figures of a load', () => {
     expect(figures.hand_over_p50_ms).to.equal(figures.p50_ms);
     expect(loadFigures(SETTING, SAMPLE).hand_over_p50_ms).to.equal(null);
     const text = reportText([figures], false);
-    expect(text).to.include('locks acquired and released, 4 names for all');
+    expect(text).to.include('lock acquire and release cycles, 4 shared locks');
     expect(text).to.include('cycles/s').and.to.include('handed over p50 ms');
   });
 
@@ -250,7 +250,7 @@ describe('the tables of a bench', () => {
     expect(lines[3]).to.match(/^paused +1 +1500\.5 /);
     expect(lines.slice(4)).to.deep.equal([
       '! pause: 1 commands failed: 1 TIMEOUT',
-      '! pause: interrupted before its time',
+      '! pause: the measurement was interrupted',
     ]);
   });
 
@@ -270,7 +270,7 @@ describe('the tables of a bench', () => {
     const lines = reportText([figures], false).split('\n');
     expect(lines[2]).to.match(/^n1 +1 +30 +0$/);
     expect(lines[3]).to.match(/^n2 +1\.5 +- +0$/);
-    expect(lines[4]).to.equal('together 2.5 % of one core; elections 0; other programs - cores');
+    expect(lines[4]).to.equal('total CPU 2.5 % of one core; elections 0; other processes - cores');
   });
 
   it('have a line for each way to use caches or work queues, without times where one is too short to be told', () => {

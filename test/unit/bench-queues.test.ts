@@ -86,7 +86,7 @@ describe('the queues of a bench', () => {
     expect(error).to.include({ code: 'INTERNAL' });
     shelf.of('q0').pop();
     expect(await queues.empty().catch(({ message }) => message)).to.contain(
-      'queue q1 holds 9 messages: 10 were enqueued',
+      'queue q1 holds 9 messages, but 10 were enqueued',
     );
   });
 

@@ -66,13 +66,17 @@ describe('the configuration of a local cluster', () => {
     [
       'a wrong version',
       GOOD.replace('1', '2'),
-      /^line 1, column 1: version: 2 is not known; this Concord reads version 1/,
+      /^line 1, column 1: version: 2 is not supported; this release reads version 1/,
     ],
-    ['no version', GOOD.replace('version: 1\n', ''), /^line 1, column 1: version: is missing/],
+    ['no version', GOOD.replace('version: 1\n', ''), /^line 1, column 1: version: this required option is missing/],
     ['no file content', '', /^line 1, column 1: expected options/],
     ['a list', '- 1\n', /^line 1, column 1: expected options/],
-    ['a missing option', GOOD.replace('data: ../data/test\n', ''), /^line 1, column 1: data: is missing/],
-    ['an unknown option', `${GOOD}colour: red\n`, /^line 7, column 1: colour: is no option/],
+    [
+      'a missing option',
+      GOOD.replace('data: ../data/test\n', ''),
+      /^line 1, column 1: data: this required option is missing/,
+    ],
+    ['an unknown option', `${GOOD}colour: red\n`, /^line 7, column 1: colour: unknown option/],
     ['an option given twice', `${GOOD}cluster: b\n`, /^line 7, column 1: .*unique/],
     ['a name with a space', GOOD.replace(': test', ': a b'), /^line 2, column 1: cluster: expected a name/],
     ['a number as name', GOOD.replace(': test', ': 5'), /^line 2, column 1: cluster: expected a name/],
@@ -95,7 +99,7 @@ describe('the configuration of a local cluster', () => {
     [
       'an address given twice',
       `${GOOD}  n3: 127.0.0.1:7101\n`,
-      /^line 7, column 3: nodes\.n3: .* address of n1 already/,
+      /^line 7, column 3: nodes\.n3: .* already the address of n1/,
     ],
     [
       'no nodes',
@@ -130,8 +134,8 @@ describe('the configuration of a local cluster', () => {
   }
 
   it('is refused when it is no configuration by its size, or cannot be read', () => {
-    expect(mistake(`${GOOD}# ${'x'.repeat(70_000)}`)).to.contain('larger');
-    expect(() => readConfig('/nowhere/c.yaml')).to.throw(ConcordError, '/nowhere/c.yaml cannot be read');
+    expect(mistake(`${GOOD}# ${'x'.repeat(70_000)}`)).to.contain('exceeds the maximum configuration size');
+    expect(() => readConfig('/nowhere/c.yaml')).to.throw(ConcordError, 'cannot read /nowhere/c.yaml');
   });
 });
 
@@ -188,7 +192,7 @@ describe('the data folder of a configuration', () => {
       () => 'a folder',
       (error: ConcordError) => error.message,
     );
-    expect(outcome).to.contain('line 3, column 1: data: expected the path of a folder');
+    expect(outcome).to.contain('line 3, column 1: data: expected the path of a directory');
   });
 });
 

@@ -46,7 +46,7 @@ describe('the judge of a drill', () => {
 
   it('finds a message that was acknowledged and never came out', () => {
     expect(broken([...GOOD, done('produce', 50, 3)])).to.deep.equal({
-      'nothing lost': ['message 3 was acknowledged and never came out'],
+      'nothing lost': ['message 3 was acknowledged but never delivered'],
     });
   });
 
@@ -64,7 +64,7 @@ describe('the judge of a drill', () => {
       {
         promise: 'nothing lost',
         checked: 3,
-        broken: ['not known of 1 message: the cluster did not serve at the end, and may still have it'],
+        broken: ['cannot verify 1 message: the cluster was unavailable at the end of the drill, and may still have it'],
         broken_ms: [100],
       },
     ]);
@@ -73,13 +73,17 @@ describe('the judge of a drill', () => {
 
   it('finds a message that came out twice', () => {
     expect(broken([...GOOD, done('dequeue', 50, 1)])).to.deep.equal({
-      'nothing doubled': ['message 1 came out twice'],
+      'nothing doubled': ['message 1 was delivered twice'],
     });
   });
 
   it('finds a token that is not greater than one given before, and one given twice', () => {
-    expect(broken([...GOOD, done('acquire', 50, 8)])).to.deep.equal({ 'tokens rising': ['token 8 was given after 9'] });
-    expect(broken([...GOOD, done('acquire', 50, 9)])).to.deep.equal({ 'tokens rising': ['token 9 was given twice'] });
+    expect(broken([...GOOD, done('acquire', 50, 8)])).to.deep.equal({
+      'tokens rising': ['fencing token 8 was issued after token 9'],
+    });
+    expect(broken([...GOOD, done('acquire', 50, 9)])).to.deep.equal({
+      'tokens rising': ['fencing token 9 was issued twice'],
+    });
   });
 
   it('lets tokens cross that were asked for at one time', () => {
@@ -89,13 +93,13 @@ describe('the judge of a drill', () => {
 
   it('finds a value that was read after a later one was acknowledged, or read by somebody', () => {
     expect(broken([...GOOD, done('read', 50, 1)])).to.deep.equal({
-      'no stale read': ['value 1 was read after 2 was known'],
+      'no stale read': ['a read returned value 1 after value 2 had been written'],
     });
     const unseen = done('write', 40, 3, UNKNOWN);
     const seen = [done('write', 45, 4, { told_ms: 90 }), done('read', 50, 4), done('read', 60, 2)];
     expect(broken([...GOOD, unseen, ...seen])).to.have.key('no stale read');
     expect(broken([...GOOD, done('read', 50, null)])).to.deep.equal({
-      'no stale read': ['nothing was read after 2 was known'],
+      'no stale read': ['a read returned nothing after value 2 had been written'],
     });
   });
 
@@ -174,17 +178,17 @@ describe('the report of a drill', () => {
   it('tells people what was broken', () => {
     const text = verdictText({ ...result, ...judge([...GOOD, done('dequeue', 50, 1)], 0, 100) });
     expect(text).to.match(/^leader-killed: FAILED, 12\.3 s$/m);
-    expect(text).to.match(/nothing doubled +FAIL message 1 came out twice$/m);
-    expect(text).to.match(/nothing lost +ok +2 answers$/m);
+    expect(text).to.match(/nothing doubled +FAIL message 1 was delivered twice$/m);
+    expect(text).to.match(/nothing lost +ok +2 responses checked$/m);
   });
 
   it('names the first failure, where its recording opens', () => {
     expect(failuresOf({ ...result, ...judge([...GOOD, done('dequeue', 50, 1)], 20, 100) })).to.deep.equal([
-      { at_ms: 31, text: 'message 1 came out twice' },
+      { at_ms: 31, text: 'message 1 was delivered twice' },
     ]);
     const missed = { ...result, missed: ['line 3: size: 0'], missed_ms: [2500] };
     expect(verdictText(missed, 'a.recording')).to.match(
-      /recording +concord replay a\.recording, at 2\.5 s: not as expected: line 3: size: 0$/m,
+      /recording +concord replay a\.recording, at 2\.5 s: step failed: line 3: size: 0$/m,
     );
     expect(verdictText(result, 'a.recording')).to.match(/recording +concord replay a\.recording$/m);
     expect(verdictText(result)).to.not.include('recording');

@@ -53,7 +53,7 @@ describe('the keeper of a folder', () => {
     const renamed = join(home, 'renamed');
     renameSync(folder, renamed);
     const { message } = await refusal(keeperOf(renamed), 'START_FAILED');
-    expect(message).to.contain(`${renamed} is in use`).and.contain(`another name, ${folder}`);
+    expect(message).to.contain(`${renamed} is in use`).and.contain(`another path, ${folder}`);
     expect(await hasDeadKeeper(renamed)).to.equal(false);
     await kill();
     expect(await keeperOf(renamed)).to.equal(null);

@@ -52,14 +52,14 @@ describe('who has a port', () => {
   });
 
   it('is said with the way there, and not as something to be stopped', () => {
-    expect(inWords({ ...other, command: null, pid: null })).to.equal('another program.');
+    expect(inWords({ ...other, command: null, pid: null })).to.equal('another process.');
     expect(inWords(other)).to.equal('"python3 -m http.server" (pid 7).');
     expect(inWords({ ...other, cluster: 'shop#1' })).to.equal(
-      'another cluster, shop. `concord --connect 127.0.0.1:7101` opens that one.',
+      'another cluster, shop. Connect to it with `concord --connect 127.0.0.1:7101`.',
     );
     expect(inWords({ ...other, cluster: 'shop#1', data: "/home/ada/it's/data" })).to.equal(
-      "another cluster, shop, whose data are in /home/ada/it's/data. " +
-        "`concord --data '/home/ada/it'\\''s/data'` opens that one, `concord down --data '/home/ada/it'\\''s/data'` stops it.",
+      "another cluster, shop, with data in /home/ada/it's/data. " +
+        "Open it with `concord --data '/home/ada/it'\\''s/data'`, or stop it with `concord down --data '/home/ada/it'\\''s/data'`.",
     );
   });
 });

@@ -44,7 +44,7 @@ describe('concord up and down', () => {
 
   it('send nobody to a line of a file that is not there', async () => {
     const [error] = await answer(up, {});
-    expect(error.message).to.equal('/nonexistent/local.yaml cannot be read: no such file or directory');
+    expect(error.message).to.equal('cannot read /nonexistent/local.yaml: no such file or directory');
     expect(error.hint).to.not.contain('line');
   });
 
@@ -63,7 +63,9 @@ describe('concord up and down', () => {
     it('is told with those that run nevertheless', () => {
       const [n1, n2, n3] = [node('n1', 'running'), node('n2', 'running'), node('n3', 'failed', 'no space left')];
       expect(() => refuseFailed([n1, n2])).to.not.throw();
-      expect(() => refuseFailed([n1, n2, n3])).to.throw('n3: no space left; n1 and n2 run until `concord down`');
+      expect(() => refuseFailed([n1, n2, n3])).to.throw(
+        'n3: no space left; n1 and n2 keep running until `concord down`',
+      );
       expect(() => refuseFailed([n3])).to.throw(/^n3: no space left$/);
     });
   });

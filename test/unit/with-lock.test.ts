@@ -61,7 +61,7 @@ describe('a program under a lock', () => {
     const options = { environment: process.env, killAfter_ms: 1000, outlivesTerminal: false, onSignal: () => () => {} };
     expect(await runGuarded(lock, [join(folder, 'none')], options)).to.deep.equal({
       code: 127,
-      failure: `there is no program ${join(folder, 'none')}`,
+      failure: `program not found: ${join(folder, 'none')}`,
     });
     expect((await runGuarded(lock, [folder], options)).code).to.equal(126);
   });

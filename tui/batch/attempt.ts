@@ -52,7 +52,11 @@ export async function attempt(
     if (answer === undefined || !isSilence) answer = { reply, difference };
     const ended = (why: string | null): Attempt => ({ ...(answer ?? { reply, difference }), expected, why, tries });
     if (difference === null)
-      return ended(left_ms() >= 0 ? null : `it held only after ${seconds(clock.now() - started)}`);
+      return ended(
+        left_ms() >= 0
+          ? null
+          : `the expectation was met only after ${seconds(clock.now() - started)}, later than \`within\` allows`,
+      );
     // What may have happened is not done again: the second time would come on top of the first.
     if (changes && reply.error?.definite === false) return ended(null);
     if (signal.aborted || within_ms === null || left_ms() <= RETRY_MS) return ended(null);

@@ -30,7 +30,7 @@ export class Barriers {
   /** `client` comes to a barrier. Resolves when all have come, or cannot come any more. */
   arrive(name: string, client: string): Promise<Broken> {
     const barrier = this.#barriers.get(name);
-    if (barrier === undefined) return Promise.resolve(`there is no barrier ${name}`);
+    if (barrier === undefined) return Promise.resolve(`unknown barrier ${name}`);
     const opened = new Promise<Broken>((resolve) => barrier.waiting.set(client, resolve));
     if (barrier.waiting.size === barrier.visitors.size) release(barrier, null);
     else this.#breakHopeless();
@@ -52,11 +52,12 @@ export class Barriers {
     for (const [name, barrier] of this.#barriers) {
       const { visitors, waiting } = barrier;
       const gone = [...visitors].find((client) => !waiting.has(client) && !this.#active.has(client));
-      if (waiting.size > 0 && gone !== undefined) release(barrier, `${gone} ended without coming to ${name}`);
+      if (waiting.size > 0 && gone !== undefined)
+        release(barrier, `client ${gone} ended before it reached barrier ${name}`);
     }
     const waits = [...this.#barriers.values()].reduce((sum, { waiting }) => sum + waiting.size, 0);
     if (waits > 0 && waits === this.#active.size)
-      this.breakAll('the clients wait for each other at different barriers');
+      this.breakAll('deadlock: the clients are waiting for each other at different barriers');
   }
 }
 

@@ -16,7 +16,11 @@ export function checkCommand(line: string): { readonly word: WordName } | Comman
   try {
     const command = parse(line);
     if (!needsYes(command)) return { word: command.word };
-    return { code: 'CONFIRM', message: `${command.word} destroys something here: add --yes`, position: null };
+    return {
+      code: 'CONFIRM',
+      message: `this ${command.word} command is destructive: add --yes to confirm it`,
+      position: null,
+    };
   } catch (error) {
     if (!(error instanceof ConcordError)) throw error;
     const { position } = error.details;

@@ -62,7 +62,7 @@ class Compiler {
     if ('run' in raw) return this.#run(raw, path, position);
     if ('do' in raw) {
       if (position.depth === BATCH_LIMITS.depth_max)
-        mistakes.add(source.of(path), `steps stand at most ${BATCH_LIMITS.depth_max} deep`);
+        mistakes.add(source.of(path), `\`do\` steps can be nested at most ${BATCH_LIMITS.depth_max} levels deep`);
       const repeat = this.#repeat(raw, path);
       const as = this.#client(raw.as, [...path, 'as']) ?? position.as;
       const inner = { ...position, depth: position.depth + 1, repeated: position.repeated || repeat !== null, as };
@@ -77,7 +77,7 @@ class Compiler {
       return { kind: 'vanish', number: this.#number, place, client };
     }
     if (position.atEnd)
-      mistakes.add(place, 'a barrier cannot stand in finally: some client may have stopped long before');
+      mistakes.add(place, 'a barrier is not allowed in `finally`, because another client may already have stopped');
     return { kind: 'barrier', number: this.#number, place, name: raw.barrier };
   }
 
@@ -111,7 +111,10 @@ class Compiler {
     const { reader, source, mistakes } = this.#around;
     if (raw.repeat === undefined) {
       if (raw.pace !== undefined)
-        mistakes.add(source.ofKey([...path, 'pace']), 'pace is the time between repeats: there is no repeat');
+        mistakes.add(
+          source.ofKey([...path, 'pace']),
+          '`pace` is the delay between repetitions, so it requires `repeat`',
+        );
       return null;
     }
     const times = reader.count(raw.repeat, [...path, 'repeat'], BATCH_LIMITS.runs_max);
@@ -124,16 +127,18 @@ class Compiler {
     if (name !== undefined && !names.includes(name)) {
       const suggestion = nearest(name, names);
       const advice =
-        suggestion === undefined ? `there are ${names.slice(0, 8).join(', ')}` : `did you mean ${suggestion}?`;
-      mistakes.add(source.of(path), `there is no client ${name}; ${advice}`);
+        suggestion === undefined ? `the clients are ${names.slice(0, 8).join(', ')}` : `did you mean ${suggestion}?`;
+      mistakes.add(source.of(path), `unknown client ${name}; ${advice}`);
     }
     return name ?? null;
   }
 
   #capture(name: string, path: Path): void {
     const { reader, source, mistakes } = this.#around;
-    if (GIVEN_NAMES.includes(name)) mistakes.add(source.ofKey(path), `${name} is given by Concord: use another name`);
-    if (reader.variables.has(name)) mistakes.add(source.ofKey(path), `${name} is one of vars: use another name`);
+    if (GIVEN_NAMES.includes(name))
+      mistakes.add(source.ofKey(path), `${name} is a built-in variable: use another name`);
+    if (reader.variables.has(name))
+      mistakes.add(source.ofKey(path), `${name} is already defined in \`vars\`: use another name`);
     this.#captured.add(name);
   }
 
@@ -184,8 +189,15 @@ class Compiler {
       if (lacksSteps && name !== 'i') continue;
       const suggestion = name === 'i' ? undefined : nearest(name, [...known]);
       const advice =
-        name === 'i' ? ': i counts repeats' : suggestion === undefined ? '' : `; did you mean \${${suggestion}}?`;
-      mistakes.add(source.within(path, at), `\${${name}} is neither in vars nor captured before${advice}`);
+        name === 'i'
+          ? '; it is defined only inside a step with `repeat`'
+          : suggestion === undefined
+            ? ''
+            : `; did you mean \${${suggestion}}?`;
+      mistakes.add(
+        source.within(path, at),
+        `variable \${${name}} is not defined in \`vars\` or captured by an earlier step${advice}`,
+      );
     }
     return unknown.length === 0 ? read : null;
   }
@@ -204,7 +216,7 @@ class Compiler {
 
 const EXIT_PROBLEM: CommandProblem = {
   code: 'USAGE',
-  message: 'a batch ends with its last step: exit means nothing here',
+  message: '`exit` is not allowed here: a batch ends after its last step',
   position: 0,
 };
 

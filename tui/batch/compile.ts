@@ -58,14 +58,14 @@ function variablesOf(raw: RawBatch, { file, source, set, mistakes }: Origin): Re
   const variables = new Map<string, unknown>([['folder', dirname(resolve(file))], ...(raw.vars ?? [])]);
   for (const name of variables.keys())
     if (GIVEN_NAMES.includes(name))
-      mistakes.add(source.ofKey(['vars', name]), `${name} is given by Concord: use another name`);
+      mistakes.add(source.ofKey(['vars', name]), `${name} is a built-in variable: use another name`);
   if (variables.size > BATCH_LIMITS.variables_max)
-    mistakes.add(source.ofKey(['vars']), `a batch has at most ${BATCH_LIMITS.variables_max} variables`);
+    mistakes.add(source.ofKey(['vars']), `a batch can have at most ${BATCH_LIMITS.variables_max} variables`);
   for (const [name, value] of set) {
     if (!variables.has(name)) {
       const suggestion = nearest(name, [...variables.keys()]);
       const advice = suggestion === undefined ? '' : `; did you mean ${suggestion}?`;
-      mistakes.add(source.ofKey(['vars']), `--set ${name}: vars names no such variable${advice}`);
+      mistakes.add(source.ofKey(['vars']), `--set ${name}: this variable is not defined in \`vars\`${advice}`);
     }
     variables.set(name, value);
   }
@@ -75,16 +75,17 @@ function variablesOf(raw: RawBatch, { file, source, set, mistakes }: Origin): Re
 function targetOf(raw: RawBatch, { source, mistakes }: Origin): Target {
   const { connect, temp, faults } = raw;
   if (faults !== undefined && (temp === undefined || temp === false))
-    mistakes.add(source.ofKey(['faults']), 'only nodes that are made for this batch have these faults: temp: true');
+    mistakes.add(source.ofKey(['faults']), '`faults` applies only to a temporary cluster: add `temp: true`');
   if (connect === undefined) {
     if (temp === undefined || temp === false) return { kind: 'local' };
     return { kind: 'temp', nodes: temp === true ? 3 : temp.nodes, ...(faults === undefined ? {} : { faults }) };
   }
-  if (temp !== undefined) mistakes.add(source.ofKey(['temp']), 'a batch has either temp or connect, not both');
+  if (temp !== undefined) mistakes.add(source.ofKey(['temp']), 'a batch can set `temp` or `connect`, but not both');
   const addresses = typeof connect === 'string' ? connect.split(',').map((one) => one.trim()) : connect;
   addresses.forEach((address, i) => {
     const path = typeof connect === 'string' ? ['connect'] : ['connect', i];
-    if (!isAddress(address)) mistakes.add(source.of(path), `${JSON.stringify(address)} is no host:port`);
+    if (!isAddress(address))
+      mistakes.add(source.of(path), `invalid address ${JSON.stringify(address)}: expected host:port`);
   });
   return { kind: 'connect', addresses };
 }
@@ -102,7 +103,7 @@ function clientsOf(raw: RawBatch, reader: Quantities, origin: Origin): Client[] 
   const { source, mistakes } = origin;
   written.forEach((one) => {
     const twice = one.names.find((name) => names.filter((other) => other === name).length > 1);
-    if (twice !== undefined) mistakes.add(source.of([...one.path, 'name']), `there are two clients ${twice}`);
+    if (twice !== undefined) mistakes.add(source.of([...one.path, 'name']), `duplicate client name ${twice}`);
   });
   return written.flatMap((one) => {
     const around: Surroundings = {
@@ -130,21 +131,20 @@ function ttlOf({ raw, path }: Written, reader: Quantities, { source, mistakes }:
   const ttl_ms = reader.duration(raw.ttl, at);
   const { ttl_ms_min, ttl_ms_max } = LIMITS;
   if (ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max)
-    mistakes.add(source.of(at), `the TTL of a session is ${ttl_ms_min} to ${ttl_ms_max} ms`);
+    mistakes.add(source.of(at), `the session TTL must be between ${ttl_ms_min} and ${ttl_ms_max} ms`);
   return ttl_ms;
 }
 
 function writtenClients(raw: RawBatch, reader: Quantities, { source, mistakes }: Origin): Written[] {
   const { clients, steps, finally: last } = raw;
   if (clients === undefined) {
-    if (steps === undefined)
-      mistakes.add(source.at(0), 'there is nothing to do: expected steps, or clients with steps');
+    if (steps === undefined) mistakes.add(source.at(0), 'the batch has no steps: add `steps`, or `clients` with steps');
     const only = { name: ONLY_CLIENT, steps, ...(last === undefined ? {} : { finally: last }) };
     return [{ raw: only, path: [], names: [ONLY_CLIENT] }];
   }
   for (const key of ['steps', 'finally'] as const)
     if (raw[key] !== undefined)
-      mistakes.add(source.ofKey([key]), `${key} stands inside a client where there are clients`);
+      mistakes.add(source.ofKey([key]), `\`${key}\` must be inside a client if the batch has \`clients\``);
   return clients.map((client, i) => {
     const path = ['clients', i];
     if (client.count === undefined) return { raw: client, path, names: [client.name] };
@@ -156,12 +156,15 @@ function writtenClients(raw: RawBatch, reader: Quantities, { source, mistakes }:
 function checkSize(clients: readonly Client[], { source, mistakes }: Origin): void {
   const { clients_max, steps_max, runs_max } = BATCH_LIMITS;
   if (clients.length > clients_max)
-    mistakes.add(source.ofKey(['clients']), `a batch has at most ${clients_max} clients, not ${clients.length}`);
+    mistakes.add(source.ofKey(['clients']), `a batch can have at most ${clients_max} clients, got ${clients.length}`);
   const written = new Set(clients.flatMap((client) => leavesOf([...client.steps, ...client.finally])));
   if (written.size > steps_max) mistakes.add(source.at(0), tooManySteps());
   const runs = clients.reduce((sum, client) => sum + runsOf([...client.steps, ...client.finally]), 0);
   if (runs > runs_max)
-    mistakes.add(source.at(0), `${runs} commands are too many: steps, repeats and clients make at most ${runs_max}`);
+    mistakes.add(
+      source.at(0),
+      `the batch would run ${runs} commands across all repeats and clients; the maximum is ${runs_max}`,
+    );
 }
 
 function runsOf(steps: readonly Step[]): number {
@@ -190,6 +193,6 @@ function checkBarriers(clients: readonly Client[], mistakes: Mistakes): void {
       names.filter((other) => other !== name),
     );
     const advice = suggestion === undefined ? '' : `; did you mean ${suggestion}?`;
-    mistakes.add(barrier.place, `only one client comes to the barrier ${name}${advice}`);
+    mistakes.add(barrier.place, `barrier ${name} is used by only one client, but needs at least two${advice}`);
   }
 }

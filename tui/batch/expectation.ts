@@ -70,7 +70,7 @@ export function differenceOf(expectation: Expectation | null, reply: Reply): Dif
 /** The pattern that a text `/.../flags` is. @throws SyntaxError */
 export function patternOf(text: string): RegExp {
   const [, source, flags] = PATTERN.exec(text) ?? [];
-  if (source === undefined) throw new SyntaxError('a pattern stands between slashes: /^job-/');
+  if (source === undefined) throw new SyntaxError('expected a regular expression between slashes, such as /^job-/');
   return new RegExp(source, flags);
 }
 

@@ -11,7 +11,7 @@ export function fieldProblem(path: string): string | null {
   const [root = '', ...rest] = path.split('.');
   if (ROOTS.includes(root) && rest.every((step) => step !== '')) return null;
   const meant = nearest(root, ROOTS) ?? (path === '' ? 'result' : `result.${path}`);
-  return `a field is one of the reply, such as result.id, node or error.code; did you mean ${meant}?`;
+  return `expected the path of a reply field, such as result.id, node or error.code; did you mean ${meant}?`;
 }
 
 /**

@@ -23,7 +23,7 @@ export function linesBatch(text: string, file: string, mistakes: Mistakes): Batc
     const more = { expect: null, capture: [], within_ms: null, as: null, repeat: null };
     steps.push({ kind: 'run', number: steps.length + 1, place, command: literally(line.trim()), ...more });
   }
-  if (steps.length === 0) mistakes.add({ line: 1, column: 1 }, 'there are no commands');
+  if (steps.length === 0) mistakes.add({ line: 1, column: 1 }, 'the file contains no commands');
   if (steps.length > BATCH_LIMITS.steps_max)
     mistakes.add(steps[BATCH_LIMITS.steps_max]?.place ?? { line: 1, column: 1 }, tooManySteps());
   const client = { name: ONLY_CLIENT, variables: new Map(), ttl_ms: null, steps, finally: [] };
@@ -33,5 +33,5 @@ export function linesBatch(text: string, file: string, mistakes: Mistakes): Batc
 
 /** Said of a batch with too many steps. */
 export function tooManySteps(): string {
-  return `a batch has at most ${BATCH_LIMITS.steps_max} steps: use repeat`;
+  return `a batch can have at most ${BATCH_LIMITS.steps_max} steps: use \`repeat\` for repeated commands`;
 }

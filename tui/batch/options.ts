@@ -20,33 +20,32 @@ export const BATCH_DEFAULTS: BatchOptions = { set: new Map(), check: false };
 /** The subcommand: `concord run file.yaml...`. */
 export function runCommand(): Command {
   const command = new Command('run')
-    .description('run batches: commands in a file, with what their replies have to be')
-    .argument('<file...>', 'YAML or JSON; any other file has one command a line')
+    .description('run the commands in batch files and check their replies')
+    .argument('<file...>', 'batch files: YAML, JSON, or plain text with one command per line')
     .addOption(
-      new Option('--set <name=value>', 'give a variable of the file another value (may be repeated)').argParser(
-        setting,
-      ),
+      new Option('--set <name=value>', 'override a variable of the batch file (repeatable)').argParser(setting),
     )
-    .option('--check', 'only look for mistakes, and name the line and column of each')
+    .option('--check', 'validate the files without running them, and report the line and column of each error')
     .addHelpText('after', `\n${HELP}`);
   return addOptions(command);
 }
 
 const HELP = [
-  'Several files run one after the other, once none of them has a mistake.',
-  'A file says where it runs: temp, connect, or else the local cluster. --temp and',
-  '--connect go before it. The first interruption still runs what stands in',
-  'finally, a second one does not. Exit codes: 0 all as expected, 1 it was not,',
-  '2 mistakes in the file, 3 the cluster cannot be reached, 4 the outcome of a',
-  'command is unknown, 130 interrupted.',
-  'configs/batches/tour.yaml shows everything that a batch can do.',
+  'All files are validated first, and then run in order. Each file selects its',
+  'cluster with `temp` or `connect` (default: the local cluster); --temp and',
+  '--connect override the file. After one Ctrl-C, the `finally` steps still run;',
+  'a second Ctrl-C skips them. Exit codes: 0 all steps passed, 1 a step failed,',
+  '2 invalid file, 3 cluster unreachable, 4 the outcome of a command is unknown,',
+  '130 interrupted.',
+  'configs/batches/tour.yaml demonstrates the features of the format.',
 ].join('\n');
 
 function setting(text: string, before: ReadonlyMap<string, unknown> | undefined): ReadonlyMap<string, unknown> {
   const equals = text.indexOf('=');
   const name = text.slice(0, Math.max(0, equals));
   if (!NAME.test(name)) throw new InvalidArgumentError('Expected name=value.');
-  if ((before?.size ?? 0) >= BATCH_LIMITS.variables_max) throw new InvalidArgumentError('Too many variables.');
+  if ((before?.size ?? 0) >= BATCH_LIMITS.variables_max)
+    throw new InvalidArgumentError(`A batch can have at most ${BATCH_LIMITS.variables_max} variables.`);
   const given = text.slice(equals + 1);
   for (const note of valueNotes({ form: 'bare', text: given })) void standardError().line(note);
   return new Map(before).set(name, valueIn(given));

@@ -25,7 +25,7 @@ export class Quantities {
     const value = wantedNumber(this.#resolved(given, path));
     if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= max) return value;
     if (value !== undefined)
-      this.#mistakes.add(this.#source.of(path), `expected a whole number of 1 to ${max}, not ${JSON.stringify(value)}`);
+      this.#mistakes.add(this.#source.of(path), `expected an integer from 1 to ${max}, got ${JSON.stringify(value)}`);
     return 1;
   }
 
@@ -37,7 +37,7 @@ export class Quantities {
     if (value !== undefined)
       this.#mistakes.add(
         this.#source.of(path),
-        `expected a time such as 200ms, 5s or 2m, not ${JSON.stringify(value)}`,
+        `expected a duration such as 200ms, 5s or 2m, got ${JSON.stringify(value)}`,
       );
     return 0;
   }
@@ -48,7 +48,10 @@ export class Quantities {
     try {
       return fillText(template(given), (name) => this.variables.get(name));
     } catch (error) {
-      const why = error instanceof NoValue ? `${error.message}: only vars stand here` : (error as Error).message;
+      const why =
+        error instanceof NoValue
+          ? `${error.message}: a count or duration can use only variables from \`vars\``
+          : (error as Error).message;
       this.#mistakes.add(this.#source.of(path), why);
       return undefined;
     }

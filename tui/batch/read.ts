@@ -39,7 +39,7 @@ export function parseBatch(text: string, file: string, { set }: ReadOptions): Ba
   const batch = isStructured ? structured(text, file, set, mistakes) : linesBatch(text, file, mistakes);
   const [given] = set.keys();
   if (!isStructured && given !== undefined)
-    throw new ConcordError('USAGE', `--set ${given}: a file of plain commands has no variables`);
+    throw new ConcordError('USAGE', `--set ${given}: a plain-text batch file has no variables`);
   if (batch === null || !mistakes.none) throw mistakes.error();
   return batch;
 }
@@ -61,10 +61,13 @@ function readText(file: string): string {
       closeSync(descriptor);
     }
   } catch (error) {
-    throw new ConcordError('USAGE', `${file} cannot be read: ${systemMessage(error)}`);
+    throw new ConcordError('USAGE', `cannot read ${file}: ${systemMessage(error)}`);
   }
   if (length === buffer.length)
-    throw new ConcordError('BAD_CONFIG', `${file} has more than ${BATCH_LIMITS.file_bytes_max} bytes`);
+    throw new ConcordError(
+      'BAD_CONFIG',
+      `${file} exceeds the maximum batch file size of ${BATCH_LIMITS.file_bytes_max} bytes`,
+    );
   try {
     return textOf(buffer.subarray(0, length));
   } catch (error) {
@@ -106,9 +109,9 @@ function structured(text: string, file: string, set: ReadonlyMap<string, unknown
   if (version !== undefined && version !== BATCH_VERSION) {
     const advice =
       version === String(BATCH_VERSION)
-        ? 'write it without quotes'
-        : `this Concord reads version ${BATCH_VERSION}: run the Concord it was written for, or write it anew`;
-    mistakes.add(source.of(['version']), `version ${JSON.stringify(version)} is not known; ${advice}`);
+        ? 'write the version number without quotes'
+        : `this release reads version ${BATCH_VERSION}: use the release that the file was written for, or convert the file`;
+    mistakes.add(source.of(['version']), `unsupported batch file version ${JSON.stringify(version)}; ${advice}`);
     return null;
   }
   const name = basename(file, extname(file));
@@ -122,8 +125,8 @@ function structured(text: string, file: string, set: ReadonlyMap<string, unknown
 
 function adviceOn(code: YamlMistake['code']): string {
   if (code === 'BLOCK_AS_IMPLICIT_KEY' || code === 'MULTILINE_IMPLICIT_KEY')
-    return '; a command with ": " in it needs quotes';
-  if (code === 'MISSING_CHAR' || code === 'UNEXPECTED_TOKEN') return '; between [ ] and { } a command needs quotes';
+    return '; put quotes around a command that contains ": "';
+  if (code === 'MISSING_CHAR' || code === 'UNEXPECTED_TOKEN') return '; put quotes around a command inside [ ] or { }';
   return '';
 }
 
@@ -131,7 +134,7 @@ function addIssue(issue: z.core.$ZodIssue, source: Source, mistakes: Mistakes): 
   if (issue.code === 'unrecognized_keys') {
     for (const key of issue.keys) {
       const path = [...issue.path, key];
-      mistakes.add(source.ofKey(path), `${key} means nothing here${meant(key, path)}`);
+      mistakes.add(source.ofKey(path), `unexpected key ${key}${meant(key, path)}`);
     }
     return;
   }
@@ -139,11 +142,11 @@ function addIssue(issue: z.core.$ZodIssue, source: Source, mistakes: Mistakes): 
   if (issue.code === 'custom' && issue.params?.['isKey'] === true) {
     mistakes.add(source.ofKey(issue.path), issue.message);
   } else if (issue.path.length === 0) {
-    mistakes.add(source.at(0), 'expected a batch: version: 1, and steps or clients');
+    mistakes.add(source.at(0), 'expected a batch file with `version: 1` and either `steps` or `clients`');
   } else if (issue.code === 'invalid_value' && issue.path.length === 1 && name === 'version') {
-    mistakes.add(source.at(0), 'the version is missing: version: 1');
+    mistakes.add(source.at(0), 'the format version is missing: add `version: 1`');
   } else if (issue.code === 'invalid_type' && issue.input === undefined && !source.has(issue.path)) {
-    mistakes.add(source.of(issue.path), `${String(name)} is missing`);
+    mistakes.add(source.of(issue.path), `required key ${String(name)} is missing`);
   } else {
     mistakes.add(source.of(issue.path), issue.message);
   }
@@ -156,8 +159,8 @@ function meant(key: string, path: readonly PropertyKey[]): string {
     const suggestion = key.length < 3 ? undefined : nearest(key, CONDITION_KEYS);
     return suggestion === undefined ? '; to expect an object, write equals: { ... }' : `; did you mean ${suggestion}?`;
   }
-  if (key === 'timeout') return ': write --timeout 5s behind the command';
-  if (STEP_KEYS.includes(key)) return ': it belongs elsewhere';
+  if (key === 'timeout') return ': add --timeout 5s to the command instead';
+  if (STEP_KEYS.includes(key)) return ': it is valid only in another part of the file';
   const suggestion = nearest(key, STEP_KEYS);
   return suggestion === undefined ? '' : `; did you mean ${suggestion}?`;
 }

@@ -63,17 +63,17 @@ export function notesOn({ reply, step }: Ended, { file }: Batch): string[] {
 export function endText(batch: Batch, totals: Totals, style: Style): string {
   const { steps, held, missed, stopped, skipped, runs, clients, ms } = totals;
   const left = stopped + skipped;
-  const who = clients === 1 ? '' : ` of ${clients} clients`;
+  const who = clients === 1 ? '' : ` in ${clients} clients`;
   const tail = `${counted(runs, 'command')}, ${seconds(ms)}`;
   if (missed === 0 && left === 0)
     return paint(
-      `${batch.name}: ${steps === 1 ? 'the step' : `all ${steps} steps`}${who} held; ${tail}`,
+      `${batch.name}: ${steps === 1 ? '1 step' : `all ${steps} steps`}${who} passed; ${tail}`,
       'good',
       style,
     );
   const parts = [
-    `${held} of ${counted(steps, 'step')}${who} held`,
-    missed === 0 ? '' : `${missed} missed`,
+    `${held} of ${counted(steps, 'step')}${who} passed`,
+    missed === 0 ? '' : `${missed} failed`,
     left === 0 ? '' : `${left} not run`,
   ];
   return paint(
@@ -89,7 +89,7 @@ export function mistakesText(file: string, mistakes: readonly Mistake[], count: 
     ({ line, column, message }) => `${file}:${line}:${column}: ${escapeHidden(redactSecrets(message))}`,
   );
   const more = count - mistakes.length;
-  return [...lines, ...(more > 0 ? [`and ${more} more`] : []), `${counted(count, 'mistake')}; nothing was run`].join(
+  return [...lines, ...(more > 0 ? [`and ${more} more`] : []), `${counted(count, 'error')}; nothing was run`].join(
     '\n',
   );
 }
@@ -104,13 +104,13 @@ function missText(ended: Ended, { file, clients }: Batch, style: Style): string[
   const { step, client, why, difference, runs, tries, reply } = ended;
   const { line, column } = step.place;
   const of = clients.length > 1 ? ` of ${client}` : '';
-  const run = runs > 1 ? `, run ${runs}` : '';
-  const tried = tries > 1 ? `, ${tries} tries` : '';
+  const run = runs > 1 ? `, repetition ${runs}` : '';
+  const tried = tries > 1 ? `, ${tries} attempts` : '';
   const lines = [paint(`${file}:${line}:${column}  step ${step.number}${of}${run}${tried}`, 'dim', style)];
   if (why !== null) lines.push(escapeHidden(why));
   if (difference !== null) {
     const taken = takenOut(reply) ?? '';
-    if (taken.length > LENGTH_MAX) lines.push(`taken out: ${taken}`);
+    if (taken.length > LENGTH_MAX) lines.push(`removed from the queue: ${taken}`);
     lines.push(`${paint('- expected', 'bad', style)}  ${paint('+ got', 'good', style)}`);
     for (const { mark, text } of diffLines(difference)) {
       const shown = `${mark} ${text}`;

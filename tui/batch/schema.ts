@@ -10,16 +10,16 @@ import { NAME } from './template.js';
 /** Version of the format that is read here. */
 export const BATCH_VERSION = 1;
 
-const NAME_RULE = 'expected a name: letters, digits and _, not a digit first';
-const CLIENT_RULE = `expected a name: 1 to ${BATCH_LIMITS.name_length_max} letters, digits, . _ and -`;
-const CODE_RULE = 'expected the code of an error, such as NO_LEADER, or a list of them';
+const NAME_RULE = 'expected a variable name of letters, digits and _ that does not start with a digit';
+const CLIENT_RULE = `expected a client name of 1 to ${BATCH_LIMITS.name_length_max} letters, digits, dots, underscores or hyphens`;
+const CODE_RULE = 'expected an error code such as NO_LEADER, or a list of error codes';
 const NUMBER_RULE = `expected a number, or a \${variable}`;
 const NODES_MAX = BATCH_LIMITS.nodes_max;
-const TEMP_RULE = `expected true, or { nodes: 1 to ${NODES_MAX} }`;
-const STEP_RULE = 'expected a command, or a step with one of run, do, barrier, sleep, vanish';
-const FAULTS_RULE = 'expected hold-writes: a node that is killed loses what was not synced, as by a power cut';
-const DRILL_RULE = 'expected what a drill goes by: { outage: 5s, durability: quorum }';
-const ADDRESS_RULE = 'expected addresses: host:port,host:port or a list of them';
+const TEMP_RULE = `expected true, or { nodes: N } with N from 1 to ${NODES_MAX}`;
+const STEP_RULE = 'expected a command, or a step with one of the keys run, do, barrier, sleep or vanish';
+const FAULTS_RULE = 'expected hold-writes, which makes a killed node lose its unsynced writes, as in a power failure';
+const DRILL_RULE = 'expected drill settings, such as { outage: 5s, durability: quorum }';
+const ADDRESS_RULE = 'expected node addresses, as host:port,host:port or as a list';
 
 const text = (rule: string) => z.string({ error: rule }).min(1, { error: rule });
 const clientName = text(CLIENT_RULE)
@@ -27,8 +27,8 @@ const clientName = text(CLIENT_RULE)
   .max(BATCH_LIMITS.name_length_max, { error: CLIENT_RULE });
 /** A duration, count or number: as it stands or by a variable. */
 const quantity = (rule: string) => z.union([z.number(), z.string().min(1)], { error: rule });
-const duration = quantity('expected a time such as 200ms, 5s or 2m');
-const count = quantity(`expected a whole number, or a \${variable}`);
+const duration = quantity('expected a duration such as 200ms, 5s or 2m');
+const count = quantity(`expected an integer, or a \${variable}`);
 
 const code = z.string({ error: CODE_RULE }).superRefine((given, context) => {
   if (isErrorCode(given)) return;
@@ -37,13 +37,15 @@ const code = z.string({ error: CODE_RULE }).superRefine((given, context) => {
     Object.keys(CODES).map((one) => one.toLowerCase()),
   );
   const advice = suggestion === undefined ? '' : `; did you mean ${suggestion.toUpperCase()}?`;
-  context.addIssue({ code: 'custom', message: `there is no error ${given}${advice}` });
+  context.addIssue({ code: 'custom', message: `unknown error code ${given}${advice}` });
 });
-const field = z.string({ error: 'expected a field, such as result.id' }).superRefine((path, context) => {
-  const problem = fieldProblem(path);
-  if (problem !== null) context.addIssue({ code: 'custom', message: problem });
-});
-const pattern = z.string({ error: 'expected a pattern: /^job-/' }).superRefine((source, context) => {
+const field = z
+  .string({ error: 'expected the path of a reply field, such as result.id' })
+  .superRefine((path, context) => {
+    const problem = fieldProblem(path);
+    if (problem !== null) context.addIssue({ code: 'custom', message: problem });
+  });
+const pattern = z.string({ error: 'expected a regular expression, such as /^job-/' }).superRefine((source, context) => {
   try {
     // Variables are filled in later: a letter stands in for each.
     patternOf(source.replace(/\$\{\w+\}/g, 'x'));
@@ -58,13 +60,16 @@ const conditions = {
   equals: z.unknown().optional(),
   not: z.unknown().optional(),
   match: pattern.optional(),
-  in: z.array(z.unknown(), { error: 'expected a list of values' }).min(1, { error: 'the list is empty' }).optional(),
+  in: z
+    .array(z.unknown(), { error: 'expected a list of values' })
+    .min(1, { error: '`in` needs at least one value' })
+    .optional(),
   above: bound.optional(),
   below: bound.optional(),
 };
 
 const isEmpty = z.boolean({ error: 'expected true or false' }).optional();
-const noCondition = 'a field needs a condition: equals, not, match, in, above or below';
+const noCondition = '`field` needs a condition: equals, not, match, in, above or below';
 const hasCondition = (given: object) =>
   !('field' in given) || Object.keys(given).some((key) => key !== 'field' && key in conditions);
 
@@ -76,7 +81,7 @@ const expectation = z
     error: z.union([code, z.array(code, { error: CODE_RULE }).min(1)], { error: CODE_RULE }).optional(),
     all: z
       .array(condition, { error: 'expected a list of conditions' })
-      .min(1, { error: 'the list is empty' })
+      .min(1, { error: '`all` needs at least one condition' })
       .optional(),
   })
   .refine(hasCondition, { error: noCondition });
@@ -101,9 +106,9 @@ function variables<T extends z.ZodType>(value: T, error: string) {
 }
 
 const runStep = z.strictObject({
-  run: text('expected a command as it is typed at the prompt, in quotes where YAML needs them'),
+  run: text('expected a command as typed at the prompt, quoted if YAML requires it'),
   expect: expected.optional(),
-  capture: variables(field, 'expected name: field, such as id: result.id').optional(),
+  capture: variables(field, 'expected a map from variable names to reply fields, such as { id: result.id }').optional(),
   within: duration.optional(),
   as: text('expected the name of a client').optional(),
   ...repeat,
@@ -141,13 +146,16 @@ const step: z.ZodType<RawStep> = z.unknown().transform((given, context) => {
   const meant = keys.map((key) => nearest(key, Object.keys(KINDS))).find((name) => name !== undefined);
   const rule =
     kinds.length > 1
-      ? `a step is one of ${kinds.map(([name]) => name).join(' and ')}, not both`
+      ? `a step can have only one of the keys ${kinds.map(([name]) => name).join(' and ')}`
       : `${STEP_RULE}${meant === undefined ? '' : `; did you mean ${meant}?`}`;
-  context.addIssue({ code: 'custom', message: broken ? `${rule}; a command with ": " in it needs quotes` : rule });
+  context.addIssue({
+    code: 'custom',
+    message: broken ? `${rule}; put quotes around a command that contains ": "` : rule,
+  });
   return z.NEVER;
 });
 
-const steps = z.array(step, { error: 'expected a list of steps' }).min(1, { error: 'there are no steps' });
+const steps = z.array(step, { error: 'expected a list of steps' }).min(1, { error: 'expected at least one step' });
 
 const client = z.strictObject({
   name: clientName,
@@ -160,8 +168,12 @@ const client = z.strictObject({
 /** A batch file. */
 export const batchSchema = z.strictObject({
   version: z.literal(BATCH_VERSION),
-  name: text('expected a name').max(BATCH_LIMITS.name_length_max, { error: 'this name is too long' }).optional(),
-  description: z.string({ error: 'expected a text' }).optional(),
+  name: text('expected a name for the batch')
+    .max(BATCH_LIMITS.name_length_max, {
+      error: `the batch name can have at most ${BATCH_LIMITS.name_length_max} characters`,
+    })
+    .optional(),
+  description: z.string({ error: 'expected a string' }).optional(),
   connect: z.union([text(ADDRESS_RULE), z.array(text(ADDRESS_RULE)).min(1)], { error: ADDRESS_RULE }).optional(),
   temp: z
     .union(
@@ -187,10 +199,10 @@ export const batchSchema = z.strictObject({
       { error: DRILL_RULE },
     )
     .optional(),
-  vars: variables(z.unknown(), 'expected name: value').optional(),
+  vars: variables(z.unknown(), 'expected a map from variable names to values, such as { jobs: 5 }').optional(),
   clients: z
     .array(client, { error: 'expected a list of clients' })
-    .min(1, { error: 'there are no clients' })
+    .min(1, { error: 'expected at least one client' })
     .optional(),
   steps: steps.optional(),
   finally: steps.optional(),

@@ -40,7 +40,7 @@ export class Mistakes {
     const [first] = all;
     const place = first === undefined ? this.#file : `${this.#file}:${first.line}:${first.column}`;
     const more = all.length > 1 ? ` (and ${all.length - 1} more)` : '';
-    return new ConcordError('BAD_CONFIG', `${place}: ${first?.message ?? 'a mistake'}${more}`, {
+    return new ConcordError('BAD_CONFIG', `${place}: ${first?.message ?? 'invalid batch file'}${more}`, {
       details: { file: this.#file, count: all.length, mistakes: all.slice(0, BATCH_LIMITS.mistakes_max) },
     });
   }

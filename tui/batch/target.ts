@@ -135,7 +135,7 @@ async function complete(cluster: Cluster, keeper: Keeper | null, signal: AbortSi
     const failed = nodes().find((node) => node.state === 'failed');
     if (failed !== undefined || performance.now() > end) {
       const reasons = nodes().map(({ id, state, reason }) => `${id} is ${state}${reason === '' ? '' : `: ${reason}`}`);
-      throw new ConcordError('START_FAILED', `the temporary cluster did not come up: ${reasons.join('; ')}`);
+      throw new ConcordError('START_FAILED', `the temporary cluster failed to start: ${reasons.join('; ')}`);
     }
     await sleep(LOOK_MS);
   }

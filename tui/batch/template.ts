@@ -21,7 +21,7 @@ export class NoValue extends Error {
   readonly variable: string;
 
   constructor(variable: string) {
-    super(`\${${variable}} has no value`);
+    super(`variable \${${variable}} has no value`);
     this.variable = variable;
   }
 }
@@ -62,7 +62,7 @@ export class BadTemplate extends Error {
   readonly position: number;
 
   constructor(position: number) {
-    super(`a variable looks like \${name}; $\${ stands for \${ itself`);
+    super(`invalid variable reference: write \${name}, or $\${ for a literal \${`);
     this.position = position;
   }
 }

@@ -28,11 +28,11 @@ export class Variables {
     for (const [name, path] of step.capture) {
       const field = String(fillText(template(path), lookup));
       const value = field === 'result' ? reply.result : fieldOf(reply, field);
-      if (value === undefined) return `${name} cannot be captured: the reply has no ${field}`;
+      if (value === undefined) return `cannot capture ${name}: the reply has no field ${field}`;
       this.#captured.set(name, value);
     }
     const bytes = [...this.#captured.values()].reduce((sum: number, value) => sum + weigh(value), 0);
     if (step.capture.length === 0 || bytes <= BATCH_LIMITS.captured_bytes_max) return null;
-    return `the captured values take ${bytes} bytes, and a client may hold ${BATCH_LIMITS.captured_bytes_max}`;
+    return `the captured values total ${bytes} bytes; the maximum per client is ${BATCH_LIMITS.captured_bytes_max}`;
   }
 }

@@ -31,7 +31,10 @@ export function readNumbers(
         else if (keys[0] === 'vars')
           for (const message of valueNotes({ form: 'bare', text: source })) notes.push({ offset, message });
       } else if (Number.isInteger(value) && !Number.isSafeInteger(value) && !isWhole(source, value)) {
-        mistakes.push({ offset, message: `${source} would be rounded to ${value}: put it in quotes` });
+        mistakes.push({
+          offset,
+          message: `the number ${source} would be rounded to ${value}: put it in quotes to use it as a string`,
+        });
       }
     },
   });

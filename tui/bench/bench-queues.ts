@@ -78,14 +78,14 @@ class BenchQueue {
   async refuseMessages(): Promise<void> {
     const size = await this.#size();
     if (size === 0) return;
-    const message = `queue ${this.#name} holds ${size} messages, which the bench would take: empty it first`;
+    const message = `queue ${this.#name} holds ${size} messages, which the benchmark would consume: empty it first`;
     throw new ConcordError('INVALID', message, { definite: true });
   }
 
   async check(): Promise<number> {
     const size = await this.#size();
     if (size >= this.held - this.missing_max && size <= this.held) return size;
-    const message = `queue ${this.#name} holds ${size} messages: ${this.held} were enqueued, of which ${this.missing_max} may have failed`;
+    const message = `message count mismatch: queue ${this.#name} holds ${size} messages, but ${this.held} were enqueued, of which ${this.missing_max} may have failed`;
     throw new ConcordError('INTERNAL', message);
   }
 

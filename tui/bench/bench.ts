@@ -79,7 +79,7 @@ async function carryOut(
   ear.note('waiting for the cluster');
   const target = await openTarget(options, wanted.slowDisk > 0 ? 'on' : 'off');
   try {
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the bench was interrupted', { definite: true });
+    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
     switch (kind) {
       case 'queue':
       case 'read':
@@ -90,23 +90,23 @@ async function carryOut(
         await benchCompare(target, options.timeout, wanted, signal, ear);
         break;
       case 'cache':
-        ear.note('hits, writes, misses');
+        ear.note('measuring cache hits, writes and misses');
         await benchCache(target, wanted, signal, ear.found);
         break;
       case 'work':
-        ear.note('messages for workers');
+        ear.note('measuring worker throughput and delivery latency');
         await benchWork(target, wanted, signal, ear.found);
         break;
       case 'file':
-        ear.note('a large file, then small ones');
+        ear.note('measuring one large file, then many small files');
         await benchFiles(target, wanted, signal, ear.found);
         break;
       case 'failover':
-        ear.note(`${wanted.trials} trials of each fault`);
+        ear.note(`running ${wanted.trials} trials each of killing and pausing the leader`);
         await benchFailover(target, wanted.trials, signal, ear.found);
         break;
       case 'idle':
-        ear.note(`${wanted.rest} s of rest, then ${wanted.seconds} s`);
+        ear.note(`waiting ${wanted.rest} s for the cluster to settle, then measuring for ${wanted.seconds} s`);
         ear.found(await benchIdle(target, wanted, signal));
         break;
     }

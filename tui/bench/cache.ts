@@ -163,7 +163,9 @@ function greeted(address: string): Promise<{ socket: Socket; onReply: (heard: ()
       if (number === MESSAGES.reply.number) heard();
       if (number === MESSAGES.welcome.number) resolve({ socket, onReply });
       if (number === MESSAGES.refused.number || number === MESSAGES.failure.number)
-        reject(new ConcordError('UNREACHABLE', `${address} refuses`));
+        reject(
+          new ConcordError('UNREACHABLE', `the node at ${address} rejected the benchmark's connection or request`),
+        );
     };
   });
 }

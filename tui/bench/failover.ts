@@ -30,7 +30,8 @@ export async function benchFailover(
   signal: AbortSignal,
   tell: (figures: FailoverFigures) => void,
 ): Promise<void> {
-  if (keeper === null) throw new ConcordError('NO_KEEPER', 'leaders are killed in a cluster made for it only');
+  if (keeper === null)
+    throw new ConcordError('NO_KEEPER', 'bench failover kills nodes, so it runs only on its own temporary cluster');
   await using client = await connect({ nodes, timeout_ms: GAP_MS_MAX });
   for (const { fault, undo } of FAULTS) {
     const gaps_ms: number[] = [];
@@ -42,7 +43,7 @@ export async function benchFailover(
     }
     if (gaps_ms.length > 0)
       tell(failoverFigures(fault, gaps_ms, failures, { ...noise(), interrupted: signal.aborted }));
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the bench was interrupted', { definite: true });
+    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
   }
 }
 
@@ -86,13 +87,13 @@ async function gapOf(
 ): Promise<number> {
   const commands = new Commands(client, failures);
   try {
-    await reached('a first command', () => commands.acknowledged >= COMMANDS_BEFORE);
+    await reached('a command sent before the fault', () => commands.acknowledged >= COMMANDS_BEFORE);
     const leader = cluster.leaderOf(cluster.groupOf());
     const start = performance.now();
     await keeper.order(fault, leader);
     try {
       // The leader itself may have answered between the order and its end.
-      await reached(`a command without ${leader}`, () => commands.last.node !== leader);
+      await reached(`a command sent after the failure of leader ${leader}`, () => commands.last.node !== leader);
       return commands.last.since_ms - start;
     } finally {
       await keeper.order(undo, leader);

@@ -14,7 +14,7 @@ export async function benchIdle(
   signal: AbortSignal,
 ): Promise<IdleFigures> {
   await pause(rest * 1000, signal);
-  if (signal.aborted) throw new ConcordError('CANCELLED', 'the bench was interrupted', { definite: true });
+  if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
   const noise = noiseBefore();
   const from = await openMark(cluster, pids);
   await pause(seconds * 1000, signal);

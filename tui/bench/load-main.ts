@@ -57,7 +57,7 @@ async function run(order: LoadOrder, signal: AbortSignal): Promise<void> {
     } finally {
       if (order.tidy) await workload.leave();
     }
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the bench was interrupted', { definite: true });
+    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
   } finally {
     await Promise.all(open.map((one) => one.close()));
   }

@@ -26,14 +26,14 @@ export function runLoad(
       say({ type: 'stop' });
       late = setTimeout(() => child.kill('SIGKILL'), STOP_MS_MAX);
     };
-    let outcome: ConcordError | null = new ConcordError('INTERNAL', 'the load process ended by itself');
+    let outcome: ConcordError | null = new ConcordError('INTERNAL', 'the load generator process exited unexpectedly');
     child.on('message', (message: FromLoad) => {
       if (message.type === 'done') outcome = null;
       else if (message.type === 'failed') outcome = heard(message.error);
       else tell(message);
     });
     child.on('error', (error) => {
-      outcome = new ConcordError('INTERNAL', `the load process did not start: ${error.message}`);
+      outcome = new ConcordError('INTERNAL', `the load generator process failed to start: ${error.message}`);
       if (child.pid === undefined) reject(outcome);
     });
     child.on('close', () => {

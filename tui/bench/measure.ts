@@ -79,7 +79,7 @@ export async function measure(
     // So many calls failed that further stretches would come to nothing either.
     ended = pipeline.exhausted;
   }
-  if (spent === null) throw new ConcordError('CANCELLED', 'the bench was interrupted', { definite: true });
+  if (spent === null) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
   await workload.check();
   return {
     latencies,

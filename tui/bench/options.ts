@@ -81,11 +81,11 @@ const SIZE_MAX = LIMITS.body_bytes_max - 64;
 /** The subcommands: `concord bench queue`, and so on. */
 export function benchCommands(): [BenchKind, Command][] {
   return [
-    ['queue', loadCommand('queue', 'durable enqueues', [sizeOption('queue'), queuesOption()], QUEUE_HELP)],
-    ['read', loadCommand('read', 'linearizable reads of the size of a queue', [sizeOption('read')], READ_HELP)],
-    ['lock', loadCommand('lock', 'locks acquired and released', [namesOption()], LOCK_HELP)],
-    ['cache', stepsCommand('cache', 'hits, writes and misses of the cache', CACHE_HELP)],
-    ['work', stepsCommand('work', 'messages taken and acknowledged by workers', WORK_HELP)],
+    ['queue', loadCommand('queue', 'measure durable enqueues', [sizeOption('queue'), queuesOption()], QUEUE_HELP)],
+    ['read', loadCommand('read', 'measure linearizable reads of the size of a queue', [sizeOption('read')], READ_HELP)],
+    ['lock', loadCommand('lock', 'measure lock acquire and release cycles', [namesOption()], LOCK_HELP)],
+    ['cache', stepsCommand('cache', 'measure cache hits, writes and misses', CACHE_HELP)],
+    ['work', stepsCommand('work', 'measure worker throughput and delivery latency', WORK_HELP)],
     ['file', fileCommand()],
     ['failover', failoverCommand()],
     ['idle', idleCommand()],
@@ -94,24 +94,29 @@ export function benchCommands(): [BenchKind, Command][] {
 }
 
 /** What `concord bench` says of itself. */
-export const BENCH_DESCRIPTION = 'measure a cluster: throughput, latency, failover, rest';
+export const BENCH_DESCRIPTION = 'measure throughput, latency, failover time and idle cost';
 
 function loadCommand(kind: BenchKind, description: string, own: readonly Option[], help: readonly string[]): Command {
   const command = new Command(kind).description(description);
-  for (const option of depthOptions(kind, 'connections, each with its own session')) command.addOption(option);
+  for (const option of depthOptions(kind, 'number of connections, each with its own session'))
+    command.addOption(option);
   command
-    .option('--profile', 'processor time of each process beside its budget')
-    .addOption(new Option('--slow-disk <time>', 'every sync takes at least so long: 2ms, 10ms').argParser(slowDisk));
+    .option('--profile', 'compare the CPU time of each process with its budget')
+    .addOption(
+      new Option('--slow-disk <time>', 'simulate a slow disk: minimum duration of each sync, such as 10ms').argParser(
+        slowDisk,
+      ),
+    );
   for (const option of own) command.addOption(option);
   return finished(command, [...help, ...LOAD_HELP]);
 }
 
 function compareCommand(): Command {
-  const command = new Command('compare').description('the same load on Concord and other servers, in turns');
-  for (const option of depthOptions('compare', 'connections to each server')) command.addOption(option);
+  const command = new Command('compare').description('run the same write load against Concord and other servers');
+  for (const option of depthOptions('compare', 'number of connections to each server')) command.addOption(option);
   command
     .addOption(
-      new Option('--runs <n>', `turns of each server (default ${BENCH_DEFAULTS.compare.runs})`).argParser(
+      new Option('--runs <n>', `number of runs per server (default: ${BENCH_DEFAULTS.compare.runs})`).argParser(
         between(1, RUNS_MAX),
       ),
     )
@@ -121,15 +126,17 @@ function compareCommand(): Command {
 
 function failoverCommand(): Command {
   const command = new Command('failover')
-    .description('leaders killed and paused: how long a client waits')
-    .addOption(new Option('--trials <n>', 'of each fault (default 10)').argParser(between(1, TRIALS_MAX)));
+    .description('measure how long a client waits after the leader is killed or paused')
+    .addOption(
+      new Option('--trials <n>', 'number of trials per kind of fault (default: 10)').argParser(between(1, TRIALS_MAX)),
+    );
   return finished(command, FAILOVER_HELP);
 }
 
 function stepsCommand(kind: BenchKind, description: string, help: readonly string[]): Command {
   const command = new Command(kind)
     .description(description)
-    .addOption(secondsOption(`measured for each (default ${BENCH_DEFAULTS[kind].seconds})`))
+    .addOption(secondsOption(`duration of each measurement (default: ${BENCH_DEFAULTS[kind].seconds})`))
     .addOption(sizeOption(kind));
   return finished(command, help);
 }
@@ -138,20 +145,24 @@ function fileCommand(): Command {
   const { size, files } = BENCH_DEFAULTS.file;
   const { file_bytes_max, files_max } = FILES.limits;
   const command = new Command('file')
-    .description('a large file and small ones, put on all nodes')
+    .description('measure writing one large file and many small files to all nodes')
     .addOption(
-      new Option('--size <bytes>', `of the large one (default ${size})`).argParser(between(1, file_bytes_max.value)),
+      new Option('--size <bytes>', `size of the large file (default: ${size})`).argParser(
+        between(1, file_bytes_max.value),
+      ),
     )
-    .addOption(new Option('--files <n>', `small ones (default ${files})`).argParser(between(1, files_max.value / 2)));
+    .addOption(
+      new Option('--files <n>', `number of small files (default: ${files})`).argParser(between(1, files_max.value / 2)),
+    );
   return finished(command, FILE_HELP);
 }
 
 function idleCommand(): Command {
   const command = new Command('idle')
-    .description('what a cluster costs that nobody uses')
-    .addOption(secondsOption(`measured (default ${BENCH_DEFAULTS.idle.seconds})`))
+    .description('measure the CPU and memory use of an idle cluster')
+    .addOption(secondsOption(`duration of the measurement (default: ${BENCH_DEFAULTS.idle.seconds})`))
     .addOption(
-      new Option('--rest <n>', `seconds of rest before (default ${BENCH_DEFAULTS.idle.rest})`).argParser(
+      new Option('--rest <n>', `seconds to wait before measuring (default: ${BENCH_DEFAULTS.idle.rest})`).argParser(
         between(0, SECONDS_MAX),
       ),
     );
@@ -160,26 +171,30 @@ function idleCommand(): Command {
 
 function depthOptions(kind: BenchKind, connections: string): Option[] {
   const { seconds, clients, inFlight } = BENCH_DEFAULTS[kind];
-  const under_way = `commands under way at once, of all clients together (default ${inFlight})`;
+  const under_way = `concurrent commands across all clients; each value is measured separately (default: ${inFlight})`;
   return [
-    new Option('--clients <n>', `${connections} (default ${clients})`).argParser(between(1, CLIENTS_MAX)),
+    new Option('--clients <n>', `${connections} (default: ${clients})`).argParser(between(1, CLIENTS_MAX)),
     new Option('--in-flight <n,...>', under_way).argParser(depths),
-    secondsOption(`measured for each depth (default ${seconds})`),
+    secondsOption(`duration of the measurement for each --in-flight value (default: ${seconds})`),
   ];
 }
 
 function sizeOption(kind: BenchKind): Option {
-  return new Option('--size <bytes>', `bytes of a message (default ${BENCH_DEFAULTS[kind].size})`).argParser(
-    between(0, SIZE_MAX),
-  );
+  return new Option(
+    '--size <bytes>',
+    `size of each message or value (default: ${BENCH_DEFAULTS[kind].size})`,
+  ).argParser(between(0, SIZE_MAX));
 }
 
 function namesOption(): Option {
-  return new Option('--names <n>', 'locks that all share (default 0: each its own)').argParser(between(0, NAMES_MAX));
+  return new Option(
+    '--names <n>',
+    'number of locks that the clients compete for (default: 0, no contention)',
+  ).argParser(between(0, NAMES_MAX));
 }
 
 function queuesOption(): Option {
-  const what = 'queues that share the messages: q0, q1, ... (default 1: the queue `default`)';
+  const what = 'number of queues to write to, named q0, q1, ... (default: 1, the queue `default`)';
   return new Option('--queues <n>', what).argParser(between(1, QUEUES_MAX));
 }
 
@@ -187,7 +202,7 @@ function secondsOption(what: string): Option {
   return new Option('--seconds <n>', what).argParser((text) => {
     const value = Number(text);
     if (/^\d+(\.\d)?$/.test(text) && value > 0 && value <= SECONDS_MAX) return value;
-    throw new InvalidArgumentError(`Expected seconds from 0.1 to ${SECONDS_MAX}.`);
+    throw new InvalidArgumentError(`Expected a number of seconds from 0.1 to ${SECONDS_MAX}.`);
   });
 }
 
@@ -196,56 +211,56 @@ function finished(command: Command, help: readonly string[]): Command {
 }
 
 const QUEUE_HELP = [
-  'Only enqueues count: each is answered when it is durable on a majority. What',
-  'was acknowledged has to be there at the end, in every queue. Between depths, and',
-  'when the queues hold many, their messages are dequeued again.',
+  'Only enqueues are counted. Each is acknowledged once it is on disk on a majority.',
+  'At the end, the benchmark checks that the queues hold all acknowledged messages.',
+  'It empties the queues between --in-flight values, and whenever they grow large.',
 ];
-const READ_HELP = [`The queue holds ${MESSAGES_READ_OVER} messages of --size bytes meanwhile.`];
+const READ_HELP = [`During the measurement, the queue holds ${MESSAGES_READ_OVER} messages of --size bytes.`];
 const LOCK_HELP = [
-  'A cycle of acquire and release counts as one command. Where locks are shared,',
-  'handed over is the time from the release to the next holder.',
+  'One acquire and release counts as one command. With --names, "handed over" is',
+  'the time from a release until the next holder has the lock.',
 ];
 const LOAD_HELP = [
-  'The cluster is one made for it, or that of --connect: there the queues that are',
-  'used have to be empty, and are left so. The load comes from a process of its',
-  'own, after 2 s that do not count. --slow-disk needs nodes that were started with --faults.',
-  'Figures of other programs on this machine are in "others", in cores.',
+  'The benchmark starts a temporary cluster, unless you pass --connect. In that case,',
+  'the queues that it uses must be empty, and it leaves them empty. A separate process',
+  'generates the load, with a 2 s warm-up. --slow-disk requires nodes started with --faults.',
+  'The column "others" is the CPU use of other processes on this machine, in cores.',
 ];
 const FAILOVER_HELP = [
-  'In a cluster made for it, with default settings: from the order to kill (then',
-  'to pause) the leader to the next command that is acknowledged. One client sends',
-  'one command after the other and retries by itself.',
+  'Starts a temporary cluster with default settings, and measures the time from',
+  'killing (then pausing) the leader until the next acknowledged command. One client',
+  'sends one command at a time and retries automatically.',
 ];
 const CACHE_HELP = [
-  'Hits of a node: 64 connections with one read in flight each. Hits in the program:',
-  'looks into a near cache. A miss is a read of what another node has just written.',
+  'Node cache hits use 64 connections with one read in flight each. Near cache hits are',
+  'lookups in the client process. A miss reads a key that another node has just written.',
 ];
 const WORK_HELP = [
-  'One worker of the library with 64 messages in hand, which takes and acknowledges',
-  'several by one command; the same where the queue keeps events, results, or has',
-  'limits, which it never reaches. "CPU us" is the processor time of a message, of all',
-  'nodes and the worker. Then the time from a produce to a worker that waits, beside',
-  'that of an enqueue. The queue `bench` has to be empty, and is left so.',
+  'Measures one library worker with 64 messages in flight and batched consumes and acks:',
+  'with default settings, with events retained, with results retained, and with limits',
+  'that are never reached. "CPU us" is the CPU time per message, summed over all nodes',
+  'and the worker. Then measures the latency from a produce to an idle worker, compared',
+  'with that of an enqueue. The queue `bench` must be empty, and is left empty.',
 ];
 const FILE_HELP = [
-  'Small files have 4 KiB, and 64 are put at once. Each file counts when every node',
-  'has all of it on its disk.',
+  'Small files are 4 KiB each, and 64 are written concurrently. A file counts as written',
+  'when every node has all of it on disk.',
 ];
 const IDLE_HELP = [
-  'The cluster is one made for it, or that of --connect. A node that has just been',
-  'started goes on compiling for up to two minutes, at twice the cost.',
+  'The benchmark starts a temporary cluster, unless you pass --connect. For up to two',
+  'minutes after a node starts, JIT compilation doubles its CPU use.',
 ];
 const COMPARE_HELP = [
-  'Writes of --size bytes, over as many connections, to Concord and to those of etcd,',
-  'ZooKeeper, RabbitMQ and Redis that are installed. All are started here, on free ports',
-  'of this machine with data in a temporary folder, which takes up to a minute; they rest',
-  'between their turns, and are gone at the end. Redis is one server that keeps values in',
-  'memory only. The others have three nodes each, and answer when a write is on the disks',
-  'of a majority.',
-  'Concord and RabbitMQ put messages into a queue, which is emptied between depths and',
-  'when it holds many; the others set the values of up to 1000 keys, again and again.',
-  'The load comes from a process of its own, after 2 s that do not count. "load core"',
-  'is the part of a core that it takes: near 1 it is what is measured.',
+  'Sends writes of --size bytes to Concord and to whichever of etcd, ZooKeeper, RabbitMQ',
+  'and Redis are installed, over the same number of connections. All servers are started',
+  'on free ports of this machine, with data in a temporary directory, which takes up to a',
+  'minute. They are measured one at a time and removed at the end. Redis runs as a single',
+  'in-memory server. The others have three nodes each, and acknowledge a write once it is',
+  'on disk on a majority.',
+  'Concord and RabbitMQ append messages to a queue, which is emptied between --in-flight',
+  'values and whenever it grows large. The others repeatedly overwrite up to 1000 keys.',
+  'A separate process generates the load, with a 2 s warm-up. "load core" is its CPU use',
+  'in cores: if that is close to 1, the load generator is the bottleneck.',
 ];
 
 /** The bench's own among all options. @throws ConcordError USAGE when they do not go together */
@@ -259,31 +274,37 @@ export function benchOptions(kind: BenchKind, options: ShellOptions & Partial<Be
   if (wrong !== undefined)
     throw new ConcordError(
       'USAGE',
-      `--in-flight ${wrong}: ${clients} clients can have ${depth_max} commands under way.`,
+      `--in-flight ${wrong} is too high: ${clients} clients can have at most ${depth_max} commands in flight. Increase --clients.`,
     );
   if (kind === 'failover' && options.connect.length > 0)
-    throw new ConcordError('USAGE', 'bench failover kills nodes: it takes no --connect, only a cluster made for it.');
+    throw new ConcordError(
+      'USAGE',
+      'bench failover does not accept --connect: it kills nodes, so it starts its own temporary cluster.',
+    );
   if (kind === 'compare' && options.connect.length > 0)
-    throw new ConcordError('USAGE', 'bench compare takes no --connect: it starts each server itself, on this machine.');
+    throw new ConcordError(
+      'USAGE',
+      'bench compare does not accept --connect: it starts every server itself, on this machine.',
+    );
   return { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs };
 }
 
 function depths(text: string): number[] {
   const list = text.split(',');
-  if (list.length > DEPTHS_MAX) throw new InvalidArgumentError(`At most ${DEPTHS_MAX} depths.`);
+  if (list.length > DEPTHS_MAX) throw new InvalidArgumentError(`Expected at most ${DEPTHS_MAX} values.`);
   return list.map(between(1, CLIENTS_MAX * LIMITS.window_max));
 }
 
 function slowDisk(text: string): number {
   const ms = durationOf(text);
   if (ms !== undefined && ms > 0 && ms <= SLOW_DISK_MS_MAX) return ms;
-  throw new InvalidArgumentError(`Expected a time of 1ms to ${SLOW_DISK_MS_MAX}ms.`);
+  throw new InvalidArgumentError(`Expected a duration from 1ms to ${SLOW_DISK_MS_MAX}ms.`);
 }
 
 function between(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = Number(text);
     if (/^\d+$/.test(text) && value >= min && value <= max) return value;
-    throw new InvalidArgumentError(`Expected a whole number from ${min} to ${max}.`);
+    throw new InvalidArgumentError(`Expected an integer from ${min} to ${max}.`);
   };
 }

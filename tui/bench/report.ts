@@ -18,6 +18,20 @@ import { codesOf, short } from './spelling.js';
 
 const MEGABYTE = 2 ** 20;
 
+/** Row labels for the text report, by the released value of `what` in the JSON report. */
+const STEP_LABELS: ReadonlyMap<string, string> = new Map([
+  ['hits of a node', 'node cache hits'],
+  ['hits in the program', 'near cache hits'],
+  ['misses, another node owns it', 'misses, key on another node'],
+  ['enqueues, beside them', 'enqueues, for comparison'],
+  ['taken and acknowledged', 'consume and ack'],
+  ['the same, events kept', 'with events retained'],
+  ['the same, results kept', 'with results retained'],
+  ['the same, with limits', 'with queue limits'],
+  ['to a worker that waits', 'produce to idle worker'],
+  ['enqueues, beside it', 'enqueues, for comparison'],
+]);
+
 /** Figures of one kind of bench, at least one. `profile`: processor time beside its budget. */
 export function reportText(figures: readonly Figures[], profile: boolean): string {
   const [first] = figures;
@@ -45,10 +59,12 @@ function loadText(figures: readonly LoadFigures[], profile: boolean): string {
     ...headOf(figures),
     table(figures.map(speedRow)),
     '',
-    'processor time in us a command (ms a thousand), cores, memory',
+    'CPU time per command (us), CPU use (cores) and memory',
     table(figures.map(costRow)),
     ...notesOn(figures),
-    ...(profile ? ['', 'processor time beside its budget, us a command', table(figures.flatMap(profileRows))] : []),
+    ...(profile
+      ? ['', 'CPU time per command (us), compared with the budget', table(figures.flatMap(profileRows))]
+      : []),
   ].join('\n');
 }
 
@@ -56,7 +72,8 @@ function headOf(figures: readonly LoadFigures[]): string[] {
   const [first] = figures;
   const clients = Math.max(...figures.map((one) => one.clients));
   const seconds = short(Math.max(...figures.map((one) => one.seconds)));
-  const disk = first?.slow_disk_ms == null ? [] : [`every sync takes ${first.slow_disk_ms} ms or more`];
+  const disk =
+    first?.slow_disk_ms == null ? [] : [`simulated slow disk: every sync takes at least ${first.slow_disk_ms} ms`];
   return [
     `${first === undefined ? '' : whatOf(first)}, ${clients === 1 ? 'one client' : `${clients} clients`}, ${seconds} s each`,
     ...disk,
@@ -65,9 +82,9 @@ function headOf(figures: readonly LoadFigures[]): string[] {
 
 function whatOf({ bench, size, names, queues }: LoadFigures): string {
   if (bench === 'lock')
-    return `locks acquired and released, ${names === 0 ? 'each its own' : `${names} names for all`}`;
+    return `lock acquire and release cycles, ${names === 0 ? 'no contention' : `${names} shared locks`}`;
   const into = queues === 1 ? '' : ` into ${queues} queues`;
-  return `${bench === 'read' ? 'linearizable reads over messages' : 'durable enqueues'} of ${size} B${into}`;
+  return `${bench === 'read' ? 'linearizable size reads, messages' : 'durable enqueues'} of ${size} B${into}`;
 }
 
 function speedRow(figures: LoadFigures): TableRow {
@@ -106,7 +123,7 @@ function notesOn(figures: readonly LoadFigures[]): string[] {
     const note = (text: string) => notes.push(`! ${in_flight} in flight: ${text}`);
     if (errors > 0) note(`${errors} commands failed: ${codesOf(error_codes)}`);
     if (elections > 0) note(`${elections} elections`);
-    if (interrupted) note('interrupted before its time');
+    if (interrupted) note('the measurement was interrupted');
   }
   return notes;
 }
@@ -148,16 +165,16 @@ function failoverText(figures: readonly FailoverFigures[]): string {
   });
   const notes = figures.flatMap(({ fault, errors, error_codes, interrupted }) => [
     ...(errors > 0 ? [`! ${fault}: ${errors} commands failed: ${codesOf(error_codes)}`] : []),
-    ...(interrupted ? [`! ${fault}: interrupted before its time`] : []),
+    ...(interrupted ? [`! ${fault}: the measurement was interrupted`] : []),
   ]);
-  const head = 'from the order to the next acknowledged command, default settings';
+  const head = 'time from the fault to the next acknowledged command, default settings';
   return [head, table(figures.map(row)), ...notes].join('\n');
 }
 
 function stepsText(figures: readonly StepFigures[]): string {
   const hasCpu = figures.some(({ cpu_us }) => cpu_us !== null);
   const row = (one: StepFigures): TableRow => ({
-    '': one.what,
+    '': STEP_LABELS.get(one.what) ?? one.what,
     'in flight': one.in_flight,
     'a second': one.per_second,
     'p50 ms': one.p50_ms,
@@ -199,9 +216,9 @@ function idleText(figures: IdleFigures): string {
     };
   });
   return [
-    `a cluster that nobody uses, for ${short(seconds)} s after ${rest} s of rest`,
+    `idle cluster, measured for ${short(seconds)} s after settling for ${rest} s`,
     table(rows),
-    `together ${cpu_percent ?? '-'} % of one core; elections ${elections}; other programs ${other_cores ?? '-'} cores`,
-    ...(figures.interrupted ? ['! interrupted before its time'] : []),
+    `total CPU ${cpu_percent ?? '-'} % of one core; elections ${elections}; other processes ${other_cores ?? '-'} cores`,
+    ...(figures.interrupted ? ['! the measurement was interrupted'] : []),
   ].join('\n');
 }

@@ -26,7 +26,7 @@ export async function measureSteps(
   tell: (figures: StepFigures) => void,
 ): Promise<void> {
   for (const step of steps) {
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the bench was interrupted', { definite: true });
+    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
     const noise = noiseBefore();
     const { latencies, count, ms, what, in_flight, cpu_us = null } = await step();
     const quantile = (q: number) => (latencies === null ? null : rounded(latencies.quantile(q), 3));

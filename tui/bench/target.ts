@@ -83,7 +83,10 @@ export async function settled(cluster: Cluster, count: number): Promise<void> {
     const agree = [COORDINATION, cluster.groupOf()].every((group) => agreed(states, group));
     if (states.length === count && agree && spread(states)) return;
     if (performance.now() > end)
-      throw new ConcordError('START_FAILED', `${count} nodes did not come together within ${SETTLE_MS_MAX / 1000} s`);
+      throw new ConcordError(
+        'START_FAILED',
+        `the ${count} nodes did not form a stable cluster within ${SETTLE_MS_MAX / 1000} s`,
+      );
     await sleep(LOOK_MS);
   }
 }

@@ -57,7 +57,10 @@ export async function benchWork(
   let beside: Measured | undefined;
   try {
     if ((await queue.size()) > 0)
-      throw new ConcordError('INVALID', `queue ${QUEUE} has messages: the bench needs it empty`);
+      throw new ConcordError(
+        'INVALID',
+        `queue ${QUEUE} has messages, which the benchmark would consume: empty it first`,
+      );
     await measureSteps(
       { bench: 'work', size },
       [

@@ -85,7 +85,10 @@ export async function downKeeper(options: Pick<AttachOptions, 'config' | 'data'>
   if (holder !== null) {
     await endLeftover(holder.pid, keeperWords(folder), DOWN_MS_MAX);
     if (isRunning(holder.pid, keeperWords(folder)))
-      throw new ConcordError('TIMEOUT', `The keeper (pid ${holder.pid}) does not end, not even by SIGKILL.`);
+      throw new ConcordError(
+        'TIMEOUT',
+        `The local cluster's supervisor (pid ${holder.pid}) is still running after SIGKILL.`,
+      );
   }
   // In this order: a keeper that comes now has its own nodes, which must not be among them.
   const left = leftoversIn(folder);
@@ -107,7 +110,7 @@ async function attachTemp(options: AttachOptions): Promise<AttachedKeeper> {
   if (options.stay || (options.data ?? null) !== null) {
     throw new ConcordError(
       'USAGE',
-      'A temporary cluster goes with its terminal: it can neither stay nor have a folder of its own choice.',
+      'A temporary cluster is deleted on exit, so it cannot be left running or use --data.',
     );
   }
   const folder = makeTempFolder();
@@ -134,7 +137,7 @@ async function attachFolder(folder: string, config: string | null, options: Atta
     if (performance.now() > end) {
       throw new ConcordError(
         'START_FAILED',
-        `The keeper (pid ${holder.pid}) of ${folder} lets nobody in. \`concord down\` ends it.`,
+        `The supervisor (pid ${holder.pid}) of the local cluster in ${folder} is not accepting connections. Stop it with \`concord down\`.`,
         {
           details: { pid: holder.pid },
         },
@@ -150,7 +153,7 @@ function madeFolder(folder: string): string {
     accessSync(folder, constants.R_OK | constants.W_OK | constants.X_OK);
     return realpathSync(folder);
   } catch (error) {
-    const message = `The data folder ${folder} cannot be used: ${systemMessage(error)}. Name another one with --data.`;
+    const message = `Cannot use the data directory ${folder}: ${systemMessage(error)}. Choose another one with --data.`;
     throw new ConcordError('START_FAILED', message);
   }
 }
@@ -176,17 +179,20 @@ function startKeeper(folder: string, config: string | null, options: AttachOptio
   return new Promise<Answer>((resolve, reject) => {
     const fail = (what: string) => {
       const details = { log: logFile };
-      reject(new ConcordError('START_FAILED', `The keeper did not start: ${what}`, { details }));
+      reject(new ConcordError('START_FAILED', `The local cluster's supervisor failed to start: ${what}`, { details }));
     };
-    late = setTimeout(() => fail(`no answer in ${ATTACH_MS_MAX / 1000} s`), ATTACH_MS_MAX);
+    late = setTimeout(() => fail(`no response within ${ATTACH_MS_MAX / 1000} s`), ATTACH_MS_MAX);
     child.once('error', (error) => fail(error.message));
     child.once('close', (code, signal) =>
-      fail(lastError(logFile, size) || (signal === null ? `it ended with exit code ${code}` : `${signal} ended it`)),
+      fail(
+        lastError(logFile, size) ||
+          (signal === null ? `it exited with code ${code}` : `it was terminated by ${signal}`),
+      ),
     );
     readLines(
       pipe,
       (value) => resolve(value as Answer),
-      () => fail('its answer makes no sense'),
+      () => fail('it sent an invalid response'),
     );
   }).finally(() => {
     clearTimeout(late);

@@ -52,7 +52,7 @@ export interface NodeSettings {
 }
 
 const NAME_ERROR = `expected a name: ${NAME_RULE}`;
-const REPLICAS_ERROR = `expected a number of replicas, 1 to ${REPLICAS_MAX}`;
+const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`;
 const ZONE_ERROR = `expected a zone: ${ZONE_RULE}`;
 const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
 
@@ -62,7 +62,7 @@ const address = z.string({ error: ADDRESS_RULE }).refine(isLoopback, { error: AD
 const schema = z.strictObject({
   version: z.literal(CONFIG_VERSION),
   cluster: name,
-  data: z.string({ error: 'expected the path of a folder' }).min(1, { error: 'expected the path of a folder' }),
+  data: z.string({ error: 'expected the path of a directory' }).min(1, { error: 'expected the path of a directory' }),
   nodes: z
     .record(name, address, { error: 'expected a line "name: address" for each node' })
     .superRefine((nodes, context) => {
@@ -78,13 +78,13 @@ const schema = z.strictObject({
       for (const [id, at] of Object.entries(nodes)) {
         const owner = owners.get(at);
         if (owner !== undefined) {
-          context.addIssue({ code: 'custom', path: [id], message: `${at} is the address of ${owner} already` });
+          context.addIssue({ code: 'custom', path: [id], message: `${at} is already the address of ${owner}` });
         }
         owners.set(at, id);
       }
     }),
   stop_grace_ms: quantity('ms', 100, 20_000).default(5000),
-  http_offset: whole(1, 65_534, 'expected a number of ports, 1 to 65534').nullable().default(null),
+  http_offset: whole(1, 65_534, 'expected a port offset from 1 to 65534').nullable().default(null),
   memory_budget: quantity('bytes', 1 << 20, 2 ** 36)
     .nullable()
     .default(null),
@@ -92,7 +92,7 @@ const schema = z.strictObject({
     .nullable()
     .default(null),
   cache_flush_ms: quantity('ms', 10, 60_000).nullable().default(null),
-  cache_lines: whole(1, 10_000_000, 'expected a number of keys, 1 to 10000000').nullable().default(null),
+  cache_lines: whole(1, 10_000_000, 'expected a number of keys from 1 to 10000000').nullable().default(null),
   cache_bytes: quantity('bytes', 1 << 20, 2 ** 36)
     .nullable()
     .default(null),
@@ -121,7 +121,7 @@ export function readConfig(file: string): ClusterConfig {
     text = textOf(readFileSync(file));
   } catch (error) {
     if (error instanceof TextError) throw mistake(file, error, '', error.what);
-    throw new ConcordError('BAD_CONFIG', `${file} cannot be read: ${systemMessage(error)}`, {
+    throw new ConcordError('BAD_CONFIG', `cannot read ${file}: ${systemMessage(error)}`, {
       details: { file },
     });
   }
@@ -131,9 +131,13 @@ export function readConfig(file: string): ClusterConfig {
 /** As `readConfig`, of a text that was read already; a relative data folder counts from `file`. */
 export function parseConfig(text: string, file: string): ClusterConfig {
   if (text.length > CONFIG_LENGTH_MAX) {
-    throw new ConcordError('BAD_CONFIG', `${file} is larger than ${CONFIG_LENGTH_MAX} characters`, {
-      details: { file },
-    });
+    throw new ConcordError(
+      'BAD_CONFIG',
+      `${file} exceeds the maximum configuration size of ${CONFIG_LENGTH_MAX} characters`,
+      {
+        details: { file },
+      },
+    );
   }
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
@@ -148,7 +152,7 @@ export function parseConfig(text: string, file: string): ClusterConfig {
   const result = schema.safeParse(value);
   if (!result.success) {
     const [issue] = result.error.issues;
-    if (issue === undefined) throw new Error('a refusal without an issue');
+    if (issue === undefined) throw new Error('configuration validation failed without reporting a cause');
     throw ofIssue(issue, document, file, lines);
   }
   const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = result.data;
@@ -180,26 +184,26 @@ function refuseOtherVersion(value: unknown, document: Document, file: string, li
   if (version === CONFIG_VERSION || version === undefined) return;
   const advice =
     version === String(CONFIG_VERSION)
-      ? 'write it without quotes'
-      : `this Concord reads version ${CONFIG_VERSION}: run the Concord that the file was written for, or write the file anew`;
+      ? 'write the version number without quotes'
+      : `this release reads version ${CONFIG_VERSION}: use the release that the file was written for, or convert the file`;
   throw mistakeAt(
     file,
     lines,
     placeOf(document, ['version']),
     'version',
-    `${JSON.stringify(version)} is not known; ${advice}`,
+    `${JSON.stringify(version)} is not supported; ${advice}`,
   );
 }
 
 function ofIssue(issue: z.core.$ZodIssue, document: Document, file: string, lines: LineCounter): ConcordError {
   if (issue.code === 'unrecognized_keys') {
     const path = [...issue.path, issue.keys[0] ?? ''];
-    return mistakeAt(file, lines, placeOf(document, path), path.join('.'), 'is no option of this file');
+    return mistakeAt(file, lines, placeOf(document, path), path.join('.'), 'unknown option');
   }
   const field = issue.path.join('.');
   const at = placeOf(document, issue.path);
   if (issue.path.length === 0) return mistakeAt(file, lines, at, '', 'expected options such as "version: 1"');
-  if (!document.hasIn(issue.path)) return mistakeAt(file, lines, at, field, 'is missing');
+  if (!document.hasIn(issue.path)) return mistakeAt(file, lines, at, field, 'this required option is missing');
   const [inner] = issue.code === 'invalid_key' ? issue.issues : [];
   return mistakeAt(file, lines, at, field, inner?.message ?? issue.message);
 }

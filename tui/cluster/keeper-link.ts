@@ -24,7 +24,7 @@ export function attachAt(path: string, stay: boolean): Promise<AttachedKeeper | 
     const socket = connect(path);
     const late = setTimeout(() => {
       socket.destroy();
-      reject(new ConcordError('START_FAILED', `The keeper at ${path} does not answer.`));
+      reject(new ConcordError('START_FAILED', `The local cluster's supervisor at ${path} is not responding.`));
     }, WELCOME_MS_MAX);
     const settle = (settled: () => void) => {
       clearTimeout(late);
@@ -100,12 +100,17 @@ class KeeperLink implements AttachedKeeper {
   }
 
   #ask(what: string, message: (id: number) => FromTerminal): Promise<LocalNode> {
-    if (this.#lost) return Promise.reject(new ConcordError('NO_KEEPER', 'The keeper of these nodes has ended.'));
+    if (this.#lost) return Promise.reject(new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited."));
     const id = ++this.#orders;
     return new Promise((resolve, reject) => {
       const late = setTimeout(() => {
         this.#waiting.delete(id);
-        reject(new ConcordError('TIMEOUT', `The keeper did not answer to "${what}" in ${ORDER_MS_MAX / 1000} s.`));
+        reject(
+          new ConcordError(
+            'TIMEOUT',
+            `The local cluster's supervisor did not respond to "${what}" within ${ORDER_MS_MAX / 1000} s.`,
+          ),
+        );
       }, ORDER_MS_MAX);
       this.#waiting.set(id, { resolve, reject, late });
       say(this.#socket, message(id));
@@ -146,11 +151,11 @@ class KeeperLink implements AttachedKeeper {
   /** The keeper has ended: its nodes stop by themselves. */
   end(): void {
     this.#lost = true;
-    const error = new ConcordError('NO_KEEPER', 'The keeper of these nodes ended before it answered.', {
+    const error = new ConcordError('NO_KEEPER', "The local cluster's supervisor exited before it responded.", {
       definite: false,
     });
     for (const id of [...this.#waiting.keys()]) this.#take(id)?.reject(error);
-    const reason = this.#leaving ? '' : 'its keeper has ended';
+    const reason = this.#leaving ? '' : 'its supervisor exited';
     this.#show(
       this.#nodes.map((node) => (node.pid === null ? node : { ...node, state: 'stopped', pid: null, reason })),
     );

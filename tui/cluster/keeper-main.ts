@@ -51,7 +51,7 @@ try {
   await Promise.race([keeper.open(), keeper.ended]);
   if (keeper.ending) {
     await keeper.ended;
-    throw new ConcordError('STOPPING', 'The keeper was told to stop while it started.');
+    throw new ConcordError('STOPPING', "The local cluster's supervisor was stopped during startup.");
   }
   answer({ ready: true });
   const ended = keeper.run();
@@ -61,7 +61,9 @@ try {
 } catch (error) {
   log(String(error instanceof Error ? error.stack : error));
   const known =
-    error instanceof ConcordError ? error : new ConcordError('START_FAILED', `The keeper did not start: ${error}`);
+    error instanceof ConcordError
+      ? error
+      : new ConcordError('START_FAILED', `The local cluster's supervisor failed to start: ${error}`);
   answer({ error: spoken(known) });
   process.exit(1);
 }

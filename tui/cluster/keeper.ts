@@ -94,7 +94,8 @@ export class NodeKeeper {
   /** Starts the nodes. Resolves when the keeper has ended and nothing of it is left running. */
   async run(): Promise<void> {
     const lonely = setTimeout(() => {
-      if (!this.#stay && this.#terminals.count === 0) this.end('no terminal came');
+      if (!this.#stay && this.#terminals.count === 0)
+        this.end(`no CLI process attached within ${FIRST_TERMINAL_MS_MAX / 1000} s`);
     }, FIRST_TERMINAL_MS_MAX);
     for (const node of this.#nodes.values()) {
       // Why one does not start stands in its state, for everybody to see.
@@ -141,16 +142,19 @@ export class NodeKeeper {
 
   async #add(id: string, wanted: string): Promise<LocalNode> {
     if (this.#ending) throw this.#stopping();
-    if (!NAME.test(id)) throw new ConcordError('INVALID', `the name of a node has ${NAME_RULE}`);
+    if (!NAME.test(id)) throw new ConcordError('INVALID', `a node name must have ${NAME_RULE}`);
     const known = this.#known.all.find((node) => node.id === id);
     if (known !== undefined) {
       const [code, what] = known.removed
-        ? (['NAME_TAKEN', 'was removed'] as const)
-        : (['ALREADY', 'is there'] as const);
-      throw new ConcordError(code, `${id} ${what} already`, { details: { node: id } });
+        ? (['NAME_TAKEN', 'was removed, and a node name cannot be reused'] as const)
+        : (['ALREADY', 'already exists'] as const);
+      throw new ConcordError(code, `${id} ${what}`, { details: { node: id } });
     }
     if (this.#nodes.size >= LOCAL_NODES_MAX)
-      throw new ConcordError('MEMBER_LIMIT', `${LOCAL_NODES_MAX} nodes run here, and more there may not be`);
+      throw new ConcordError(
+        'MEMBER_LIMIT',
+        `cannot add a node: a local cluster can have at most ${LOCAL_NODES_MAX} nodes`,
+      );
     const address = wanted || (await nextAddress(this.#known.all.map((node) => node.address)));
     const node = { id, address, founder: false, born: false, removed: false };
     this.#known.add(node);
@@ -176,7 +180,7 @@ export class NodeKeeper {
   }
 
   #left(others: number): boolean {
-    if (others === 0 && !this.#stay) this.end('the last terminal has left');
+    if (others === 0 && !this.#stay) this.end('the last CLI process detached');
     return this.#ending;
   }
 
@@ -186,12 +190,12 @@ export class NodeKeeper {
     if (this.#ending) throw this.#stopping();
     throw new ConcordError(
       'UNKNOWN_NODE',
-      `${id} is no node of this keeper: it has ${[...this.#nodes.keys()].join(', ')}`,
+      `${id} is not a local node; the local nodes are ${[...this.#nodes.keys()].join(', ')}`,
     );
   }
 
   #stopping(): ConcordError {
-    return new ConcordError('STOPPING', 'The keeper is stopping all nodes.');
+    return new ConcordError('STOPPING', 'The local cluster is shutting down.');
   }
 
   #views(): LocalNode[] {

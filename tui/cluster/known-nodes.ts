@@ -47,7 +47,7 @@ export class KnownNodes {
     this.#file = join(folder, CLUSTER_FILE);
     const found = remembered(this.#file);
     if (found !== null && found.cluster !== cluster)
-      throw new ConcordError('BAD_CONFIG', `${folder} holds the cluster ${found.cluster}, not ${cluster}`);
+      throw new ConcordError('BAD_CONFIG', `${folder} contains the data of cluster ${found.cluster}, not ${cluster}`);
     const known = found?.nodes.some(({ born }) => born) ? found.nodes : [];
     const founder = known.length === 0;
     const addresses = new Map(configured.map(({ id, address }) => [id, address]));
@@ -68,7 +68,7 @@ export class KnownNodes {
   /** @throws ConcordError START_FAILED when the node was born and `folder`, its data, is gone */
   refuseLost(id: string, folder: string): void {
     if (!this.all.some((node) => node.id === id && node.born) || holdsData(folder)) return;
-    const message = `${id} has data in this cluster, but its folder ${folder} is missing or empty. Started without, it would forget what it promised: put the folder back.`;
+    const message = `The data directory of ${id}, ${folder}, is missing or empty. Starting without it would lose the node's votes and acknowledged writes: restore the directory.`;
     throw new ConcordError('START_FAILED', message, { details: { node: id, folder } });
   }
 
@@ -138,7 +138,7 @@ function remembered(file: string): Remembered | null {
   }
   throw new ConcordError(
     'START_FAILED',
-    `${file} is damaged or of another version of Concord; put back the one that was there`,
+    `${file} is corrupt or was written by another version of Concord; restore the original file`,
   );
 }
 

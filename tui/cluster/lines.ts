@@ -22,7 +22,7 @@ export function readLines(stream: Readable, received: (value: unknown) => void, 
     try {
       value = JSON.parse(line);
     } catch {
-      refuse('a line that is no JSON');
+      refuse('a line that is not valid JSON');
       return;
     }
     received(value);

@@ -42,8 +42,9 @@ export async function holderOf(folder: string): Promise<Holder | null> {
 export async function keeperOf(folder: string): Promise<Holder | null> {
   const holder = await holderOf(folder);
   if (holder === null || (holder.place === ownPlace() && holder.folder === folder)) return holder;
-  const where = holder.place === ownPlace() ? `under another name, ${holder.folder}` : 'in another container';
-  const advice = 'Work with it there, stop it there with "concord down", or name another data folder with --data.';
+  const where = holder.place === ownPlace() ? `through another path, ${holder.folder}` : 'in another container';
+  const advice =
+    'Use that cluster or run "concord down" where it was started, or choose another data directory with --data.';
   throw new ConcordError('START_FAILED', `${folder} is in use by a cluster that was started ${where}. ${advice}`);
 }
 

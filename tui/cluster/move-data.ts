@@ -10,7 +10,7 @@ import { holderOf } from './lock.js';
 export async function moveData(old: string, folder: string): Promise<void> {
   if (old === folder || !existsSync(join(old, CLUSTER_FILE))) return;
   const holder = await holderOf(old);
-  if (holder !== null) throw refusal(old, `are in use: end the process ${holder.pid}, then start again`);
+  if (holder !== null) throw refusal(old, `is in use: stop process ${holder.pid}, then try again`);
   try {
     makeFolder(dirname(folder));
     renameSync(old, folder);
@@ -19,11 +19,11 @@ export async function moveData(old: string, folder: string): Promise<void> {
     // Another terminal was faster.
     if (!existsSync(old)) return;
     const why = error instanceof Error ? error.message : error;
-    throw refusal(old, `could not be moved (${why}): move them elsewhere, and name that folder with --data`);
+    throw refusal(old, `could not be moved (${why}): move it yourself, and pass the new directory with --data`);
   }
 }
 
 function refusal(old: string, what: string): ConcordError {
-  const message = `The next installation of Concord deletes the data in ${old}, and they ${what}.`;
+  const message = `The cluster data in ${old} must be moved, because the next installation of Concord deletes it, but it ${what}.`;
   return new ConcordError('START_FAILED', message, { details: { folder: old } });
 }

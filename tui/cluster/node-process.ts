@@ -124,9 +124,9 @@ export class NodeProcess {
 
   async #start(): Promise<void> {
     if (this.#state === 'stopping') await this.#run?.ended.promise;
-    if (this.#retired) throw this.#refusal('STOPPING', 'is not started: its keeper is stopping all nodes');
+    if (this.#retired) throw this.#refusal('STOPPING', 'cannot be started: the local cluster is shutting down');
     if (this.#run !== null && this.#state === 'starting') return this.#run.ready.promise;
-    if (this.#run !== null) throw this.#refusal('ALREADY', `is ${this.#state} already`);
+    if (this.#run !== null) throw this.#refusal('ALREADY', `is already ${this.#state}`);
     const run: Run = { child: null, ending: null, error: null, ready: deferred(), ended: deferred() };
     this.#run = run;
     this.#enter('starting');
@@ -176,7 +176,7 @@ export class NodeProcess {
 
   #pause(): void {
     const run = this.#running();
-    if (this.#state === 'paused') throw this.#refusal('ALREADY', 'is paused already');
+    if (this.#state === 'paused') throw this.#refusal('ALREADY', 'is already paused');
     if (this.#state !== 'running') throw this.#refusal('NOT_RUNNING', `cannot be paused: it is ${this.#state}`);
     run.child?.kill('SIGSTOP');
     this.#enter('paused');
@@ -218,7 +218,7 @@ export class NodeProcess {
     closeSync(log);
     run.child = child;
     child.on('error', (error) => {
-      if (child.pid === undefined) this.#end(run, 'failed', `did not start: ${error.message}`);
+      if (child.pid === undefined) this.#end(run, 'failed', `failed to start: ${error.message}`);
     });
     child.on('close', (code, signal) => {
       if (run.ending !== null) this.#end(run, run.ending, this.#reason);
@@ -263,7 +263,7 @@ export class NodeProcess {
     try {
       this.#known.markBorn(this.#plan.id);
     } catch (error) {
-      run.error = { code: 'START_FAILED', message: `its birth cannot be remembered: ${messageOf(error)}` };
+      run.error = { code: 'START_FAILED', message: `cannot record the node's first start: ${messageOf(error)}` };
       run.child?.kill('SIGTERM');
       return;
     }
@@ -274,7 +274,7 @@ export class NodeProcess {
   /** The cluster has let go of it, whoever asked for that. */
   #leave(run: Run): void {
     this.#known.markRemoved(this.#plan.id);
-    this.#end(run, 'stopped', 'it is no member of the cluster any more');
+    this.#end(run, 'stopped', 'it was removed from the cluster');
   }
 
   #end(run: Run, state: 'stopped' | 'killed' | 'failed', reason: string, why?: ConcordError): void {
@@ -282,7 +282,7 @@ export class NodeProcess {
     this.#run = null;
     rmSync(join(this.#plan.data, KEEPER_FILES.pid), { force: true });
     this.#enter(state, reason);
-    const what = `did not start: ${reason === '' ? `it was ${state}` : reason}`;
+    const what = `failed to start: ${reason === '' ? `it was ${state}` : reason}`;
     run.ready.reject(why ?? this.#refusal(run.error?.code ?? 'START_FAILED', what));
     run.ended.resolve();
   }
@@ -306,7 +306,7 @@ function settingFlags(settings: NodeSettings): string[] {
 
 /** Why a process that nobody ended has ended. */
 function endReason(code: number | null, signal: NodeJS.Signals | null, said: string): string {
-  const end = signal === null ? `ended by itself with exit code ${code}` : `was ended by ${signal}`;
+  const end = signal === null ? `exited unexpectedly with code ${code}` : `was terminated by ${signal}`;
   return said === '' ? end : `${end}: ${said}`;
 }
 

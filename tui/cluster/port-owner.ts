@@ -55,12 +55,12 @@ export async function portOwner(address: string): Promise<PortOwner> {
 
 /** Who it is, and what to do about it. */
 export function inWords({ pid, command, cluster, data, address }: PortOwner): string {
-  if (cluster === null) return command === null ? 'another program.' : `"${command}" (pid ${pid}).`;
+  if (cluster === null) return command === null ? 'another process.' : `"${command}" (pid ${pid}).`;
   const name = cluster.split('#')[0];
-  if (data === null) return `another cluster, ${name}. \`concord --connect ${address}\` opens that one.`;
+  if (data === null) return `another cluster, ${name}. Connect to it with \`concord --connect ${address}\`.`;
   const folder = /^[\w./-]+$/.test(data) ? data : `'${data.replaceAll("'", "'\\''")}'`;
-  const commands = `\`concord --data ${folder}\` opens that one, \`concord down --data ${folder}\` stops it`;
-  return `another cluster, ${name}, whose data are in ${data}. ${commands}.`;
+  const commands = `Open it with \`concord --data ${folder}\`, or stop it with \`concord down --data ${folder}\``;
+  return `another cluster, ${name}, with data in ${data}. ${commands}.`;
 }
 
 /** The name of the cluster whose node answers there. */

@@ -35,7 +35,7 @@ export async function nextAddress(taken: readonly string[]): Promise<string> {
     const address = formatAddress(last.host, port);
     if ((await listenError(address)) === null) return address;
   }
-  throw new ConcordError('START_FAILED', `there is no free port behind ${last.port}`);
+  throw new ConcordError('START_FAILED', `cannot find a free port above ${last.port} for the new node`);
 }
 
 /** `count` different addresses of this machine that nobody listens on at the moment. @throws ConcordError START_FAILED */
@@ -45,7 +45,8 @@ export async function freeAddresses(count: number): Promise<readonly string[]> {
     const address = `127.0.0.1:${FREE_PORTS.first + Math.floor(Math.random() * FREE_PORTS.count)}`;
     if (!found.has(address) && (await listenError(address)) === null) found.add(address);
   }
-  if (found.size < count) throw new ConcordError('START_FAILED', `no ${count} free ports were found`);
+  if (found.size < count)
+    throw new ConcordError('START_FAILED', `cannot find ${count} free ports for the temporary cluster`);
   return [...found];
 }
 

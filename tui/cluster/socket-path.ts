@@ -18,7 +18,7 @@ export function socketPath(folder: string): string {
   if (Buffer.byteLength(far) <= PATH_BYTES_MAX) return far;
   throw new ConcordError(
     'START_FAILED',
-    `no path for a local socket is short enough: ${near} nor ${far}; use a shorter data folder`,
+    `cannot create the supervisor's socket: the paths ${near} and ${far} both exceed ${PATH_BYTES_MAX} bytes; use a data directory with a shorter path`,
   );
 }
 
@@ -29,5 +29,8 @@ function privateFolder(): string {
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const found = lstatSync(folder);
   if (found.isDirectory() && found.uid === uid && (found.mode & 0o077) === 0) return folder;
-  throw new ConcordError('START_FAILED', `${folder} has to be a folder that only this user can open`);
+  throw new ConcordError(
+    'START_FAILED',
+    `cannot create the supervisor's socket: ${folder} must be a directory that only the current user can access (mode 0700)`,
+  );
 }

@@ -18,7 +18,7 @@ export function makeTempFolder(): string {
     const why = error instanceof Error ? error.message : error;
     throw new ConcordError(
       'START_FAILED',
-      `There is no place for a temporary cluster: ${why}. Name a folder that exists in TMPDIR.`,
+      `Cannot create a directory for the temporary cluster: ${why}. Set TMPDIR to an existing, writable directory.`,
     );
   }
 }

@@ -68,7 +68,7 @@ export class TerminalLink {
     readLines(
       socket,
       (value) => this.#received(value),
-      (why) => this.refuse(new ConcordError('BAD_MESSAGE', `The keeper received ${why}.`)),
+      (why) => this.refuse(new ConcordError('BAD_MESSAGE', `The local cluster's supervisor received ${why}.`)),
     );
   }
 
@@ -105,7 +105,9 @@ export class TerminalLink {
     try {
       message = fromTerminal(value);
     } catch (error) {
-      this.refuse(new ConcordError('BAD_MESSAGE', `The keeper received a wrong message: ${error}`));
+      this.refuse(
+        new ConcordError('BAD_MESSAGE', `The local cluster's supervisor received an invalid message: ${error}`),
+      );
       return;
     }
     if (message.type !== 'hello' && !this.attached) {
@@ -134,8 +136,8 @@ export class TerminalLink {
 
   #greet(version: number, stay: boolean): void {
     if (version !== TALK_VERSION) {
-      const advice = 'run the same Concord in both places, or end the keeper first with `concord down`';
-      const message = `The keeper (pid ${process.pid}) speaks version ${TALK_VERSION}, this terminal version ${version}: ${advice}.`;
+      const advice = 'use the Concord release that started the cluster, or stop the cluster first with `concord down`';
+      const message = `The local cluster's supervisor (pid ${process.pid}) uses protocol version ${TALK_VERSION}, but this CLI uses version ${version}: ${advice}.`;
       this.refuse(new ConcordError('VERSION', message));
       return;
     }
@@ -153,7 +155,10 @@ export class TerminalLink {
     let answer: FromKeeper;
     try {
       if (this.#orders >= ORDERS_MAX)
-        throw new ConcordError('OVERLOADED', `${ORDERS_MAX} orders are under way already`);
+        throw new ConcordError(
+          'OVERLOADED',
+          `too many requests to the local cluster's supervisor: ${ORDERS_MAX} are already in progress`,
+        );
       this.#orders++;
       answer = { type: 'done', id, node: await order().finally(() => this.#orders--) };
     } catch (error) {

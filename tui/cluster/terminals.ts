@@ -34,7 +34,12 @@ export class Terminals {
       });
       this.#links.add(link);
       if (this.#links.size > TERMINALS_MAX) {
-        link.refuse(new ConcordError('TOO_MANY_CONNECTIONS', `The keeper serves ${TERMINALS_MAX} terminals at most.`));
+        link.refuse(
+          new ConcordError(
+            'TOO_MANY_CONNECTIONS',
+            `At most ${TERMINALS_MAX} CLI processes can attach to a local cluster. Close one, or use --connect.`,
+          ),
+        );
       }
     });
   }

@@ -103,14 +103,14 @@ function lost(produced: readonly Call[], taken: readonly Call[], isEmptied: bool
   const missing = acknowledged.filter(({ number }) => !out.has(number));
   if (!isEmptied && missing.length > 0) {
     const [which, it] = missing.length === 1 ? ['1 message', 'it'] : [`${missing.length} messages`, 'them'];
-    const unknown = `not known of ${which}: the cluster did not serve at the end, and may still have ${it}`;
+    const unknown = `cannot verify ${which}: the cluster was unavailable at the end of the drill, and may still have ${it}`;
     return checked('nothing lost', acknowledged.length, [{ at_ms: to_ms, text: unknown }]);
   }
   // One whose end nobody knows may have taken one of them.
   const may = taken.filter(({ ending }) => ending === 'unknown').length;
   const broken = missing
     .slice(may)
-    .map(({ number, told_ms }) => breach(told_ms, `message ${number} was acknowledged and never came out`));
+    .map(({ number, told_ms }) => breach(told_ms, `message ${number} was acknowledged but never delivered`));
   return checked('nothing lost', acknowledged.length, broken);
 }
 
@@ -119,7 +119,7 @@ function doubled(taken: readonly Call[]): Checked {
   const broken: Breach[] = [];
   for (const { number, told_ms } of taken.filter(isDone)) {
     if (number === null) continue;
-    if (seen.has(number)) broken.push(breach(told_ms, `message ${number} came out twice`));
+    if (seen.has(number)) broken.push(breach(told_ms, `message ${number} was delivered twice`));
     seen.add(number);
   }
   return checked('nothing doubled', seen.size, broken);
@@ -133,8 +133,9 @@ function rising(grants: readonly Call[]): Checked {
   const broken: Breach[] = [];
   for (const { number: token, asked_ms, told_ms } of done.toSorted((a, b) => a.asked_ms - b.asked_ms)) {
     const greatest = before(asked_ms);
-    if (given.has(token)) broken.push(breach(told_ms, `token ${token} was given twice`));
-    else if ((token ?? 0) <= greatest) broken.push(breach(told_ms, `token ${token} was given after ${greatest}`));
+    if (given.has(token)) broken.push(breach(told_ms, `fencing token ${token} was issued twice`));
+    else if ((token ?? 0) <= greatest)
+      broken.push(breach(told_ms, `fencing token ${token} was issued after token ${greatest}`));
     given.add(token);
   }
   return checked('tokens rising', done.length, broken);
@@ -154,7 +155,7 @@ function stale(writes: readonly Call[], reads: readonly Call[]): Checked {
       const known = before(asked_ms);
       const isStale = (number ?? 0) < known && !late.has(number);
       const what = number === null ? 'nothing' : `value ${number}`;
-      return isStale ? [breach(told_ms, `${what} was read after ${known} was known`)] : [];
+      return isStale ? [breach(told_ms, `a read returned ${what} after value ${known} had been written`)] : [];
     });
   return checked('no stale read', done.length, broken);
 }

@@ -15,19 +15,19 @@ export const DRILL_DEFAULTS: DrillOptions = { junit: null, recordings: '.' };
 /** The subcommand: `concord drill file.yaml...`. */
 export function drillCommand(): Command {
   const command = new Command('drill')
-    .description('play batches that break a cluster while others work, and judge what these were told')
-    .argument('<file...>', 'batches: YAML or JSON')
-    .option('--junit <file>', 'write the verdicts there, as JUnit does')
-    .option('--recordings <folder>', 'write what a screen would have shown there, not into this folder')
+    .description('inject faults into a cluster under load, and check its guarantees')
+    .argument('<file...>', 'batch files that describe the faults: YAML or JSON')
+    .option('--junit <file>', 'write the results to this file as JUnit XML')
+    .option('--recordings <folder>', 'directory for the recordings of the drills (default: the current directory)')
     .addHelpText('after', `\n${HELP}`);
   return addOptions(command);
 }
 
 const HELP = [
-  'Beside each batch programs produce and take messages, hold a lock in turn, write a',
-  'key and read it at every node. The verdict: the longest time without service, what',
-  'failed and was tried again, and whether the cluster kept its promises.',
-  '`concord replay` shows the recording of a drill, from its first failure on.',
-  'Exit codes: 0 all passed, 1 not all, 2 mistakes in a file, 3 no cluster, 130',
-  'interrupted. configs/drills/ has drills to begin with.',
+  'While each batch file runs, two clients produce and consume messages, compete for',
+  'a lock, write a key and read it from every node. The report shows the longest',
+  'outage, the failed and retried requests, and any violated guarantee.',
+  '`concord replay` opens the recording of a drill at its first failure.',
+  'Exit codes: 0 all drills passed, 1 a drill failed, 2 invalid file, 3 cluster',
+  'unreachable, 130 interrupted. See configs/drills/ for examples.',
 ].join('\n');

@@ -32,10 +32,10 @@ export function failuresOf({ outages, allowed_ms, promises, missed, missed_ms }:
   return [
     ...unserved.map(({ verb, ms, from_ms }) => ({
       at_ms: from_ms,
-      text: `no ${verb} for ${seconds(ms)} from here on`,
+      text: `no ${verb} request succeeded for the next ${seconds(ms)}`,
     })),
     ...promises.flatMap(({ broken, broken_ms }) => broken.map((text, i) => ({ at_ms: broken_ms[i] ?? 0, text }))),
-    ...missed.map((text, i) => ({ at_ms: missed_ms[i] ?? 0, text: `not as expected: ${text}` })),
+    ...missed.map((text, i) => ({ at_ms: missed_ms[i] ?? 0, text: `step failed: ${text}` })),
   ].sort((a, b) => a.at_ms - b.at_ms);
 }
 
@@ -55,12 +55,12 @@ export function hasPassed(result: DrillResult): boolean {
 export function verdictText(result: DrillResult, recording = ''): string {
   const { drill, ms, calls, failed, retried, errors } = result;
   const codes = Object.entries(errors).map(([code, count]) => `${code} ${count}`);
-  const how = failed === 0 ? '' : `, ${failed} failed (${codes.join(', ')}), ${retried} tried again`;
+  const how = failed === 0 ? '' : `, ${failed} failed (${codes.join(', ')}), ${retried} retried`;
   const checks = checksOf(result).map(({ name, passed, told }) => [name, `${passed ? 'ok  ' : 'FAIL'} ${told}`]);
   const [first] = failuresOf(result);
   const opens = first === undefined ? '' : `, at ${(first.at_ms / 1000).toFixed(1)} s: ${first.text}`;
   const replay = recording === '' ? [] : [['recording', `     concord replay ${recording}${opens}`]];
-  const rows = [['commands beside it', `     ${calls}${how}`], ...checks, ...replay];
+  const rows = [['background requests', `     ${calls}${how}`], ...checks, ...replay];
   const width = Math.max(...rows.map(([name = '']) => name.length));
   const lines = rows.map(([name = '', told]) => `  ${name.padEnd(width)}  ${told}`);
   return [`${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${seconds(ms)}`, ...lines].join('\n');
@@ -113,7 +113,7 @@ export function junit(drills: readonly (DrillResult | DrillError)[]): string {
 function checksOf({ outages, allowed_ms, promises, steps, missed }: DrillResult): Check[] {
   const [longest] = outages;
   const each = outages.map(({ verb, ms, from_ms }, i) => {
-    const from = i === 0 ? ` from ${(from_ms / 1000).toFixed(1)} s on` : '';
+    const from = i === 0 ? ` starting at ${(from_ms / 1000).toFixed(1)} s` : '';
     return `${verb} ${seconds(ms)}${from}`;
   });
   return [
@@ -129,8 +129,8 @@ function checksOf({ outages, allowed_ms, promises, steps, missed }: DrillResult)
         one.broken.length > 0
           ? one.broken.join('; ')
           : one.checked === 0
-            ? 'nothing was answered'
-            : `${one.checked} answers`,
+            ? 'not checked: no request succeeded'
+            : `${one.checked} responses checked`,
     })),
     {
       name: 'timeline',

@@ -39,12 +39,12 @@ export class Witness {
   /** The timeline begins. */
   readonly begins = (): void => {
     this.#from = performance.now();
-    this.#tell({ kind: 'event', event: event('process', 'the drill begins') });
+    this.#tell({ kind: 'event', event: event('process', 'drill started') });
   };
 
   /** A step of the drill has ended. */
   step(line: string, isMissed: boolean): void {
-    this.#tell({ kind: 'event', event: event(isMissed ? 'warn' : 'process', `the drill: ${line}`) });
+    this.#tell({ kind: 'event', event: event(isMissed ? 'warn' : 'process', `drill step: ${line}`) });
   }
 
   /** Ends it. The recording opens where the first failure is, else where the timeline begins. */

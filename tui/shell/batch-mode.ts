@@ -72,8 +72,8 @@ async function tellChecked(batch: Batch, options: ShellOptions, { out, notes }: 
   const clients = batch.clients.length;
   const steps = batch.clients.flatMap((client) => leavesOf([...client.steps, ...client.finally])).length;
   const reply = { ...replyOf(`run ${batch.file} --check`, 0), result: { clients, steps }, ms: null };
-  const who = clients === 1 ? '' : ` of ${clients} clients`;
-  await out.line(options.json ? endJson(reply, null) : `${batch.file}: ${counted(steps, 'step')}${who}, no mistakes`);
+  const who = clients === 1 ? '' : ` in ${clients} clients`;
+  await out.line(options.json ? endJson(reply, null) : `${batch.file}: ${counted(steps, 'step')}${who}, no errors`);
   for (const note of batch.notes ?? []) await notes.line(note);
   return EXIT.ok;
 }
@@ -106,7 +106,9 @@ async function run(batch: Batch, options: ShellOptions, { out, notes }: Outputs)
     );
     code = totals.code;
   } finally {
-    await sessions.leave().catch((error: unknown) => notes.line(`the end was not clean: ${(error as Error).message}`));
+    await sessions
+      .leave()
+      .catch((error: unknown) => notes.line(`cleanup after the batch failed: ${(error as Error).message}`));
     stopListening();
   }
   return code;

@@ -12,7 +12,7 @@ import { complained } from './answered.js';
 export async function runOnDashboard(options: ShellOptions): Promise<number> {
   if (!process.stdin.isTTY || !process.stdout.isTTY || process.env['TERM'] === 'dumb') {
     await standardError().line(
-      'error: the dashboard needs a terminal that can draw; `status` and `metrics` print the same',
+      'error: the dashboard requires an interactive terminal; for plain text, use `concord status` and `concord metrics`',
     );
     return EXIT.usage;
   }

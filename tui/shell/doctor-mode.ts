@@ -47,12 +47,15 @@ function codeOf({ healthy, findings }: Diagnosis): number {
 /** @throws ConcordError when there is nothing to look at */
 async function diagnose(options: ShellOptions): Promise<Diagnosis> {
   const { connect, temp, config, data } = options;
-  if (temp) throw new ConcordError('USAGE', 'doctor is not for a temporary cluster, which is new each time');
+  if (temp) throw new ConcordError('USAGE', 'doctor checks an existing cluster, so it does not accept --temp');
   const isOwn = options.isOwnNode === true || (connect.length === 0 && config === null && data === null);
   const node = isOwn ? findOwnNode() : null;
   const isClosed = node === null ? existsSync(NODE_FILE) : existsSync(node.files.key) && !isReadable(node.files.key);
   if (isOwn && isClosed)
-    throw new ConcordError('USAGE', 'the node of this machine is closed to this user: sudo concord doctor');
+    throw new ConcordError(
+      'USAGE',
+      "the current user cannot read the files of this machine's node: run `sudo concord doctor`",
+    );
 
   if (node !== null) {
     const own = {
@@ -167,11 +170,11 @@ function diagnosis(cluster: Asked | null, machine: MachineFacts | null): Diagnos
 function textOf({ looked_at, findings, notes }: Diagnosis): string {
   const places = { cluster: 'the cluster', machine: 'this machine' };
   const where = looked_at.map((place) => places[place]).join(' and ');
-  const idle = looked_at.includes('cluster') ? '' : '; the local cluster does not run: `concord up` starts it';
+  const idle = looked_at.includes('cluster') ? '' : '; the local cluster is not running: start it with `concord up`';
   const noted = notes.map((note) => `note: ${escapeHidden(note)}`);
-  if (findings.length === 0) return [...noted, `nothing is wrong with ${where}${idle}`].join('\n');
+  if (findings.length === 0) return [...noted, `no problems found with ${where}${idle}`].join('\n');
   const lines = findings.map(
     ({ severity, what, mend }) => `${severity}: ${escapeHidden(what)}\n  ${escapeHidden(mend)}`,
   );
-  return [...lines, ...noted, `looked at ${where}${idle}`].join('\n');
+  return [...lines, ...noted, `checked ${where}${idle}`].join('\n');
 }

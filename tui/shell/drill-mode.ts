@@ -70,7 +70,7 @@ export async function runDrills(files: readonly string[], options: ShellOptions 
       const { result, recording } = played;
       results.push(result);
       const file = await kept(recording, join(options.recordings, `${fileNameOf(batch.name)}.recording`));
-      if (file instanceof Error) await notes.line(`the drill was not recorded: ${file.message}`);
+      if (file instanceof Error) await notes.line(`cannot save the recording of the drill: ${file.message}`);
       await out.line(
         redactSecrets(
           options.json ? verdictJson(result) : `${verdictText(result, file instanceof Error ? '' : file)}\n`,
@@ -127,14 +127,18 @@ async function play(
     witness.close();
     await sessions
       .leave()
-      .catch((error: unknown) => standardError().line(`the end was not clean: ${(error as Error).message}`));
+      .catch((error: unknown) => standardError().line(`cleanup after the drill failed: ${(error as Error).message}`));
   }
 }
 
 /** The file that a recording was written to, or why it was not: a verdict is one without it, too. */
 async function kept(recording: Recording, file: string): Promise<string | Error> {
   try {
-    const options = { kind: RECORDING_FILE, force: false, advice: 'remove it, or choose a folder with --recordings' };
+    const options = {
+      kind: RECORDING_FILE,
+      force: false,
+      advice: 'remove it, or choose another directory with --recordings',
+    };
     await savePrivate(() => Readable.from([fileOf(recording)]), await destinationOf(file, file), options);
     return file;
   } catch (error) {
@@ -155,6 +159,6 @@ async function written(
     writeFileSync(file, redactSecrets(text));
     return EXIT.ok;
   } catch (error) {
-    return tell(new ConcordError('USAGE', `${file} cannot be written: ${systemMessage(error)}`), file);
+    return tell(new ConcordError('USAGE', `cannot write ${file}: ${systemMessage(error)}`), file);
   }
 }

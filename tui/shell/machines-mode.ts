@@ -19,9 +19,9 @@ export async function runInvite(options: ShellOptions): Promise<number> {
     if (common == null)
       throw new ConcordError(
         'INVALID',
-        'nodes without a certificate invite nobody: `concord-node setup` makes some with one',
+        'cannot create an invitation: this cluster has no TLS certificate; create a cluster that has one with `concord-node setup`',
       );
-    if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'invite changes something, and --readonly only reads');
+    if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'invite is not allowed with --readonly');
     const cluster = await terminal.context.cluster();
     const { shown: root } = await rootsOf(cluster);
     return { invitation: invitationText(await invite(cluster, { tls_name: common.tls_name, root })) };
@@ -39,13 +39,16 @@ export function runCerts(folder: string, options: ShellOptions): Promise<number>
     const paths = pemPaths(folder);
     const there = Object.values(paths).find((path) => existsSync(path));
     if (there !== undefined)
-      throw new ConcordError('ALREADY', `${there} is there already: with others, no node would know the rest`);
+      throw new ConcordError(
+        'ALREADY',
+        `${there} already exists and was not replaced, because nodes with different certificates cannot connect to each other; choose an empty directory`,
+      );
     mkdirSync(folder, { recursive: true });
     writePemFiles(paths, selfSigned(options.cluster || 'concord'));
     return paths;
   };
   return answered('certs', options, standardOutput(), run, (paths) => {
     const flags = Object.entries(paths).map(([name, path]) => `--${name} ${path}`);
-    return `for all nodes: ${flags.join(' ')}\nwhoever has ${join(folder, 'key.pem')} can be one`;
+    return `start every node with: ${flags.join(' ')}\nkeep ${join(folder, 'key.pem')} secret: anyone who has it can act as a node`;
   });
 }

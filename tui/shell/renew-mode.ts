@@ -42,8 +42,8 @@ export async function runRenew(
   const { login } = options;
   const run = async () => {
     const { common } = terminal.context;
-    if (common == null) throw new ConcordError('INVALID', 'nodes without a certificate have none to renew');
-    if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'certs renew changes something; --readonly only reads');
+    if (common == null) throw new ConcordError('INVALID', 'nothing to renew: this cluster has no TLS certificate');
+    if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'certs renew is not allowed with --readonly');
     if (options.force && !options.yes) throw new ConcordError('USAGE', '--force applies only to `certs renew --yes`');
     const cluster = await terminal.context.cluster();
     const trusted = () => (login.by === 'secret' ? keepSecret(cluster, login.file) : Promise.resolve());
@@ -77,7 +77,7 @@ export async function renew(
       if (newest === null)
         throw new ConcordError(
           'INVALID',
-          'another authority has made this certificate, and renews it: see "Certificates of your own" in node/operating.md',
+          'this certificate was issued by an external CA and must be renewed there: see node/docs/certificates.md',
         );
       const isUnderWay = [...found.values()].some((files) => !hasTaken('forget', files, newest));
       // Whoever repeats the last line to be sure must not begin anew: no program has a secret for yet another certificate.
@@ -158,10 +158,14 @@ class Members {
           await sleep(AGAIN_MS);
           continue;
         }
-        const advice = isAway ? `every member must be reachable: see \`concord doctor\`, then` : 'mend that, then';
-        throw new ConcordError(error.code, `${node}: ${error.message}; ${advice} run this again, and it goes on`, {
-          definite: false,
-        });
+        const advice = isAway ? `every member must be reachable: see \`concord doctor\`, then` : 'fix this error, then';
+        throw new ConcordError(
+          error.code,
+          `${node}: ${error.message}; ${advice} run the command again to resume the renewal`,
+          {
+            definite: false,
+          },
+        );
       }
     }
   }
@@ -188,13 +192,13 @@ function textOf({ members, step }: Renewed): string {
   const lines =
     step === 'trust'
       ? [
-          `✓ a new certificate is trusted by ${all}, beside the old one`,
-          'now each user needs a second secret: `concord user NAME secret` prints it, and it goes below the first into the secret file',
-          'once all have theirs:  concord certs renew --yes',
+          `✓ a new certificate is trusted by ${all}, in addition to the old one`,
+          'next, create a second secret for each user with `concord user NAME secret`, and append it to their secret file',
+          'when every user has one, finish with:  concord certs renew --yes',
         ]
       : [
-          `✓ the new certificate is shown by ${all}, and no other is trusted`,
-          'now end the old secret of each user, which a thief may know: `concord user NAME forget`',
+          `✓ the new certificate is in use on ${all}, and the old one is no longer trusted`,
+          "next, revoke each user's old secret, in case it was stolen: `concord user NAME forget`",
         ];
   return lines.join('\n  ');
 }

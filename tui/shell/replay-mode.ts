@@ -20,7 +20,7 @@ export async function runReplay(file: string, options: ShellOptions): Promise<nu
     return complained(error);
   }
   if (!process.stdin.isTTY || !process.stdout.isTTY || !hasScreen(process.env)) {
-    await standardError().line('error: a recording is shown on the screen, and this is no terminal that has one');
+    await standardError().line('error: replay requires an interactive terminal that can display the TUI');
     return EXIT.usage;
   }
   return showRecording(recording, options.ascii);
@@ -37,6 +37,6 @@ function bytesOf(file: string): Buffer {
   try {
     return readFileSync(file);
   } catch (error) {
-    throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${systemMessage(error)}`);
+    throw new ConcordError('LOCAL_FILE', `cannot read ${file}: ${systemMessage(error)}`);
   }
 }

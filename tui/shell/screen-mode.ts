@@ -26,7 +26,7 @@ export async function runOnScreen(options: ShellOptions): Promise<number> {
     const keeper = await terminal.context.keeper();
     // Local nodes can be watched as they start; others have to be there.
     if (keeper === null) {
-      const text = `no answer from ${options.connect.join(', ')} yet; Ctrl-C gives up`;
+      const text = `no response from ${options.connect.join(', ')} yet; press Ctrl-C to cancel`;
       silence = setTimeout(() => void standardError().line(text), SILENCE_MS);
       await terminal.context.cluster();
     }

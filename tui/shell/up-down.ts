@@ -50,7 +50,7 @@ export function refuseFailed(nodes: readonly LocalNode[]): void {
   const failures = nodes.filter((node) => node.state === 'failed').map((node) => `${node.id}: ${node.reason}`);
   if (failures.length === 0) return;
   const running = nodes.filter((node) => node.state === 'running').map((node) => node.id);
-  const others = `; ${listOf(running)} ${running.length === 1 ? 'runs' : 'run'} until \`concord down\``;
+  const others = `; ${listOf(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until \`concord down\``;
   throw new ConcordError('START_FAILED', `${failures.join('; ')}${running.length === 0 ? '' : others}`);
 }
 
@@ -64,10 +64,16 @@ export function down(options: ShellOptions, out: Output): Promise<number> {
 /** @throws ConcordError when the options are about something else than the local cluster, which would be started or stopped unasked */
 function refuseOthers(word: string, { connect, temp, readonly }: ShellOptions): void {
   if (connect.length > 0)
-    throw new ConcordError('USAGE', `${word} is about the local cluster, and --connect names another one`);
+    throw new ConcordError(
+      'USAGE',
+      `\`concord ${word}\` applies only to the local cluster, so it does not accept --connect`,
+    );
   if (temp)
-    throw new ConcordError('USAGE', `${word} is not for a temporary cluster, which comes and goes with its terminal`);
-  if (readonly) throw new ConcordError('NOT_ALLOWED', `${word} changes something, and --readonly only reads`);
+    throw new ConcordError(
+      'USAGE',
+      `\`concord ${word}\` does not accept --temp: a temporary cluster exists only while the command that created it runs`,
+    );
+  if (readonly) throw new ConcordError('NOT_ALLOWED', `\`concord ${word}\` is not allowed with --readonly`);
 }
 
 /** Like `answered`, for commands about the local cluster. */

@@ -34,8 +34,7 @@ export async function runWithLock(
   // Whoever asks this process to end is heard where it has something to end; it must not go with the lock in its hands.
   const stopIgnoring = outliveSignals();
   try {
-    if (options.readonly)
-      throw new ConcordError('NOT_ALLOWED', 'with-lock changes something, and --readonly only reads');
+    if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
     terminal = terminalOf(options);
     const held = await acquired(name, terminal, options);
     return held === null ? EXIT.interrupted : await guarded(held, program, options, { notes, tell });

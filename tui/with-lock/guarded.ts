@@ -104,8 +104,8 @@ function endOf(child: ChildProcess, file: string): Promise<Ended & { readonly by
 }
 
 function cannotRun(file: string, error: NodeJS.ErrnoException): Ended {
-  if (error.code === 'ENOENT') return { code: NOT_THERE, failure: `there is no program ${file}` };
-  return { code: CANNOT_RUN, failure: `${file} cannot be run: ${error.message}` };
+  if (error.code === 'ENOENT') return { code: NOT_THERE, failure: `program not found: ${file}` };
+  return { code: CANNOT_RUN, failure: `cannot run ${file}: ${error.message}` };
 }
 
 function codeOf(signal: NodeJS.Signals | null): number {

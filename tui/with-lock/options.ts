@@ -40,42 +40,51 @@ export function withLockCommand(): Command {
     .description('run a program while holding a lock')
     .usage('[options] <lock> -- <program...>')
     .argument('<lock>', 'the name of the lock')
-    .argument('<program...>', 'the program and its arguments, behind --')
-    .addOption(new Option('--mode <mode>', 'x (when not said), u or s').choices(Object.keys(MODES)))
-    .addOption(time('--wait', 'how long to wait for the lock, 30s when not said; 0: not at all', waiting))
-    .addOption(time('--hold', 'the lock is lost after so long, even to a program that goes on'))
-    .addOption(time('--delay', 'if this process dies, others get the lock only so long after'))
-    .addOption(new Option('--note <text>', 'shown to whoever asks who holds it').argParser(note))
-    .addOption(time('--kill-after', 'when the lock is lost: from SIGTERM to SIGKILL, 10s when not said', waiting))
+    .argument('<program...>', 'the program to run and its arguments, after --')
+    .addOption(
+      new Option('--mode <mode>', 'lock mode: x exclusive, u update or s shared (default: x)').choices(
+        Object.keys(MODES),
+      ),
+    )
+    .addOption(
+      time('--wait', 'how long to wait for the lock; 0 fails immediately if it is held (default: 30s)', waiting),
+    )
+    .addOption(
+      time('--hold', 'maximum time to hold the lock, even if the program is still running (default: no limit)'),
+    )
+    .addOption(time('--delay', 'how long the lock stays unavailable to others if with-lock dies (default: 0)'))
+    .addOption(new Option('--note <text>', 'text to show with the holder in `concord lock`').argParser(note))
+    .addOption(time('--kill-after', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', waiting))
     .addHelpText('after', `\n${HELP}`);
   return addOptions(command);
 }
 
 const HELP = [
-  'The program finds CONCORD_FENCE (lock:token), CONCORD_LOCK and CONCORD_TOKEN',
-  'in its environment. Give CONCORD_FENCE on with whatever the lock guards: only',
-  'that keeps out a holder that was too slow to notice that it is one no more.',
+  'The program receives CONCORD_FENCE (lock:token), CONCORD_LOCK and CONCORD_TOKEN',
+  'in its environment. Pass CONCORD_FENCE to the resource that the lock protects:',
+  'only fencing stops a holder that has lost the lock and not yet noticed.',
   '',
-  'Signals are passed on to the program and to all that it has started; the lock',
-  'is given back when it has ended. When the lock is lost all of them get SIGTERM,',
-  'after --kill-after SIGKILL. If with-lock is killed or stays stopped, a watchdog',
-  'process does the same, and sends SIGKILL before the lock can expire.',
+  'Signals are forwarded to the program and its descendants. The lock is released',
+  'when the program exits. If the lock is lost, these processes get SIGTERM, and',
+  'SIGKILL after --kill-after. If with-lock is killed or stays stopped, a watchdog',
+  'process terminates them, and sends SIGKILL before the lock can expire.',
   '',
-  "Exit codes: the program's own, 128+n if signal n ended it; 1 with LOCK_LOST",
-  'on stderr when the lock was lost meanwhile; 126 or 127 if the program cannot be',
-  'run or is not there; and without starting it: 1 the lock was not to be had,',
-  '2 wrong usage, 3 the cluster cannot be reached, 130 interrupted.',
+  "Exit codes: the program's own, or 128+n if signal n ended it; 1 with LOCK_LOST",
+  'on stderr if the lock was lost; 126 if the program cannot be run; 127 if it is',
+  'not found. If the program was not started: 1 lock not acquired, 2 usage error,',
+  '3 cluster unreachable, 130 interrupted.',
 ].join('\n');
 
 const waiting = (text: string) => duration(text, waitOf(text));
 
 function duration(text: string, ms = durationOf(text)): number {
-  if (ms === undefined || ms > DURATION_MS_MAX) throw new InvalidArgumentError('Expected a time like 200ms, 5s or 2m.');
+  if (ms === undefined || ms > DURATION_MS_MAX)
+    throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
   return ms;
 }
 
 function note(text: string): string {
   if (text.length > NOTE_LENGTH_MAX)
-    throw new InvalidArgumentError(`A note has at most ${NOTE_LENGTH_MAX} characters.`);
+    throw new InvalidArgumentError(`A note can have at most ${NOTE_LENGTH_MAX} characters.`);
   return text;
 }

@@ -76,7 +76,7 @@ export class Watchdog {
       child.stdin.on('error', () => {});
       child.stdout.once('data', () =>
         this.#options.onFailure(
-          'the program was ended because with-lock was stopped until its lock was about to expire',
+          'the program was terminated because with-lock was suspended until its lock was about to expire',
         ),
       );
       child.once('exit', (code, signal) => {
@@ -93,7 +93,7 @@ export class Watchdog {
   }
 
   #fail(cause: string): void {
-    this.#options.onFailure(`the program was ended because the watchdog of with-lock cannot run: ${cause}`);
+    this.#options.onFailure(`the program was terminated because the with-lock watchdog cannot run: ${cause}`);
   }
 
   #report(): void {

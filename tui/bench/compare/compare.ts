@@ -41,7 +41,7 @@ export async function benchCompare(
     measure: measured({ kind: 'queue', nodes, secret, pids: Object.fromEntries(pids) }),
   };
   const found = new Runs();
-  ear.note('starting the other servers');
+  ear.note('starting the servers to compare with');
   const held = await holdServers(
     installed.map(([server]) => server),
     signal,
@@ -70,6 +70,6 @@ async function installedServers(note: (text: string) => void): Promise<Installed
   const packages = missing.map((server) => `${server.name} (Debian package ${server.package})`).join(', ');
   if (installed.length === 0)
     throw new ConcordError('START_FAILED', `None of the servers to compare with is installed: ${packages}`);
-  if (missing.length > 0) note(`not installed, and left out: ${packages}`);
+  if (missing.length > 0) note(`skipping servers that are not installed: ${packages}`);
   return installed;
 }

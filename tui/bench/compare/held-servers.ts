@@ -19,7 +19,7 @@ export interface HeldServers {
 /** Starts these servers. An aborted signal ends that early, and does nothing to servers that run. @throws ConcordError START_FAILED, CANCELLED */
 export function holdServers(servers: readonly ServerKind[], signal: AbortSignal): Promise<HeldServers> {
   return new Promise((resolve, reject) => {
-    const interrupted = new ConcordError('CANCELLED', 'the bench was interrupted', { definite: true });
+    const interrupted = new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
     if (signal.aborted) throw interrupted;
     // Detached: keys pressed in the terminal reach the bench only, which ends them in good order.
     const child = fork(PROGRAM, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
@@ -31,11 +31,13 @@ export function holdServers(servers: readonly ServerKind[], signal: AbortSignal)
     };
     const order: ToServers = { start: servers.map(({ id }) => id) };
     child.once('error', (error) =>
-      reject(new ConcordError('START_FAILED', `no process for servers: ${error.message}`)),
+      reject(
+        new ConcordError('START_FAILED', `cannot start the process that runs the comparison servers: ${error.message}`),
+      ),
     );
     signal.addEventListener('abort', leave);
     void ended.then(() => {
-      const why = new ConcordError('START_FAILED', 'the process that holds the other servers ended');
+      const why = new ConcordError('START_FAILED', 'the process that runs the comparison servers exited unexpectedly');
       reject(signal.aborted ? interrupted : why);
     });
     child.once('message', (answer: FromServers) => {

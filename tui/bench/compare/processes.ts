@@ -39,7 +39,9 @@ export class ServerProcesses {
     const needed = server.needs === undefined ? '' : ((await this.start(server.needs)).addresses[0] ?? '');
     const free = await this.#free(server.nodes * server.ports);
     if (this.#ending)
-      throw new ConcordError('CANCELLED', `${server.name} was not started any more`, { definite: true });
+      throw new ConcordError('CANCELLED', `${server.name} was not started because the benchmark is stopping`, {
+        definite: true,
+      });
     const addresses = Array.from({ length: server.nodes }, (_, i) =>
       free.slice(i * server.ports, (i + 1) * server.ports),
     );
@@ -103,7 +105,11 @@ async function listening(
 ): Promise<void> {
   const end = performance.now() + START_MS_MAX;
   while (!(await answers(address))) {
-    const why = hasEnded(child) ? 'ended at once' : performance.now() > end ? 'does not listen' : null;
+    const why = hasEnded(child)
+      ? 'exited during startup'
+      : performance.now() > end
+        ? `is not accepting connections after ${START_MS_MAX / 1000} s`
+        : null;
     if (why === null) {
       await sleep(LOOK_MS);
       continue;

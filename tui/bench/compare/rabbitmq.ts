@@ -135,7 +135,7 @@ class RabbitmqWriter implements Writer {
         for (const { resolve } of this.#confirmed(fields)) resolve();
         break;
       case METHODS.basicNack:
-        for (const { reject } of this.#confirmed(fields)) reject(refusal(NAME, 'the queue did not take a message'));
+        for (const { reject } of this.#confirmed(fields)) reject(refusal(NAME, 'the queue did not accept the message'));
         break;
       case METHODS.connectionBlocked:
         this.#refused(fields);

@@ -17,7 +17,7 @@ export function comparisonText(figures: readonly CompareFigures[]): string {
   const clients = Math.max(...figures.map((one) => one.clients));
   const runs = Math.max(...figures.map(({ per_second_of }) => per_second_of.length));
   return [
-    `values of ${size} B over ${clients} connections, ${runs === 1 ? 'one run' : `medians of ${runs} runs`} of ${short(seconds)} s in turns`,
+    `values of ${size} B over ${clients} connections, ${runs === 1 ? 'one run' : `median of ${runs} interleaved runs`} of ${short(seconds)} s`,
     table(figures.map(speedRow)),
     '',
     table([...new Map(figures.map((one) => [one.server, serverRow(one)])).values()]),
@@ -47,6 +47,6 @@ function notesOn({ in_flight, server, errors, error_codes, elections, client_cor
   return [
     ...(errors > 0 ? [note(`${errors} commands failed: ${codesOf(error_codes)}`)] : []),
     ...(elections > 0 ? [note(`${elections} elections`)] : []),
-    ...(client_core_share >= BUSY_LOAD ? [note('the load had no more to give, the server may have')] : []),
+    ...(client_core_share >= BUSY_LOAD ? [note('the load generator may be the bottleneck')] : []),
   ];
 }

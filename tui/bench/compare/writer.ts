@@ -37,13 +37,13 @@ export function writeTogether(socket: Socket, bytes: Buffer): void {
 }
 
 /** The server cannot be reached, or the connection to it was lost. */
-export function lost(name: string, address: string, why = 'the connection ended'): ConcordError {
+export function lost(name: string, address: string, why = 'the connection was closed'): ConcordError {
   return new ConcordError('UNREACHABLE', `${name} at ${address}: ${why}`);
 }
 
 /** The server has answered, and not done the write. */
 export function refusal(name: string, answer: string): ConcordError {
-  return new ConcordError('INVALID', `${name} refuses a write: ${answer}`);
+  return new ConcordError('INVALID', `${name} rejected a write: ${answer}`);
 }
 
 const ELECTION_MS_MAX = 30_000;
@@ -64,5 +64,5 @@ export async function leaderOf(
     if (leader !== undefined) return leader;
     await sleep(LOOK_MS);
   }
-  throw lost(name, addresses.join(', '), `no node leads after ${ELECTION_MS_MAX / 1000} s`);
+  throw lost(name, addresses.join(', '), `no leader was elected within ${ELECTION_MS_MAX / 1000} s`);
 }
