@@ -1,26 +1,25 @@
-# A cluster on this machine: what `concord` starts when it is told nothing else.
-# Every option stands here with its default and the reason for it. Unknown options are mistakes, not ignored.
-# A size or a duration can have a unit, as in 512Mi or 2s. A plain number is bytes or milliseconds.
+# The local cluster, which `concord` starts by default. This file lists every option with its default. Unknown options
+# are errors. A size or a duration can have a unit, as in 512Mi or 2s. A plain number is bytes or milliseconds.
 
-# Version of this file's format. Required, so that a later Concord can tell what an old file meant.
+# Version of the file format. Required, so that later releases can read old files correctly.
 version: 1
 
-# Name of the cluster, 1 to 32 letters, digits, - and _, the first a letter. Required. Nodes and clients of another name
-# are refused, so two clusters on one machine never mix, whatever their ports.
+# Cluster name: 1 to 32 letters, digits, - and _, starting with a letter. Required. Nodes and clients that specify
+# another cluster name are rejected, so two clusters on one machine cannot mix, whatever their ports.
 cluster: local
 
-# Folder of all data of the local nodes, one folder a node in it. Required. A relative one counts from this file, so that
-# the cluster is the same one from wherever it is started. Below node_modules, where npm deletes what it did not install, it
-# stands for a folder of the same name in the user's data folder: ~/.local/share/concord/local, or as XDG_DATA_HOME says.
-# `--data` overrides it. One keeper owns a folder at a time.
+# Data directory, with one subdirectory per node. Required; `--data` overrides it. A relative path is resolved from this
+# file, so the working directory does not matter. A path inside node_modules, where npm would delete the data, is
+# replaced by a directory of the same name in the user's data directory: ~/.local/share/concord/local, or under
+# XDG_DATA_HOME. Only one local cluster can use a data directory at a time.
 data: ../data/local
 
-# The local nodes, 1 to 9: name and address. Required. Three keep working when any one is lost; two need both.
-# The cluster begins with these. A node that is written here later joins at the next start; those that came by the word
-# `add` need not stand here. To take a line away removes nobody: that is the word `remove`, and who was removed stays away,
-# also if it stands here. Addresses may change while the cluster is stopped. Only loopback addresses (127.x.x.x, "[::1]:7101"): local
-# nodes have no certificate, and let everybody in who reaches them. Ports below 32768 are never taken by outgoing connections
-# on Linux, so a stopped node finds its port free again.
+# Names and addresses of the initial nodes, 1 to 9. Required. Three nodes tolerate one failure; two nodes tolerate none.
+# A node that you add here later joins at the next start. Nodes created with the `add` command need not be listed.
+# Deleting a line does not remove a node: use the `remove` command. A removed node stays removed even if it is listed.
+# You can change addresses while the cluster is stopped. They must be loopback addresses (127.x.x.x or "[::1]:7101"),
+# because local nodes have no TLS or authentication. Prefer ports below 32768: Linux does not assign them to outgoing
+# connections, so they are still free when a node restarts.
 nodes:
   n1: 127.0.0.1:7101
   n2: 127.0.0.1:7102
@@ -33,31 +32,34 @@ nodes:
 # The zone of each node. Default: none. Replicas are spread over zones, and move when a zone changes.
 #zones: { n1: a, n2: b, n3: c }
 
-# Each node answers /metrics, /healthz and /readyz by HTTP on a port of its own, so far behind the one above: n1 on 17101. 1 to 65534.
-# Without this line there is no such port.
+# Each node serves /metrics, /healthz and /readyz over HTTP on its own port plus this offset, so n1 uses 17101. Range: 1
+# to 65534. Default: no HTTP port.
 http_offset: 10000
 
-# Time a node has to stop by itself, ms, 100 to 20000. Default 5000: handing over leadership takes milliseconds, closing
-# the log rarely a second. After it the node is killed, which loses nothing acknowledged; it only takes longer to start.
+# Time for a node to shut down gracefully before it is killed, in ms. Range: 100 to 20000. Default: 5000. Transferring
+# leadership takes milliseconds, and closing the log rarely takes a second. A killed node loses no acknowledged data,
+# but takes longer to start.
 stop_grace_ms: 5000
 
-# What a node may keep in memory of messages and of state that is not on its disk yet, bytes, 1048576 to 68719476736.
-# Default 268435456 (256 MiB): a node takes that and some 100 MB for everything else. Bodies of messages that go beyond
-# half of it are read back from the disk when they are wanted; their index, 16 bytes a message, always stays.
+# Memory per node for messages and for state that is not yet on disk, in bytes. Range: 1048576 to 68719476736. Default:
+# 268435456 (256 MiB). A node uses about 100 MB in addition. Message bodies beyond half of the budget are read from disk
+# on demand. The message index (16 bytes per message) always stays in memory.
 memory_budget: 268435456
 
-# Log that a node may keep on its disk, bytes, 67108864 to 1099511627776. Default 536870912 (512 MiB): a member that was
-# away while less than half of it went by catches up from the log; one that was away for longer gets a snapshot of all state.
+# Disk space per node for the Raft log, in bytes. Range: 67108864 to 1099511627776. Default: 536870912 (512 MiB). A node
+# that has missed less than half of this amount catches up from the log; otherwise it receives a full snapshot.
 log_budget: 536870912
 
-# Time after which the log gets what was written to the cache, ms, 10 to 60000. Default 1000; here 5000, so that one can see it
-# happen: until then the newest value is in the memory of two nodes, and the key has the letter M. However often it is written,
-# the log gets one entry for each such time. Only the loss of both nodes at once takes back what was written since.
+# Delay before a cache write is flushed to the Raft log, in ms. Range: 10 to 60000. Default: 1000; this file uses 5000
+# so that you can watch the flush. Until then, the key is in state M and its newest value is in memory on two nodes. The
+# log gets one entry per interval, however often the key is written. Unflushed writes are lost only if both nodes fail
+# together.
 cache_flush_ms: 5000
 
-# Keys that the cache of a node holds, 1 to 10000000. Default 50000. Beyond that those used longest ago make room: nothing is
-# lost, the next read fetches them again.
+# Maximum number of keys in each node's cache. Range: 1 to 10000000. Default: 50000. Beyond that, the least recently
+# used keys are evicted. No data is lost: the next read fetches the key again.
 cache_lines: 50000
 
-# Bytes of these keys and their values, 1048576 to 68719476736. Default 67108864 (64 MiB). Beyond that it is the same.
+# Maximum size of the keys and values in each node's cache, in bytes. Range: 1048576 to 68719476736. Default: 67108864
+# (64 MiB). Beyond that, the least recently used keys are evicted.
 cache_bytes: 67108864

@@ -1,28 +1,29 @@
-# A coherent cache: two nodes read and write the same key, and neither ever tells a value that was replaced. After each step
-# `line` says how every node has it: M the newest value, E the only copy, S one of several, I stale: it has to ask again.
+# Cache coherence: two nodes read and write the same key, and neither returns a stale value. After each step, `line`
+# shows the state of the key on each node: M (modified: the newest value), E (exclusive: the only copy), S (shared: one
+# of several copies) or I (invalid: the next read fetches the key again).
 version: 1
 name: cache
 temp: true
 
 steps:
-  # The caches have just started: another node has to be there that keeps what n1 writes.
+  # The caches have just started. Wait until n1 has a backup replica for its writes.
   - run: cache @n1
     within: 10s
     expect: { field: result.0.backup, match: "/^n[23]$/" }
 
-  # n1 writes. The value is in its memory and in that of a second node; the log gets it seconds later.
+  # n1 writes. The value is in memory on n1 and on its backup replica, and reaches the Raft log a few seconds later.
   - write city Balikpapan @n1
   - run: line city
     expect: { field: result.states, equals: { n1: M } }
 
-  # n1 reads what it has: a hit.
+  # n1 reads its own copy: a cache hit.
   - run: read city --full @n1
     expect:
       all:
         - { field: result.value, equals: Balikpapan }
         - { field: result.source, equals: hit }
 
-  # n2 has no copy: it misses, and n1 shares.
+  # n2 has no copy: the read misses, and both nodes end up with a shared copy.
   - run: read city --full @n2
     expect:
       all:
@@ -31,12 +32,12 @@ steps:
   - run: line city
     expect: { field: result.states, equals: { n1: S, n2: S } }
 
-  # n1 writes again: the copy on n2 is stale.
+  # n1 writes again, which invalidates the copy on n2.
   - write city Samarinda @n1
   - run: line city
     expect: { field: result.states, equals: { n1: M, n2: I } }
 
-  # n2 asks again, and gets the new value.
+  # n2 reads again and gets the new value.
   - run: read city --full @n2
     expect:
       all:
@@ -45,7 +46,7 @@ steps:
   - run: line city
     expect: { field: result.states, equals: { n1: S, n2: S } }
 
-  # What that came to: one hit on n1, two misses on n2, whose copy was taken away once.
+  # Check the statistics: one hit on n1; two misses and one invalidation on n2.
   - run: cache @n1
     expect:
       all:

@@ -1,18 +1,19 @@
-# The leader of the queue is killed while two clients write without a pause. Nothing that was acknowledged is lost, nothing
-# is there twice, and the next command succeeds within a few seconds.
+# Failover: the queue's leader is killed while two clients write continuously. No acknowledged message is lost or
+# duplicated, and the next command succeeds within a few seconds.
 version: 1
 name: failover
 temp: true
 
 vars:
-  # Messages of each writer, and of both.
+  # Number of messages per writer, and in total.
   each: 150
   both: 300
-  # Time for the cluster to go on after the loss.
+  # Maximum time for the cluster to recover after the leader is killed.
   recovery: 5s
 
 clients:
-  # Waits out the election by itself and resends what was not answered: exactly once.
+  # The writers wait for the election and resend unanswered commands automatically. Each command is applied exactly
+  # once.
   - name: writer
     count: 2
     steps:
@@ -29,7 +30,7 @@ clients:
         within: ${recovery}
         capture: { leader: result.0.leader, term: result.0.term }
       - barrier: ready
-      # Under load: both are in the midst of it.
+      # Wait until the writers have started, so that the leader is killed under load.
       - run: size
         within: 20s
         expect: { above: 20 }
@@ -43,7 +44,7 @@ clients:
         expect: { field: result.0.leader, not: "${leader}", match: "/^n/" }
       - barrier: written
 
-      # Every message is there, once.
+      # Every message is in the queue exactly once.
       - run: size
         expect: ${both}
       - run: dequeue
@@ -52,7 +53,7 @@ clients:
       - run: dequeue
         expect: { empty: true }
 
-      # The node that was killed catches up.
+      # The killed node catches up after a restart.
       - run: start ${leader}
       - run: node ${leader}
         within: 20s

@@ -1,14 +1,14 @@
-# Locks through failures. First the leader of the locks is killed while one is held: it is still held at the new leader, with the
-# same token, until it is released. Then a holder dies without a word: the next in line gets the lock within the holder's TTL and a
-# second, with a greater token, and the token of the dead one opens nothing any more.
+# Locks during failures. First, the leader that manages locks is killed while a lock is held: the new leader keeps the
+# lock, with the same fencing token, until it is released. Then the holder crashes: the next waiter gets the lock within
+# the holder's session TTL plus one second, with a higher token, and the old token is rejected.
 version: 1
 name: locks
 temp: true
 
 vars:
-  # Time for the cluster to go on after the loss of its leader.
+  # Maximum time for the cluster to recover after the leader is killed.
   recovery: 10s
-  # TTL of the holder that dies, and by when the next one has to have the lock: a second later.
+  # Session TTL of the holder that crashes, and the deadline for granting the lock to the next waiter (TTL + 1 s).
   ttl: 2s
   granted: 3s
 
@@ -25,7 +25,7 @@ clients:
         capture: { token: result.token }
       - barrier: held
 
-      # A leader goes, the lock stays.
+      # The lock survives the loss of the leader.
       - run: kill ${leader}
         expect: { field: result.state, equals: killed }
       - run: fence build:${token}
@@ -49,7 +49,7 @@ clients:
         expect: { field: result.valid, equals: false }
       - run: start ${leader}
 
-      # It dies while the next one waits.
+      # The holder crashes while another client is waiting for the lock.
       - run: acquire build
         expect: { field: result.token, above: "${token}" }
         capture: { last: result.token }
@@ -64,7 +64,7 @@ clients:
       - barrier: dead
       - run: fence build:${last}
         expect: { field: result.valid, equals: false }
-      # What the dead one held as its fence is worth nothing: the next holder's was seen.
+      # The old token is rejected, because the queue's Raft group has seen the next holder's higher token.
       - run: size --fence build:${last}
         expect: { error: FENCED }
 

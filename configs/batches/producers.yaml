@@ -1,10 +1,10 @@
-# Several producers fill the queue at the same time and several consumers empty it: each message comes out once.
+# Four producers and two consumers use one queue concurrently. Each message is delivered once.
 version: 1
 name: producers
 temp: true
 
 vars:
-  # Messages of each of the four producers, and what each of the two consumers takes out: 4 x 25 = 2 x 50.
+  # Number of messages per producer, and per consumer: 4 x 25 = 2 x 50.
   each: 25
   share: 50
 
@@ -12,7 +12,7 @@ clients:
   - name: producer
     count: 4
     steps:
-      # All are connected before the first one begins.
+      # Connect first, so that all clients start together at the barrier.
       - size
       - barrier: start
       - run: 'enqueue({from: "${client}", n: ${i}})'

@@ -1,76 +1,78 @@
-# A tour of batches: everything that one can do, true on every run.
+# A tour of the batch file format. Every step passes.
 #
-#   concord run configs/batches/tour.yaml             one line a step; exit 0 when all is as expected, else 1
-#   concord run --check configs/batches/tour.yaml     only looks for mistakes: line and column of each
-#   concord run --json configs/batches/tour.yaml      one object a step, the last with the totals
+#   concord run configs/batches/tour.yaml             print one line per step; exit with 0 if all pass, else 1
+#   concord run --check configs/batches/tour.yaml     only validate the file
+#   concord run --json configs/batches/tour.yaml      print one JSON object per step, then one with the totals
 #   concord run --set jobs=50 configs/batches/tour.yaml
 
-# Version of this file's format. Required, so that a later Concord can tell what an old file meant.
+# Version of the file format. Required, so that later releases can read old files correctly.
 version: 1
 
-# What the report calls it; the name of the file when not said. The description is for readers.
+# The name in the report (default: the file name). The description is only documentation.
 name: tour
-description: Every feature of a batch, on a cluster of its own
+description: Demonstrates the batch file format on a temporary cluster
 
-# Where it runs. `temp: true` is a cluster of three nodes that is gone at the end; `connect: host:port,host:port` one that
-# runs already; without either the local cluster, as for every other command. --temp and --connect go before this.
+# The cluster to use. `temp: true` starts a temporary three-node cluster, and `connect: host:port,host:port` uses a
+# running one. Without either, the batch uses the same default cluster as other commands. --temp and --connect override
+# the file.
 temp: { nodes: 3 }
 
-# Variables: `${jobs}` in a command, an expectation, a repeat, a time. --set jobs=50 gives another value. Given by Concord:
-# `${i}` counts repeats from 1, `${client}` is the client's name and `${index}` the number of its copy, from 1; `${folder}` is
-# where this file stands.
+# Variables. Use `${jobs}` in a command, an expectation, a repeat count or a duration, and override it with --set
+# jobs=50. Built-in variables: `${i}` is the current repetition (from 1), `${client}` is the client's name, `${index}`
+# is the client's copy number (from 1), and `${folder}` is the directory of this file.
 vars:
   jobs: 5
   greeting: hello world
   patience: 20s
 
-# Clients run in parallel, each with a session of its own. A batch with one client has its `steps` here instead.
+# Clients run concurrently, each with its own session. A batch with a single client can have top-level `steps` instead.
 clients:
   - name: guide
     steps:
-      # A step is a command as it is typed at the prompt. It holds when the command succeeds. YAML wants quotes around
-      # what has `: ` or ` #` in it.
+      # The simplest step is a command as typed at the prompt. It passes if the command succeeds. YAML requires quotes
+      # around a command that contains `: ` or ` #`.
       - enqueue(5)
       - 'enqueue({kind: "mail", to: ["a", "b"]})'
 
-      # `expect` a value: the result has to be equal to it.
+      # With a value in `expect`, the result must equal that value.
       - run: dequeue
         expect: 5
 
-      # A map holds conditions; an object as a value stands behind `equals`.
+      # A map in `expect` is a set of conditions. To expect an object, put it under `equals`.
       - run: dequeue
         expect:
           equals: { kind: mail, to: [a, b] }
 
-      # Nothing is there: an empty queue.
+      # Expect no result: the queue is empty.
       - run: dequeue
         expect: { empty: true }
 
-      # A variable is one value again wherever it stands: this is one text, with its space.
+      # A variable is substituted as one value: this enqueues a single string that contains a space.
       - enqueue(${greeting})
       - run: dequeue
         expect: ${greeting}
 
-      # Bytes are `hex:`, as at the prompt.
+      # Write bytes with `hex:`, as at the prompt.
       - enqueue hex:00ff
       - run: dequeue
         expect: hex:00ff
 
-      # A pattern.
+      # Text between slashes is a regular expression.
       - enqueue(job-17)
       - run: dequeue
         expect: /^job-\d+$/
 
-      # An error: the command has to fail, with this code. `expect: { error: [DEADLINE, TIMEOUT] }` takes either.
+      # The command must fail with this error code. `expect: { error: [DEADLINE, TIMEOUT] }` accepts either code.
       - run: session 999999999
         expect: { error: INVALID }
 
-      # A field of the reply, which is the object of --json: result, node, group, term, index, ms, error. In a list a step
-      # of the path is an index, or the row whose first column is that. Conditions: equals, not, match, in, above, below.
+      # `field` selects a part of the reply as --json prints it: result, node, group, term, index, ms or error. In a
+      # list, a path segment is an index, or the value in a row's first column. Conditions: equals, not, match, in,
+      # above, below.
       - run: groups
         expect: { field: result.s0.replicas.length, equals: 3 }
 
-      # Several conditions at once; `within` tries again until they hold.
+      # `all` combines conditions. `within` retries the command until they are met or the time expires.
       - run: status
         within: ${patience}
         expect:
@@ -79,7 +81,7 @@ clients:
             - { field: result.quorum.needed, above: 1, below: 3 }
             - { field: result.warnings, equals: [] }
 
-      # `capture` keeps fields of the reply in variables of this client, for its later steps.
+      # `capture` stores fields of the reply in variables for this client's later steps.
       - run: groups default
         expect: { field: result.0.leader, match: "/^n[123]$/" }
         within: ${patience}
@@ -93,12 +95,12 @@ clients:
         expect:
           equals: { id: "${id}", by: "${leader}" }
 
-      # `repeat` runs a step so often, with `pace` between two runs. The report has one line for all of them.
+      # `repeat` runs a step several times, with a delay of `pace` between runs. The report has one line for all runs.
       - run: enqueue(job-${i})
         repeat: ${jobs}
         pace: 10ms
 
-      # `do` runs several steps in a row, as often as `repeat` says.
+      # `do` groups steps, so that `repeat` applies to the whole sequence.
       - repeat: ${jobs}
         do:
           - run: dequeue
@@ -106,20 +108,20 @@ clients:
           - run: size
             expect: { below: "${jobs}" }
 
-      # `as`: the same script, the session of another client.
+      # `as` runs a step in the session of another client.
       - run: sessions
         as: visitor-1
         expect: { field: result.length, above: 0 }
 
-      # `barrier`: goes on when every client that has it came to it.
+      # `barrier` waits until every client that uses this barrier has reached it.
       - barrier: opened
 
-      # The words about local nodes work where the nodes were started from here: with temp, and on the local cluster.
+      # Process commands such as `kill` work on a temporary cluster and on the local cluster.
       - run: kill ${leader}
         expect: { field: result.state, equals: killed }
 
-      # A step that changes something is not tried again `within` its time when it may have happened: an outcome that is
-      # unknown is a miss, with exit code 4.
+      # `within` does not retry a write that may have taken effect. If the outcome is unknown, the step fails with exit
+      # code 4.
       - run: groups default
         within: ${patience}
         expect: { field: result.0.leader, match: "/^n[123]$/" }
@@ -129,20 +131,21 @@ clients:
         expect: { field: term, above: "${term}" }
       - barrier: taken
 
-      # Nothing to be waited for? `sleep` is the last resort.
+      # `sleep` waits for a fixed time. Prefer `within` or a barrier if there is a condition to wait for.
       - sleep: 20ms
       - barrier: closing
       - run: size
         expect: 2
 
-      # `vanish`: a client is gone without a word, as if its process were killed. Its session ends with its TTL, and a further
-      # step of this client is one of a new session.
+      # `vanish` disconnects a client abruptly, as if its process were killed. Its session expires after its TTL, and
+      # its later steps use a new session.
       - vanish: visitor-1
       - run: sessions
         as: visitor-1
         expect: { field: result.length, above: 2 }
 
-    # Run at the end of this client, also after a miss or an interruption, each step whatever came of the others.
+    # `finally` steps run when this client ends, even after a failure or an interruption. Each runs even if another
+    # fails.
     finally:
       - run: start ${leader}
       - run: node ${leader}
@@ -152,17 +155,17 @@ clients:
             - { field: result.state, equals: up }
             - { field: result.lag, equals: 0 }
 
-  # `count` makes copies: visitor-1 and visitor-2. `ttl` is how long the session of a client lives without it; 10s when not said.
+  # `count` creates copies of a client: visitor-1 and visitor-2. `ttl` is the client's session TTL (default: 10s).
   - name: visitor
     count: 2
     ttl: 30s
     steps:
       - barrier: opened
-      # Waits for what the guide puts in after the failover.
+      # Wait for the messages that the guide enqueues after the failover.
       - run: dequeue --wait ${patience}
         expect: /^after-[12]$/
         capture: { taken: result }
-      # What the first one puts in is not for the second, which may still be waiting.
+      # Without this barrier, a visitor that is still waiting could dequeue the other visitor's message.
       - barrier: taken
       - enqueue("${client} took ${taken}")
       - barrier: closing

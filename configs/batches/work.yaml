@@ -1,11 +1,11 @@
-# A job that nobody loses: whoever takes a message and says nothing more has not taken it along. It comes again, and is gone only
-# once it was acknowledged.
+# Redelivery: if a worker consumes a message and does not acknowledge it, the next worker gets the message. A message is
+# deleted only when it is acknowledged.
 version: 1
 name: work
 temp: true
 
 vars:
-  # How long a worker may have a message without a word.
+  # Visibility timeout: how long a worker has to acknowledge a message.
   time: 1s
 
 steps:
@@ -13,14 +13,14 @@ steps:
     expect: { field: result.duplicate, equals: false }
     capture: { id: result.id }
 
-  # A worker takes it, and is not heard of again.
+  # A worker consumes the message and does not acknowledge it.
   - run: consume jobs --visibility ${time}
     expect: { field: result.0.deliveries, equals: 1 }
     capture: { first: result.0.receipt }
   - run: consume jobs
     expect: { equals: [] }
 
-  # Its time is up: the next worker gets the same message.
+  # The visibility timeout expires, and the next worker gets the same message.
   - run: consume jobs --wait 10s
     expect:
       all:
@@ -30,11 +30,11 @@ steps:
         - { field: result.0.failures, equals: 1 }
     capture: { second: result.0.receipt }
 
-  # The first one comes too late, and does no harm.
+  # The first worker's late acknowledgement is rejected.
   - run: ack ${first}
     expect: { error: STALE_RECEIPT }
 
-  # Done once and for all.
+  # The second worker's acknowledgement deletes the message.
   - run: ack ${second}
     expect: { field: result.0.late, equals: false }
   - run: consume jobs

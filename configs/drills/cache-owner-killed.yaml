@@ -1,4 +1,4 @@
-# The node is killed whose cache has the newest value of the key, before that has reached the log.
+# Kills the node whose cache has the newest value of the key, before that value reaches the Raft log.
 version: 1
 temp: true
 steps:

@@ -1,4 +1,4 @@
-# The disk of the node that leads the queue and the locks fills up. Nodes that have room lead in its place, until there is some again.
+# Fills the disk of the leader for the queue and for locks. Nodes with free space take over until the fault is healed.
 version: 1
 temp: true
 drill: { size: 20000 }
@@ -7,7 +7,7 @@ steps:
     expect: { field: result.0.leader, match: "/^n/" }
     within: 10s
     capture: { leader: result.0.leader }
-  # Asked again until it leads the locks already.
+  # Make the same node the leader for locks. The transfer is retried until it reports ALREADY.
   - run: transfer ${leader} --group c
     expect: { error: ALREADY }
     within: 10s

@@ -1,8 +1,8 @@
-# A node that leads neither the queue nor the locks is killed, and comes back: hardly anybody notices.
+# Kills and restarts a node that is a follower for the queue and for locks. Clients should barely be affected.
 version: 1
 temp: true
 steps:
-  # n1 leads the queue and the locks: each is asked again until it does already.
+  # Make n1 the leader for the queue and for locks. Each transfer is retried until it reports ALREADY.
   - run: transfer n1 --group drill
     expect: { error: ALREADY }
     within: 10s

@@ -1,9 +1,9 @@
-# The leader hears no other node, and none hears it; clients reach all of them. The others go on without it, and it must not answer
-# from what it remembers.
+# Partitions the leader from the other nodes, while clients can still reach all nodes. The majority elects a new leader,
+# and the old leader must not serve stale data.
 version: 1
 temp: true
 steps:
-  # n1 leads the queue and the locks: each is asked again until it does already.
+  # Make n1 the leader for the queue and for locks. Each transfer is retried until it reports ALREADY.
   - run: transfer n1 --group drill
     expect: { error: ALREADY }
     within: 10s

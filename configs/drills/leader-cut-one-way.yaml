@@ -1,8 +1,8 @@
-# The leader hears the other nodes, and they do not hear it: as behind a cable that is half broken.
+# One-way partition: the leader receives messages from the other nodes, but its own messages to them are dropped.
 version: 1
 temp: true
 steps:
-  # n1 leads the queue and the locks: each is asked again until it does already.
+  # Make n1 the leader for the queue and for locks. Each transfer is retried until it reports ALREADY.
   - run: transfer n1 --group drill
     expect: { error: ALREADY }
     within: 10s

@@ -1,4 +1,4 @@
-# The node that leads the queue and the locks is killed while others work, and comes back.
+# Kills and restarts the leader for the queue and for locks, under load.
 version: 1
 temp: true
 steps:
@@ -6,7 +6,7 @@ steps:
     expect: { field: result.0.leader, match: "/^n/" }
     within: 10s
     capture: { leader: result.0.leader }
-  # Asked again until it leads the locks already.
+  # Make the same node the leader for locks. The transfer is retried until it reports ALREADY.
   - run: transfer ${leader} --group c
     expect: { error: ALREADY }
     within: 10s

@@ -1,8 +1,8 @@
-# A node is lost for good. A new one takes its place.
+# Kills a node permanently and replaces it with a new one.
 version: 1
 temp: true
 steps:
-  # n1 leads the queue and the locks: each is asked again until it does already.
+  # Make n1 the leader for the queue and for locks. Each transfer is retried until it reports ALREADY.
   - run: transfer n1 --group drill
     expect: { error: ALREADY }
     within: 10s

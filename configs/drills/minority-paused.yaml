@@ -1,8 +1,8 @@
-# One node of three, the leader, stands still for longer than the others wait for it, and goes on as if nothing had happened.
+# Pauses the leader (one node of three) for longer than the election timeout, then resumes it.
 version: 1
 temp: true
 steps:
-  # n1 leads the queue and the locks: each is asked again until it does already.
+  # Make n1 the leader for the queue and for locks. Each transfer is retried until it reports ALREADY.
   - run: transfer n1 --group drill
     expect: { error: ALREADY }
     within: 10s

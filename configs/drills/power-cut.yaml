@@ -1,5 +1,5 @@
-# The power of all nodes goes within a moment: what was not synced is lost with it. Only writes that are on the disks of a majority
-# outlast that.
+# Simulates a power failure on all nodes at the same time, which loses all unsynced writes. Only writes that are on disk
+# on a majority survive, so the drill writes its key with quorum durability.
 version: 1
 temp: true
 faults: hold-writes

@@ -1,8 +1,8 @@
-# Every node is restarted, one after the other, as for an update.
+# Restarts every node, one at a time, as in a rolling upgrade.
 version: 1
 temp: true
 steps:
-  # n1 leads the queue and the locks: each is asked again until it does already.
+  # Make n1 the leader for the queue and for locks. Each transfer is retried until it reports ALREADY.
   - run: transfer n1 --group drill
     expect: { error: ALREADY }
     within: 10s
