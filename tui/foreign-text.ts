@@ -11,13 +11,13 @@ const FOREIGN = [
   {
     // Spaces that only look like one separate nothing.
     pattern: /^[ -]*\u00A0|:\u00A0/m,
-    message: 'this is a no-break space, as web pages have them: type a plain one',
+    message: 'found a no-break space (U+00A0), probably copied from a web page: replace it with a normal space',
   },
   {
     pattern: /^[ \t]*`(?=``)/m,
-    message: 'this line is from the page around the text: take it out, and its like at the end',
+    message: 'found a Markdown code fence, which is not YAML: remove this line and the closing fence',
   },
-  { pattern: /^[ \t]*\/(?=\/)/m, message: '// begins no comment here: take the line out, or write # in YAML' },
+  { pattern: /^[ \t]*\/(?=\/)/m, message: '// does not start a comment in YAML: use #, or remove the line' },
 ] as const;
 
 /** The first of it in `text`, if the document cannot be read as a map; else undefined. */

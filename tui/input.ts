@@ -137,7 +137,7 @@ export class Input {
       this.edit({ do: 'clear' });
     } else {
       this.interrupts += 1;
-      if (this.interrupts >= 2) this.note('To leave: ^D, or type exit.', 'plain');
+      if (this.interrupts >= 2) this.note('To quit, press ^D or type exit.', 'plain');
     }
   }
 
@@ -187,8 +187,8 @@ export class Input {
     const text = error?.message ?? (typeof result === 'string' ? result : write(result));
     const copied = this.ports.copy(text);
     const note = copied
-      ? `copied ${size(Buffer.byteLength(text))}, if this terminal allows it`
-      : 'too long for the clipboard of a terminal';
+      ? `sent ${size(Buffer.byteLength(text))} to the clipboard (your terminal must allow OSC 52)`
+      : 'not copied: the result is too large for the terminal clipboard';
     this.note(note, copied ? 'plain' : 'warn');
   }
 
@@ -231,14 +231,14 @@ export class Input {
     if (question || help) return;
     const lines = text.split('\n').map((line) => line.replace(/\p{Cc}+/gu, ' '));
     while (lines.length > 1 && lines.at(-1)?.trim() === '') lines.pop();
-    if (cut) this.note('The paste was too long: its end is missing.', 'warn');
+    if (cut) this.note('The pasted text was too long and has been truncated.', 'warn');
     if (lines.length === 1 || editor.search) this.pasteLine(lines[0] ?? '');
     else this.askPaste([editor.line.text + lines[0], ...lines.slice(1)].filter((line) => line.trim() !== ''));
   }
 
   private pasteLine(line: string): void {
     const isTooLong = this.state.editor.line.text.length + line.length > LINE_LENGTH_MAX;
-    if (isTooLong) this.note(`The line is full: it holds ${LINE_LENGTH_MAX} letters.`, 'warn');
+    if (isTooLong) this.note(`Input truncated: a line can have at most ${LINE_LENGTH_MAX} characters.`, 'warn');
     this.edit({ do: 'type', text: line });
     this.refreshList();
   }

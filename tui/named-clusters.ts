@@ -38,13 +38,16 @@ export function namedCluster(name: string, file: string): NamedCluster {
     const hasFile = secret_file === undefined || (typeof secret_file === 'string' && secret_file !== '');
     if (isRight && hasFile && Object.keys(more).length === 0)
       return { addresses: list, secretFile: secret_file === undefined ? null : secretPath(secret_file, file) };
-    const wanted = 'host:port,host:port or a list of them, or these as nodes: beside a secret_file:';
-    throw new ConcordError('BAD_CONFIG', `${file}: ${name} has to be ${wanted}`);
+    const wanted = 'host:port,host:port, a list of addresses, or a map with `nodes` and an optional `secret_file`';
+    throw new ConcordError('BAD_CONFIG', `${file}: ${name} must be ${wanted}`);
   }
   const meant = nearest(name, Object.keys(clusters));
   const advice =
-    meant === undefined ? `write "${name}: host:port,..." there, or give addresses` : `did you mean ${meant}?`;
-  throw new ConcordError('USAGE', `${JSON.stringify(name)} is no host:port and no cluster of ${file}; ${advice}`);
+    meant === undefined ? `add "${name}: host:port,..." to that file, or pass addresses` : `did you mean ${meant}?`;
+  throw new ConcordError(
+    'USAGE',
+    `${JSON.stringify(name)} is neither a host:port address nor a cluster name in ${file}; ${advice}`,
+  );
 }
 
 /**

@@ -3,7 +3,7 @@
 /** What a node or a cluster may be called where a terminal starts it. */
 export const NAME = /^[A-Za-z][A-Za-z0-9_-]{0,31}$/;
 /** The same in words. */
-export const NAME_RULE = '1 to 32 letters, digits, - and _, the first a letter';
+export const NAME_RULE = '1 to 32 letters, digits, - or _, starting with a letter';
 
 /** So many are told one by one; of more only the first few. */
 const NAMES_MAX = 4;

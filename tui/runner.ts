@@ -46,7 +46,7 @@ export class Runner {
   submit(lines: readonly string[]): void {
     const filled = lines.filter((line) => !isBlank(line));
     if (filled.length + this.queue.length > SCREEN_LIMITS.queued_lines_max) {
-      this.note(`Too many lines: at most ${SCREEN_LIMITS.queued_lines_max} can wait.`);
+      this.note(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
       return;
     }
     for (const line of filled) {

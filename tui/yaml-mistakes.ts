@@ -14,7 +14,7 @@ export function yamlMistakes(document: Document): YamlMistake[] {
   const found = document.errors.map(({ pos: [offset], message, code }) => {
     // The parser gives advice to programmers.
     const isSecond = code === 'MULTIPLE_DOCS';
-    const second = 'a second document begins here, and a file has one: take out the line ---';
+    const second = 'the file must contain only one YAML document: remove the --- line that starts a second one';
     return { offset, message: isSecond ? second : message, code };
   });
   return found.length > 0 ? found : lostAliases(document);
@@ -27,7 +27,7 @@ function lostAliases(document: Document): YamlMistake[] {
   visit(document, (_, node) => {
     if (isAlias(node)) {
       if (anchors.has(node.source)) return;
-      const message = `there is no &${node.source} before this; a text that begins with * needs quotes`;
+      const message = `undefined YAML anchor &${node.source}; quote a string that starts with *`;
       found.push({ offset: node.range?.[0] ?? 0, message, code: null });
     } else if (isNode(node) && node.anchor !== undefined) anchors.add(node.anchor);
   });

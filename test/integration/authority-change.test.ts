@@ -139,7 +139,7 @@ describe('certificates under load @long', () => {
       const newCa = new Authority('New CA', { issuer: new Authority('Vault Root') });
       const both = newCa.ca + renewed.ca;
       await install({ ...renewed, ca: both });
-      expect(await concord('doctor')).to.match(/without a secret for the new authority .*New CA.*: ann, worker\n/);
+      expect(await concord('doctor')).to.match(/without a secret for the new CA .*New CA.*: ann, worker\n/);
 
       // Step 2. A repeated command must not end the secret that is in use.
       await concord('user', 'worker', 'secret');
@@ -149,12 +149,12 @@ describe('certificates under load @long', () => {
         store(user, `${readFileSync(fileOf(user), 'utf8')}\n${newer.get(user)}\n`);
       }
       expect(await concord('user', 'worker', 'forget')).to.contain('still needs the older secret');
-      expect(await concord('doctor')).to.contain('all users have a secret for the new authority');
+      expect(await concord('doctor')).to.contain('all users have a secret for the new CA');
 
       // Steps 3 and 4.
       const last = newCa.certify(NAME);
       await install({ ...last, ca: both });
-      expect(await concord('doctor')).to.match(/all nodes have a certificate of .*New CA/);
+      expect(await concord('doctor')).to.match(/all nodes have a certificate from the CA .*New CA/);
       await install(last);
 
       // Step 5.

@@ -104,7 +104,7 @@ describe('concord by lines, without a cluster', () => {
       const written = readFileSync(file, 'utf8');
       expect(code).to.equal(1);
       expect(err)
-        .to.match(/^error: standard output cannot be written: EFBIG/)
+        .to.match(/^error: cannot write to standard output: EFBIG/)
         .and.to.contain(written);
       expect(written).to.match(/^queue\n/);
     } finally {

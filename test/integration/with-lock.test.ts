@@ -135,7 +135,7 @@ describe('concord with-lock', () => {
     await cluster.command('lock.revoke', ['four', 300]);
     const { code, err } = await ended;
     expect(code).to.equal(1);
-    expect(err).to.match(/the lock four is asked for: release it within 1s.*\nerror LOCK_LOST: /);
+    expect(err).to.match(/the lock four is being revoked: release it within 1s.*\nerror LOCK_LOST: /);
     expect(await holdersOf('four')).to.equal(0);
   });
 

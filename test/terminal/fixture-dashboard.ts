@@ -12,7 +12,7 @@ const canvas = new Canvas(process.stdout, process.argv.includes('--ascii'), (key
   process.exit();
 });
 canvas.show({
-  title: 'concord demo   WORKS',
+  title: 'concord demo   AVAILABLE',
   commits: series,
   latencies: series,
   nodes: {

@@ -31,7 +31,7 @@ describe('a lock between two terminals', function () {
 
   it('is held in sight of both, and its loss is told the moment it comes', async () => {
     const first = terminal(['--temp']);
-    await first.shows('any one node may fail');
+    await first.shows('any one node can fail');
     first.keys('acquire build --note nightly\r');
     await first.shows('build is yours');
     await first.until('the lock in its panel', (each) => /build +you /.test(each.text()));
@@ -49,16 +49,16 @@ describe('a lock between two terminals', function () {
     await second.shows('nightly');
     second.keys('revoke build\r');
     await second.shows('error CONFIRM');
-    expect(first.text()).not.to.contain('is lost');
+    expect(first.text()).not.to.contain('lost the lock');
     second.keys('revoke build --yes\r');
-    await first.shows('the lock build is lost: it was revoked');
+    await first.shows('lost the lock build: it was revoked');
     await first.until('a screen without it', (each) => !/build +you /.test(each.text()));
 
     second.keys('acquire build\r');
     await second.until('the lock', (each) => /lock build {2}mode x {2}token \d+/.test(each.text()));
     first.keys('revoke build\ry\r');
-    await second.shows('! the lock build is lost: it was revoked');
-    await second.until('a new prompt', (each) => /is lost.*\n(?:.*\n)*concord> *$/.test(each.text().trimEnd()));
+    await second.shows('! lost the lock build: it was revoked');
+    await second.until('a new prompt', (each) => /lost the lock.*\n(?:.*\n)*concord> *$/.test(each.text().trimEnd()));
     second.keys('exit\r');
     expect(await second.exited).to.equal(2);
     expect(second.raw).not.to.contain('\u001b');

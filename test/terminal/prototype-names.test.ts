@@ -78,7 +78,7 @@ describe('names of members of Object.prototype', () => {
   it('leave the dashboard with a healthy row for each node', () => {
     const figures = { commits: new Map(), latencies: new Map(), messages: [], logs: new LogView() };
     const { title, nodes } = pictureOf(recording.stateAt(recording.to), LOOK, figures);
-    expect(title).to.include('WORKS');
+    expect(title).to.include(' AVAILABLE');
     expect(nodes.rows.map(([id]) => id)).to.deep.equal(NODES);
   });
 

@@ -32,7 +32,10 @@ describe('the screen in a terminal', () => {
     const env = { FIXTURE_LEFT: join(folder, 'left'), ...options.env };
     const terminal = new PseudoTerminal(FIXTURE, [], { ...options, env });
     open.push(terminal);
-    await terminal.until('the prompt', (each) => /[›>] *(│|\|)?$/m.test(each.text()) && each.text().includes('WORKS'));
+    await terminal.until(
+      'the prompt',
+      (each) => /[›>] *(│|\|)?$/m.test(each.text()) && each.text().includes(' AVAILABLE'),
+    );
     return terminal;
   }
 
@@ -88,7 +91,7 @@ describe('the screen in a terminal', () => {
   it('lives through a megabyte of paste', async () => {
     const terminal = await started();
     terminal.keys(`${ESC}[200~${'x'.repeat(1 << 20)}${ESC}[201~`);
-    await terminal.shows('The line is full');
+    await terminal.shows('Input truncated');
     terminal.keys('\u0015log\r');
     await terminal.until('the next command', () => done().includes('run log'));
   });
@@ -96,9 +99,9 @@ describe('the screen in a terminal', () => {
   it('gives a waiting command up on ^C and goes on', async () => {
     const terminal = await started();
     terminal.keys('dequeue --wait 10s\r');
-    await terminal.shows('^C gives it up');
+    await terminal.shows('^C to cancel');
     terminal.keys('\u0003');
-    await terminal.shows('given up');
+    await terminal.shows('cancelled');
     terminal.keys('log\r');
     await terminal.until('the next command', () => done().includes('run log'));
   });
@@ -124,7 +127,7 @@ describe('the screen in a terminal', () => {
     await terminal.until('the whole screen', (each) => isWhole(each.text()));
     const rows = terminal.rows();
     expect(rows.filter((row) => row.includes(' concord '))).to.have.lengthOf(1);
-    expect(rows.filter((row) => row.includes('─ what happened '))).to.have.lengthOf(1);
+    expect(rows.filter((row) => row.includes('─ events '))).to.have.lengthOf(1);
     for (const row of rows.slice(1)) expect(row, 'a row with both its edges').to.match(/^[╭│├╰].*[╮│┤╯]$/u);
     for (const row of rows.slice(1)) expect(row).to.have.lengthOf(120);
   });
@@ -204,11 +207,11 @@ describe('the screen in a terminal', () => {
     open.push(terminal);
     await terminal.shows('READY>');
     terminal.keys(`sh -c '"${process.execPath}" "${FIXTURE}"; :'\r`);
-    await terminal.until('the screen', (each) => each.isAlternate && each.text().includes('WORKS'));
+    await terminal.until('the screen', (each) => each.isAlternate && each.text().includes(' AVAILABLE'));
     terminal.keys('\u001a');
     await terminal.until('the shell', (each) => !each.isAlternate && each.text().trimEnd().endsWith('READY>'));
     terminal.keys('fg\r');
-    await terminal.until('the screen again', (each) => each.isAlternate && each.text().includes('WORKS'));
+    await terminal.until('the screen again', (each) => each.isAlternate && each.text().includes(' AVAILABLE'));
     terminal.keys('log\r');
     await terminal.until('the next command', () => done().includes('run log'));
   });

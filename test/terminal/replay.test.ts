@@ -72,7 +72,7 @@ describe('a recording on the screen', () => {
     await whole();
     expectGolden('recording-80x24', terminal.text());
     terminal.resize(120, 40);
-    await terminal.shows('time stands at');
+    await terminal.shows('rewound to');
     await whole();
     expectGolden('recording-120x40', terminal.text());
 
@@ -82,7 +82,7 @@ describe('a recording on the screen', () => {
     terminal.keys(LEFT);
     await terminal.until('n1 alive', (each) => /n1 ★ LEADER/.test(each.text()));
     terminal.keys(`${UP}${UP}${F2}`);
-    await terminal.shows('its log was not read then');
+    await terminal.shows('the log was not recorded at this time');
     terminal.keys(F9);
     await terminal.shows('KILLED 5s ago');
     for (const code of ['\u202e', '\u0000', 'title\u0007', `${ESC}[31mred`]) expect(terminal.raw).not.to.include(code);
@@ -95,6 +95,6 @@ describe('a recording on the screen', () => {
     writeFileSync(file, failedDrill().subarray(0, 900));
     open = new PseudoTerminal(MAIN, ['replay', file]);
     expect(await open.exited).to.equal(1);
-    expect(open.raw).to.include('half.recording is cut off: its end is missing, so copy it once more');
+    expect(open.raw).to.include('half.recording is truncated: copy the file again');
   });
 });

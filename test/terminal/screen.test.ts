@@ -53,11 +53,11 @@ describe('the screen', () => {
       const isWide = size.columns > 100;
       expect(text).to.match(isWide ? /jobs +212 +3 +0 +66 +34 +w1 w2 w3 \+2/ : /jobs +212 /);
       expect(text).to.match(isWide ? /deploy +you +32s +ci-7 {2}ci-8/ : /deploy .*you /);
-      expect(text).to.match(isWide ? /city +M +I +· +n1 wrote it, n2 must ask again/ : /city n1:M n2:I/);
-      expect(text).to.match(isWide ? /models\/night\.bin +1\.2 GB +n1 n2 +n3 gets it/ : /night\.bin/);
+      expect(text).to.match(isWide ? /city +M +I +· +written by n1, invalid on n2/ : /city n1:M n2:I/);
+      expect(text).to.match(isWide ? /models\/night\.bin +1\.2 GB +n1 n2 +copying to n3/ : /night\.bin/);
       expect(text).to.include('M1 E0 S0 I0');
-      expect(text, 'however many keys there are, the way out is told').to.include('^D leave');
-      if (size.columns === 120) expect(text).to.contain('mail: 2 messages failed too often or were rejected');
+      expect(text, 'however many keys there are, the way out is told').to.include('^D quit');
+      if (size.columns === 120) expect(text).to.contain('queue mail has 2 new dead letters. To inspect: dead mail');
     });
 
     it(`shows Raft with every word explained, and each panel alone, at ${name}`, async () => {
@@ -71,7 +71,7 @@ describe('the screen', () => {
       expect(text).to.match(/commit +1,100 +1,100 +1,100/);
       for (const panel of ['queues', 'locks', 'cache', 'events'] as const) {
         open(panel);
-        expect(await shown.text(), panel).to.match(/╭─ (?:queues|locks|cache|what happened) ─.*Esc closes ─╮/);
+        expect(await shown.text(), panel).to.match(/╭─ (?:queues|locks|cache|events) ─.*Esc close ─╮/);
       }
     });
   }
@@ -83,10 +83,10 @@ describe('the screen', () => {
       shown.store.dispatch({ kind: 'stand', at: shown.clock.now() - 1200 });
       const then = await shown.text();
       expectGolden(`past-${name}`, then);
-      expect(then).to.match(/now ✓ WORKS *\n/);
+      expect(then).to.match(/now ✓ AVAILABLE *\n/);
       shown.processes(local('n1'), local('n2', 'killed'), local('n3', 'killed')).pass(3000);
       const later = await shown.text();
-      expect(later).to.match(/now ✖ STOPPED *\n/);
+      expect(later).to.match(/now ✖ UNAVAILABLE *\n/);
       expect(later.split('\n').slice(1), 'all other rows').to.deep.equal(then.split('\n').slice(1));
       shown.store.dispatch({ kind: 'stand', at: null });
       expect(await shown.text()).to.match(/n3.* KILLED 3s/);
@@ -117,12 +117,12 @@ describe('the screen', () => {
     };
     tell('n2', 'S', 'share');
     tell('n3', 'I', 'evict');
-    expect(await shown.text()).to.match(/seat +· +S +· +n2 has a copy/);
+    expect(await shown.text()).to.match(/seat +· +S +· +cached on n2/);
     tell('n2', 'I', 'evict');
-    expect(await shown.text()).to.match(/seat +· +· +· +no node has it any more/);
+    expect(await shown.text()).to.match(/seat +· +· +· +no longer cached/);
     tell('n1', 'M', 'write');
     tell('n2', 'I', 'invalidate');
-    expect(await shown.text()).to.match(/seat +M +I +· +n1 wrote it, n2 must ask again/);
+    expect(await shown.text()).to.match(/seat +M +I +· +written by n1, invalid on n2/);
   });
 
   it('does not say that a node wrote what it only got for a write that was refused', async () => {
@@ -137,9 +137,9 @@ describe('the screen', () => {
         state: { cache: { ...cache, changes: [{ ...seat, state: 'E', cause }] } },
       });
     tell('write');
-    expect(await shown.text()).to.match(/seat +E +· +· +n1 read it/);
+    expect(await shown.text()).to.match(/seat +E +· +· +read by n1/);
     tell('flush');
-    expect(await shown.text()).to.match(/seat +E +· +· +n1 wrote it/);
+    expect(await shown.text()).to.match(/seat +E +· +· +written by n1/);
   });
 
   it('says in a panel without rows how to get one', async () => {
@@ -151,7 +151,7 @@ describe('the screen', () => {
       files: 'put README.md readme',
     })) {
       shown.store.dispatch({ kind: 'open', panel: panel as PanelName });
-      expect(await shown.text(), panel).to.include(`│ Type ${example}, and it stands here. `);
+      expect(await shown.text(), panel).to.include(`│ Nothing to show yet. Try ${example} `);
     }
   });
 
@@ -178,7 +178,7 @@ describe('the screen', () => {
     expect(text)
       .to.match(/n2 +‖ PAUSED 3s .* resume n2/)
       .and.match(/n3 +✖ KILLED 3s ago .* start n3/);
-    expect(text.split('\n')[0]).to.include('STOPPED without n2 and n3: resume n2');
+    expect(text.split('\n')[0]).to.include('UNAVAILABLE without n2 and n3: resume n2');
   });
 
   for (const size of SIZES.slice(1, 3)) {
@@ -211,10 +211,10 @@ describe('the screen', () => {
       expectGolden(`damaged-${name}`, text);
       expect(text)
         .to.match(/n3 +✚ REPAIRING/)
-        .and.include('waits to hear n2');
-      expect(text).to.include('WORKS, but losing any of n1 n2 stops c s0');
+        .and.include('waiting for n2');
+      expect(text).to.include('AVAILABLE, but losing any of n1 n2 stops groups c s0');
       const refills = await damaged(shown, [], 'n1').text();
-      expect(refills).to.include('WORKS, but losing n1 stops c s0').and.include('refills from n1');
+      expect(refills).to.include('AVAILABLE, but losing n1 stops groups c s0').and.include('resyncing from n1');
     });
 
     it(`shows who is sent a snapshot at ${name}`, async () => {
@@ -230,7 +230,7 @@ describe('the screen', () => {
       expectGolden(`snapshot-${name}`, text);
       expect(text)
         .to.match(/n3 +⇣ installing/)
-        .and.include('n3 is far behind: it gets a copy of 1 group');
+        .and.include('n3 is far behind and is receiving a snapshot of 1 group');
     });
   }
 
@@ -241,13 +241,13 @@ describe('the screen', () => {
       const text = await shown.text();
       expectGolden(`members-${name}`, text);
       expect(text)
-        .to.match(/n5 .* leaves: \d+ groups to move/)
-        .and.include('WORKS, and any one node may fail');
+        .to.match(/n5 .* leaving: \d+ groups to move/)
+        .and.include('AVAILABLE, any one node can fail');
       shown.tell(down('n3', 'connection closed')).pass(500);
       for (const id of ['n1', 'n2', 'n4', 'n5']) shown.tell(membersWithout(id, 'n3'));
       const lost = await shown.text();
       expectGolden(`members-lost-${name}`, lost);
-      expect(lost).to.include('WAIT: new leaders are chosen for 6 of 33 groups');
+      expect(lost).to.include('ELECTING new leaders for 6 of 33 groups');
     });
   }
 
@@ -257,7 +257,7 @@ describe('the screen', () => {
       ['n2'],
       '',
     ).text();
-    expect(plain).to.include('n3 % REPAIRING').and.include('! waits to hear n2');
+    expect(plain).to.include('n3 % REPAIRING').and.include('! waiting for n2');
   });
 
   for (const size of SIZES.slice(1, 3)) {
@@ -273,7 +273,7 @@ describe('the screen', () => {
       const shown = session(picture(size))
         .ran('acquire build', reply('acquire build', held, where))
         .ran('waits', reply('waits', { edges }, where))
-        .output({ do: 'note', text: 'the lock docs is lost: it was revoked (token 90)', tone: 'warn' });
+        .output({ do: 'note', text: 'lost the lock docs: it was revoked (token 90)', tone: 'warn' });
       const text = await shown.text();
       expectGolden(`locks-${name}`, text);
       expect(text).to.include('✓ build is yours until `release build`, or until you leave');
@@ -285,10 +285,7 @@ describe('the screen', () => {
     shown.store.dispatch({ kind: 'help', open: true });
     const text = await shown.text();
     expectGolden('help-120x40', text);
-    expect(text)
-      .to.include('^R')
-      .and.include('search the lines typed before')
-      .and.include('put a value into the queue');
+    expect(text).to.include('^R').and.include('search the command history').and.include('put a value into the queue');
     expect(shown.cursor).to.equal(null);
   });
 
@@ -363,7 +360,7 @@ describe('the screen', () => {
   it('says how far it is scrolled', async () => {
     const shown = session(picture({ columns: 60, rows: 20 }));
     shown.store.dispatch({ kind: 'scroll', to: 2 });
-    expect(await shown.text()).to.include('2 newer below, PgDn');
+    expect(await shown.text()).to.include('2 below, PgDn');
   });
 
   it('says that it is too small, and what else there is', async () => {
@@ -383,7 +380,8 @@ describe('the screen', () => {
       const shown = session(picture(size)).tell(status('n2', replicas, { faults }));
       const head = async () => (await shown.text()).split('\n')[0];
       expect(await head()).to.match(size.columns > 50 ? /faults/ : /heal n2|faults/);
-      if (size.rows > 12) expect(await shown.text()).to.match(/n2 .*fault: cut off from|fault: cut off from n1 n3/);
+      if (size.rows > 12)
+        expect(await shown.text()).to.match(/n2 .*fault: partitioned from|fault: partitioned from n1 n3/);
       shown.tell(down('n2', 'connection closed'));
       expect(await head()).to.match(size.columns > 50 ? /faults/ : /heal n2|faults/);
       // What was told by a process that is gone is no fault that is on.
@@ -397,15 +395,15 @@ describe('the screen', () => {
     for (const faults of [[fill], []])
       shown.tell({ kind: 'status', node: 'n2', whole: false, state: { faults } }).pass(1000);
     expect(await shown.text())
-      .to.include('fault: n2 disk filled up')
-      .and.include('no fault is on any more');
+      .to.include('fault: n2 disk full')
+      .and.include('all injected faults have ended');
   });
 
   it('says why no node answers', async () => {
     const text = await picture({ columns: 80, rows: 24 })
       .tell(down('n1', 'ECONNREFUSED'), down('n2', 'ECONNREFUSED'))
       .text();
-    expect(text).to.include('NO ANSWER from any node: ECONNREFUSED');
+    expect(text).to.include('NO RESPONSE from any node: ECONNREFUSED');
   });
 
   it('shows many nodes as lines, and says how many more there are', async () => {

@@ -47,19 +47,21 @@ describe("doctor's report on authorities", () => {
   it('lists the nodes and users that are not ready for a new authority, without invitations', () => {
     const nodes = [node('n1', 'ab', 'a'), node('n2', 'a', 'a')];
     expect(report(nodes, { ann: 'ba', bob: 'a', eve: '??', 'join-1': '' }, 'a', 'b')).to.deep.equal([
-      'the new authority b (CN=b) is not trusted by n2',
-      'users without a secret for the new authority b (CN=b): bob, eve',
+      'the new CA b (CN=b) is not trusted by n2',
+      'users without a secret for the new CA b (CN=b): bob, eve',
     ]);
   });
 
   it('names the next step once all users are ready', () => {
-    expect(report([node('n1', 'ab', 'a')], { ann: 'b?' }, 'a', 'b').join()).to.match(/^note: .*certificate on n1$/);
+    expect(report([node('n1', 'ab', 'a')], { ann: 'b?' }, 'a', 'b').join()).to.match(
+      /^note: .*certificates signed by it on n1$/,
+    );
   });
 
   it('lists users who are locked out, and users whose secret depends on an intermediate', () => {
     const [lockedOut, indirect] = report([node('n1', 'b', 'ib')], { ann: 'a', bob: 'i', eve: '?' }, 'b', null);
     expect(lockedOut).to.match(/cannot connect to n1.*: ann$/);
-    expect(indirect).to.match(/depend on another certificate.*: bob$/);
+    expect(indirect).to.match(/pin a certificate in the chain other than.*: bob$/);
   });
 
   it('shows why a node has refused its files', () => {

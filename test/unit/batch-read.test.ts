@@ -430,28 +430,28 @@ describe('the mistakes of a batch file', () => {
     [
       'a second document',
       `${steps('- size')}---\nversion: 1\n`,
-      '4:1 a second document begins here, and a file has one: take out the line ---',
+      '4:1 the file must contain only one YAML document: remove the --- line that starts a second one',
     ],
     [
       'aliases of nothing',
       steps('- *a', '- &a size', '- *a', '- *jobs'),
-      '3:5 there is no &a before this; a text that begins with * needs quotes',
-      '6:5 there is no &jobs before this; a text that begins with * needs quotes',
+      '3:5 undefined YAML anchor &a; quote a string that starts with *',
+      '6:5 undefined YAML anchor &jobs; quote a string that starts with *',
     ],
     [
       'a space from a web page',
       steps('- size').replace(': 1', ':\u00A01'),
-      '1:9 this is a no-break space, as web pages have them: type a plain one',
+      '1:9 found a no-break space (U+00A0), probably copied from a web page: replace it with a normal space',
     ],
     [
       'the frame of the page it was copied from',
       `\`\`\`yaml\n${steps('- size')}\`\`\`\n`,
-      '1:1 this line is from the page around the text: take it out, and its like at the end',
+      '1:1 found a Markdown code fence, which is not YAML: remove this line and the closing fence',
     ],
     [
       'a comment that is none',
       `// mine\n${steps('- size')}`,
-      '1:1 // begins no comment here: take the line out, or write # in YAML',
+      '1:1 // does not start a comment in YAML: use #, or remove the line',
     ],
     [
       'no end',

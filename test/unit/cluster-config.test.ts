@@ -117,11 +117,15 @@ describe('the configuration of a local cluster', () => {
     ['a budget in words', `${GOOD}memory_budget: lots\n`, /^line 7, column 1: memory_budget: expected bytes, 1048576/],
     ['a grace in words', `${GOOD}stop_grace_ms: long\n`, /^line 7, column 1: stop_grace_ms: expected milliseconds/],
     ['a version in quotes', GOOD.replace('1', '"1"'), /^line 1, column 1: version: "1" .*without quotes/],
-    ['a space from a web page', GOOD.replace(': 1', ':\u00A01'), /^line 1, column 9: this is a no-break space/],
+    ['a space from a web page', GOOD.replace(': 1', ':\u00A01'), /^line 1, column 9: found a no-break space/],
     ['no YAML', 'version: 1\ncluster: [a\n', /^line 3, column 1: /],
     ['a tab', 'version: 1\nnodes:\n\tn1: x\n', /^line 3, column 1: /],
-    ['a second document', `${GOOD}---\nversion: 1\n`, /^line 7, column 1: a second document begins here/],
-    ['an alias of nothing', GOOD.replace(': test', ': *name'), /^line 2, column 10: there is no &name before/],
+    [
+      'a second document',
+      `${GOOD}---\nversion: 1\n`,
+      /^line 7, column 1: the file must contain only one YAML document/,
+    ],
+    ['an alias of nothing', GOOD.replace(': test', ': *name'), /^line 2, column 10: undefined YAML anchor &name;/],
     ['a heap of aliases', `a: &a [1]\nb: [${'*a,'.repeat(200)}]\n`, /^line 1, column 1: /],
   ] as const) {
     it(`is refused with line, column and field: ${what}`, () => {

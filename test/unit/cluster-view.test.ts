@@ -163,11 +163,11 @@ describe('the state of the cluster', () => {
   it('says whom a node follows, and that a leader is gone only when it is', () => {
     const screen = watched();
     const line = () => nodeWords(screen.state, screen.node('n3'), lookOf({ ascii: false, colour: false })).line;
-    expect(line()).to.equal('follows n1 for 4m 12s');
+    expect(line()).to.equal('following n1 for 4m 12s');
     screen.tell(status('n3', { s0: group({ term: 8, leader: 'n2' }) }));
-    expect(line(), 'n2 has not said so itself').to.equal('follows n2');
+    expect(line(), 'n2 has not said so itself').to.equal('following n2');
     screen.tell(down('n2', 'ECONNRESET'));
-    expect(line()).to.equal('followed n2, which is gone');
+    expect(line()).to.equal('its leader n2 is unreachable');
   });
 
   it('shows ready, delayed and blocked jobs of a queue as separate figures', () => {
@@ -209,7 +209,7 @@ describe('the state of the cluster', () => {
       status(other, { c: group({ term, leader: by }), s0: group({ term, leader: by }) }),
     ];
     screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(down('n1', 'ECONNRESET'), ...led('n2', 'n3', 8));
-    expect(taken('n1')).to.equal('n2 took over: nothing is lost');
+    expect(taken('n1')).to.equal('n2 took over: no data lost');
     screen.processes(['n1', 'killed'], ['n2', 'killed'], ['n3']).tell(down('n2', 'ECONNRESET'));
     screen.processes(['n1'], ['n2', 'killed'], ['n3']).tell(up('n1'), ...led('n3', 'n1', 9));
     expect(taken('n2')).to.equal('n3 took over');

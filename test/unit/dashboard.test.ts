@@ -97,7 +97,7 @@ describe('the logs of the dashboard', () => {
     expect(view.lines()).to.deep.equal(['10:00:01 n2 warning b']);
     view.nextNode(['n1', 'n2']);
     expect(view.lines()).to.deep.equal([]);
-    expect(view.label).to.equal('logs of n1, from warnings on');
+    expect(view.label).to.equal('logs of n1, warnings and errors');
   });
 
   it('stand in the order of their times, whichever file was read first', () => {

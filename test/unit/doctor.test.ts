@@ -49,27 +49,30 @@ describe('the doctor', () => {
     'a port': [{ nodes: [{ ...stopped, ports: ['7101 is taken'] }], certificateEnds: null }, 'error: 7101 is taken'],
     'a full disk': [
       { disk: { ...disk, free: GIB / 4 } },
-      'warning: 268 MB of 107 GB are free for /data, and logs alone may take 537 MB',
+      'warning: low disk space for /data: 268 MB of 107 GB free, but the Raft logs alone can take 537 MB',
     ],
     'a slow disk': [
       { disk: { ...disk, syncs: [1, 30, 40] } },
-      'warning: a sync of the disk takes 30ms, and every command waits for one',
+      'warning: slow disk: the median fsync takes 30ms, and every command waits for an fsync',
     ],
-    'a disk elsewhere': [{ disk: { ...disk, kind: 'network' } }, 'warning: /data is on a disk of another machine'],
+    'a disk elsewhere': [{ disk: { ...disk, kind: 'network' } }, 'warning: /data is on a network file system'],
     'a disk of memory': [
       { disk: { ...disk, kind: 'memory' } },
-      'warning: /data is in memory, and gone when this machine stops',
+      'warning: /data is on an in-memory file system: its data is lost when this machine stops',
     ],
-    memory: [{ memory: GIB / 4 }, 'warning: memory_budget lets the nodes here take 373 MB, and there are 268 MB'],
+    memory: [
+      { memory: GIB / 4 },
+      'warning: with the current memory_budget, the nodes on this machine can use 373 MB of memory, but it has only 268 MB',
+    ],
     'open files': [
       { nodes: [{ ...node, files: 1024 }] },
-      'warning: n1 may open 1024 files: too few for 1024 connections',
+      'warning: the open file limit of n1 is 1024, which is too low for 1024 connections',
     ],
-    'the clock': [{ clockKept: false }, 'warning: nothing keeps the clock of this machine right'],
-    'a certificate that ends': [{ nodes: [stopped] }, 'warning: the certificate ends on 2030-01-02'],
+    'the clock': [{ clockKept: false }, 'warning: the clock of this machine is not synchronized by NTP'],
+    'a certificate that ends': [{ nodes: [stopped] }, 'warning: the certificate expires on 2030-01-02'],
     'a certificate that has ended': [
       { nodes: [stopped], certificateEnds: NOW - DAY_MS },
-      'error: the certificate ended on 2029-12-31: no connection comes up',
+      'error: the certificate expired on 2029-12-31: new connections fail',
     ],
   };
   for (const [what, [facts, told]] of Object.entries(wrong))
@@ -173,10 +176,10 @@ describe('the doctor', () => {
     it('names versions that differ, and disks that are slow', () => {
       const versions = found({ version: '1' }, { version: '2' }, { version: '1' });
       expect(only(clusterFindings(versions, new Map()))).to.equal(
-        'warning: members have different versions: n1 n3 1, n2 2',
+        'warning: members run different versions: n1 n3 1, n2 2',
       );
       expect(only(clusterFindings(found(), new Map([['n2', 0.25]])))).to.equal(
-        'warning: one sync in a hundred has taken n2 250ms or more',
+        'warning: slow disk on n2: p99 fsync latency is at least 250ms',
       );
     });
   });

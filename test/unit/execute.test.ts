@@ -164,19 +164,19 @@ describe('the words about the cluster', () => {
     expect(await healthOf(statusBut())).to.deep.equal({ healthy: true, problems: [] });
     expect(await healthOf(statusBut('n2', 'n3'))).to.deep.equal({
       healthy: false,
-      problems: ['n2 is down', 'n3 is down', 'c s0: no majority: 1 of 3 are in touch, 2 are needed'],
+      problems: ['n2 is down', 'n3 is down', 'c s0: no majority: 1 of 3 voters are reachable, a quorum needs 2'],
     });
     const leaderless = groupState({ leader: '' });
     expect(await healthOf(nodeState('n2', { groups: { c: leaderless, s0: leaderless } }))).to.deep.include({
       problems: ['c s0: no leader'],
     });
     expect(await healthOf(nodeState('n2', { groups: { c: leaderless } }))).to.deep.include({
-      problems: ['c: no leader', 's0: no node that answers has a replica'],
+      problems: ['c: no leader', 's0: no reachable node has a replica'],
     });
     const lost = ({ options }: { options?: { node?: string } }) =>
       nodeState(options?.node ?? '', options?.node === 'n3' ? { groups: { s0: leaderless } } : {});
     expect(await healthOf(lost)).to.deep.include({
-      problems: ['n3 follows no leader of s0', 'losing any of n1 n2 stops queues (s0)'],
+      problems: ['n3 has no contact with the leader of s0', 'losing any of n1 n2 stops queues (s0)'],
     });
     const apart = nodeState('n2', {
       members: [{ id: 'n1', address: '', connected: false, leaving: false }],
@@ -203,11 +203,11 @@ describe('the words about the cluster', () => {
     };
     expect(await healthOf('n1', 'n3')).to.deep.equal({
       healthy: false,
-      problems: ['the clock of n1 is 365d 0h ahead: set it'],
+      problems: ['the clock of n1 is 365d 0h ahead: synchronize it'],
     });
     expect(await healthOf('n1')).to.deep.include({
       problems: [
-        'the clocks of n2 and n1 are 2h 00m apart, and no majority agrees: a stop of the cluster holds up what is dated',
+        'the clocks of n2 and n1 are 2h 00m apart, and no majority agrees on the time: delays, expiry and schedules may not advance while the cluster is stopped',
       ],
     });
   });
@@ -217,7 +217,7 @@ describe('the words about the cluster', () => {
       nodeState(options?.node ?? '', options?.node === 'n2' ? { certificate_ends: Date.UTC(2027, 0, 2) } : {});
     expect(await result(contextOf(new FakeCluster({ status: told })), 'health')).to.deep.equal({
       healthy: false,
-      problems: ['the certificate of n2 ends on 2027-01-02: renew its files'],
+      problems: ['the certificate of n2 expires on 2027-01-02: renew it'],
     });
   });
 
@@ -240,8 +240,8 @@ describe('the words about the cluster', () => {
       ['up', 'repairing', 35],
     ]);
     const problems = [
-      'n2 is far behind: it gets a snapshot of s0',
-      'n3 is damaged and has no vote until it has refilled: log put aside as log.damaged-1; it waits to hear n2',
+      'n2 is far behind and is receiving a snapshot of s0',
+      'n3 has corrupt data and cannot vote until it has resynced: log quarantined as log.damaged-1; waiting for n2',
       'losing any of n1 n2 stops locks (c), queues (s0)',
     ];
     expect(await result(context, 'health')).to.deep.equal({ healthy: false, problems });

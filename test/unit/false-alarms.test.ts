@@ -60,7 +60,7 @@ describe('health', () => {
       const context = contextWith((id) => (id === silent ? null : { responsive: id === 'n1' ? ['n2', 'n3'] : [] }));
       const { result: health, notes } = await reply(context, 'health');
       expect(health).to.deep.equal(HEALTHY);
-      expect(notes?.[0]).to.contain(`${silent} works, but this client cannot reach it`);
+      expect(notes?.[0]).to.contain(`${silent} is up, but this client cannot reach it`);
     });
 
   it('reports a node that hung just before the survey, although its connections are open', async () => {
@@ -140,7 +140,7 @@ describe('the advice of doctor', () => {
   it('starts the own node only if it has data and no process', () => {
     const adviceIf = (isRunning: boolean, isEmpty: boolean) =>
       textOf(withOwnProcess(surveyWithout(['n3'], 'refused'), { node, isRunning, isEmpty }));
-    expect(adviceIf(false, false)).to.contain('then start it');
+    expect(adviceIf(false, false)).to.contain('then start the node');
     expect(adviceIf(true, false)).not.to.match(/\bstart\b|remove/i);
     expect(adviceIf(false, true))
       .to.contain('does not have its data')

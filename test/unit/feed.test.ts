@@ -19,7 +19,7 @@ const led = (since_ms = 0) => [
 
 describe('the feed', () => {
   it('begins when every group has a leader', () => {
-    expect(watched().feed()).to.deep.equal(['each of the 2 groups has a leader']);
+    expect(watched().feed()).to.deep.equal(['all 2 groups have a leader']);
   });
 
   it('tells of a node that falls silent while the others have a lot to tell', () => {
@@ -40,7 +40,7 @@ describe('the feed', () => {
   it('tells of a node that went in one sentence: what became of its work, and how fast', () => {
     const { screen, news } = later();
     screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(down('n1', 'ECONNRESET'));
-    expect(news()).to.deep.equal(['n1 was killed. Its 2 groups get new leaders']);
+    expect(news()).to.deep.equal(['n1 was killed. Electing new leaders for its 2 groups']);
     screen.pass(340).tell(...led(10));
     expect(news()).to.deep.equal(['n1 was killed. n2 took over its 2 groups within 0.4s']);
     screen.pass(5000).tell(...led(5000));
@@ -57,23 +57,23 @@ describe('the feed', () => {
       .pass(1000);
     screen.processes(['n1'], ['n2'], ['n3', 'starting']).processes(['n1'], ['n2'], ['n3']);
     screen.tell(up('n3'), status('n3', { s0: group({ commit: 2000 }) })).pass(100);
-    expect(news()).to.deep.equal(['n3 was killed', 'n3 is back and catches up']);
+    expect(news()).to.deep.equal(['n3 was killed', 'n3 is back and catching up']);
     screen.pass(1100).tell(status('n3', { s0: group({ commit: 9000 }) }));
-    expect(news()).to.deep.equal(['n3 was killed', 'n3 is back, and had what it missed within 1.3s']);
+    expect(news()).to.deep.equal(['n3 was killed', 'n3 is back and caught up within 1.3s']);
   });
 
   it('says that everything stands still when too few nodes are left', () => {
     const { screen, news } = later();
     screen.processes(['n1', 'paused'], ['n2', 'paused'], ['n3']);
-    expect(news()).to.deep.equal(['n1 was paused, and 2 of 2 groups stand still', 'n2 was paused']);
+    expect(news()).to.deep.equal(['n1 was paused: 2 of 2 groups have no quorum', 'n2 was paused']);
   });
 
   it('tells why a node cannot be reached, and of one that did not start', () => {
     const screen = watched().pass(1000);
     screen.tell(down('n3', 'ECONNRESET'), down('n3', 'ECONNREFUSED'));
-    expect(screen.feed(1)).to.deep.equal(['n3 cannot be reached from here: ECONNRESET']);
+    expect(screen.feed(1)).to.deep.equal(['n3 is unreachable (ECONNRESET)']);
     expect(new Watched().processes(['n1', 'starting']).processes(['n1', 'failed']).feed()).to.deep.equal([
-      'n1 did not start: its process ended by itself',
+      'n1 failed to start: process exited unexpectedly',
     ]);
   });
 
@@ -91,23 +91,23 @@ describe('the feed', () => {
     const { screen, news } = later();
     const damaged = [{ part: 'log', aside: 'log.damaged-1' }] as const;
     const broken = { c: group({ term: 3, repairing: true }), s0: group({ repairing: true }) };
-    const found = 'n3 is damaged and has no vote until it has refilled: log put aside as log.damaged-1';
+    const found = 'n3 has corrupt data and cannot vote until it has resynced: log quarantined as log.damaged-1';
     screen.tell(status('n3', broken, { repair: { unheard: ['n2'], damaged } }));
     expect(screen.condition('n3')).to.equal('repairing');
-    expect(news()).to.deep.equal([`${found}; it waits to hear n2`]);
+    expect(news()).to.deep.equal([`${found}; waiting for n2`]);
     screen.tell(status('n3', broken, { repair: { unheard: [], damaged } }));
     screen.tell(status('n3', { c: group({ term: 3 }), s0: group() }));
-    expect(news()).to.deep.equal([found, 'n3 has refilled and votes again']);
+    expect(news()).to.deep.equal([found, 'n3 has resynced and can vote again']);
   });
 
   it('tells of a node that was so far behind that it gets copies, and what they cost, once', () => {
     const { screen, news } = later();
     screen.tell(status('n3', { s0: group({ installing: true }) }));
     expect(screen.condition('n3')).to.equal('installing');
-    expect(news()).to.deep.equal(['n3 is far behind: it gets a copy of 1 group']);
+    expect(news()).to.deep.equal(['n3 is far behind and is receiving a snapshot of 1 group']);
     const installed = { index: 8881, bytes: 1_234_567, ms: 412 };
     for (let times = 0; times < 2; times++) screen.tell(status('n3', { s0: group({ installed }) })).pass(4000);
-    expect(news()).to.deep.equal(['n3 was far behind and has got a copy of 1 group: 1.2 MB in 0.4s']);
+    expect(news()).to.deep.equal(['n3 was far behind and installed a snapshot of 1 group: 1.2 MB in 0.4s']);
     const first = new Watched().tell(up('n3'), status('n3', { s0: group({ installed }) }));
     expect(first.feed(), 'what was over before').to.deep.equal([]);
   });
@@ -121,15 +121,15 @@ describe('the feed', () => {
     cut('n2', 'n1');
     cut('n1', 'n2', 'n3');
     cut('n3', 'n1');
-    expect(news()).to.deep.equal(['n1 is cut off by a fault. Its 2 groups get new leaders']);
+    expect(news()).to.deep.equal(['n1 is isolated by an injected fault. Electing new leaders for its 2 groups']);
     screen
       .pass(800)
       .tell(...led(0))
       .pass(5000);
     for (const id of ['n1', 'n2', 'n3']) cut(id);
     expect(news()).to.deep.equal([
-      'n1 is cut off by a fault. n2 took over its 2 groups within 0.9s',
-      'n1 is back, and had what it missed within 0.1s',
+      'n1 is isolated by an injected fault. n2 took over its 2 groups within 0.9s',
+      'n1 is back and caught up within 0.1s',
     ]);
   });
 
@@ -139,8 +139,8 @@ describe('the feed', () => {
       screen.tell({ kind: 'status', node: 'n2', whole: false, state: { space } });
     expect(news()).to.deep.equal([
       'the disk of n2 is nearly full',
-      'the disk of n2 is full: commands that need room are refused',
-      'n2 has room on its disk again',
+      'the disk of n2 is full: commands that need disk space are rejected',
+      'n2 has free disk space again',
     ]);
   });
 
@@ -160,11 +160,11 @@ describe('the feed', () => {
     waited();
     expect(news(), 'of that of another nothing').to.deep.equal([]);
     waited({ session: 13, client: 'ci-8' });
-    expect(news()).to.deep.equal(['ci-8 waits for the lock deploy, which you hold']);
+    expect(news()).to.deep.equal(['ci-8 is waiting for the lock deploy, which you hold']);
     for (let times = 0; times < 2; times++) {
       waited({ session: 13, client: 'ci-8' }, { session: 14, client: 'ci-9' });
       screen.pass(4000);
     }
-    expect(news(), 'once').to.deep.equal(['ci-8 and ci-9 wait for the lock deploy, which you hold']);
+    expect(news(), 'once').to.deep.equal(['ci-8 and ci-9 are waiting for the lock deploy, which you hold']);
   });
 });

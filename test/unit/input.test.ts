@@ -153,7 +153,7 @@ describe('keys on the screen', () => {
     const typist = await new Typist().type(`wait${ENTER}`, `log${ENTER}`.repeat(SCREEN_LIMITS.queued_lines_max + 5));
     await typist.type(CTRL_C);
     expect(typist.ran).to.deep.equal(['wait']);
-    expect(typist.output.at(-1)).to.match(/^Too many lines/);
+    expect(typist.output.at(-1)).to.match(/^Too many commands/);
   });
 });
 
@@ -235,7 +235,7 @@ describe('copying', () => {
   it('takes the newest answer, a text without its quotes', async () => {
     const typist = await new Typist().type(`log${ENTER}`, CTRL_O, `dequeue${ENTER}`, CTRL_O);
     expect(typist.copied).to.deep.equal(['41', 'a b']);
-    expect(typist.output.at(-1)).to.equal('copied 3 B, if this terminal allows it');
+    expect(typist.output.at(-1)).to.equal('sent 3 B to the clipboard (your terminal must allow OSC 52)');
   });
 });
 
@@ -267,7 +267,7 @@ describe('^C', () => {
     const typist = await new Typist().type(CTRL_C);
     expect(typist.output).to.deep.equal([]);
     await typist.type(CTRL_C);
-    expect(typist.output).to.deep.equal(['To leave: ^D, or type exit.']);
+    expect(typist.output).to.deep.equal(['To quit, press ^D or type exit.']);
     expect(typist.left).to.equal(0);
   });
 });
@@ -289,7 +289,7 @@ describe('leaving', () => {
     connected(3);
     for (const leave of [CTRL_D, `exit${ENTER}`]) {
       await typist.type(leave);
-      expect(typist.state.question?.text).to.match(/^Leaving stops n1 n2 n3, and 2 other programs are connected/);
+      expect(typist.state.question?.text).to.match(/^Quitting stops n1 n2 n3, and 2 other clients are still connected/);
       await typist.type('n');
       expect([typist.left, typist.state.question]).to.deep.equal([0, null]);
     }
@@ -376,7 +376,7 @@ describe('pasting', () => {
   it('survives a megabyte', async () => {
     const typist = await new Typist().type(paste('x'.repeat(1_000_000)));
     expect(typist.line).to.have.lengthOf(16_384);
-    expect(typist.output.at(-1)).to.match(/^The line is full/);
+    expect(typist.output.at(-1)).to.match(/^Input truncated/);
   });
 });
 

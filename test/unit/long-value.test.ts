@@ -34,7 +34,7 @@ describe('a long value on the screen', () => {
       const [first, ...rows] = shown(value);
       const last = rows.pop();
       expect(first).to.match(/^ {2}✓ [\d.]+ [km]?B +n1 2\.0ms$/i);
-      expect(last).to.match(/^ {4}[\d.]+ [km]?B in \d+ rows: PgUp goes to the beginning$/i);
+      expect(last).to.match(/^ {4}[\d.]+ [km]?B in \d+ rows: PgUp scrolls to the start$/i);
       // Spaces at the end of a row are not drawn.
       expect(rows.join('').replaceAll(' ', '')).to.equal(write(value).replaceAll(' ', ''));
       for (const row of rows) expect(widthOf(row)).to.be.at.most(WIDTH);

@@ -56,11 +56,13 @@ describe('a cluster by its name', () => {
 
   it('is told to be unknown, or written wrong, with what to do', () => {
     const file = clustersFile();
-    expect(() => namedCluster('prod', file)).to.throw(`no cluster of ${file}; write "prod: host:port,..." there`);
+    expect(() => namedCluster('prod', file)).to.throw(
+      `nor a cluster name in ${file}; add "prod: host:port,..." to that file`,
+    );
     written('prod: a:1\nlocal: 7101\n');
     expect(() => namedCluster('prd', file)).to.throw('did you mean prod?');
-    expect(() => namedCluster('local', file)).to.throw('local has to be host:port,host:port');
-    expect(() => namedCluster('toString', file)).to.throw('no cluster of');
+    expect(() => namedCluster('local', file)).to.throw('local must be host:port,host:port');
+    expect(() => namedCluster('toString', file)).to.throw('nor a cluster name in');
     written('- a:1\n');
     expect(() => namedCluster('prod', file)).to.throw('expected lines such as');
   });
@@ -82,6 +84,6 @@ describe('a cluster by its name', () => {
     // Whoever typed `concord size` has typed no name.
     process.env['CONCORD_CONNECT'] = 'gone';
     const unknown = await connect({}).catch((caught: Error) => caught.message);
-    expect(unknown).to.match(/^CONCORD_CONNECT: "gone" is no host:port and no cluster/);
+    expect(unknown).to.match(/^CONCORD_CONNECT: "gone" is neither a host:port address nor a cluster name/);
   });
 });

@@ -29,7 +29,7 @@ describe('lines that have no answer', () => {
     const queued = { form: 'queued', id: 2, line: long, asked: false } as const;
     expect(rows([{ form: 'dropped', id: 1, line: long }, queued])).to.deep.equal([
       `› write k ${'v'.repeat(39)}…   not run`,
-      `› write k ${'v'.repeat(10)}…   waits for its turn, Up takes it back`,
+      `› write k ${'v'.repeat(28)}…   queued, Up to edit`,
     ]);
   });
 
@@ -39,12 +39,12 @@ describe('lines that have no answer', () => {
       (_, id): OutputEntry => ({ form: 'queued', id, line: `write k${id} 5`, asked: false }),
     );
     expect(rows(entries)).to.deep.equal([
-      '› write k0 5   waits for its turn',
-      '› write k1 5   waits for its turn',
-      '› write k2 5   waits for its turn',
-      '  and 597 more, Up takes the last one back',
+      '› write k0 5   queued',
+      '› write k1 5   queued',
+      '› write k2 5   queued',
+      '  and 597 more queued, Up edits the last',
     ]);
-    expect(rows(entries.slice(0, 4)).at(-1)).to.equal('› write k3 5   waits for its turn, Up takes it back');
+    expect(rows(entries.slice(0, 4)).at(-1)).to.equal('› write k3 5   queued, Up to edit');
   });
 });
 
@@ -67,8 +67,8 @@ describe('the answer to a command on the screen', () => {
       const given = { ...failed(command, error, null), ...understood(command) };
       return replyRows(given, 60, look).map((row) => rowText(row, look));
     };
-    expect(rows('size', true)).to.deep.equal(['    given up']);
-    expect(rows('acquire deploy', false)).to.deep.equal(['    given up']);
+    expect(rows('size', true)).to.deep.equal(['    cancelled']);
+    expect(rows('acquire deploy', false)).to.deep.equal(['    cancelled']);
     expect(rows('enqueue 5', false)[0]).to.include('CANCELLED outcome unknown');
   });
 

@@ -410,6 +410,6 @@ describe('line mode', () => {
     const broken = new PassThrough();
     const running = run(queueCluster(), linesOf(broken, 100));
     broken.destroy(new Error('EIO'));
-    expect(await running).to.deep.equal({ code: EXIT.failed, out: '', notes: 'the input cannot be read: EIO\n' });
+    expect(await running).to.deep.equal({ code: EXIT.failed, out: '', notes: 'cannot read the input: EIO\n' });
   });
 });

@@ -76,23 +76,23 @@ describe('a recording', () => {
     };
     expect(why(bytes)).to.equal('nothing');
     for (const length of [40, 200, bytes.length >> 1, bytes.length - 1])
-      expect(why(bytes.subarray(0, length)), `${length} bytes`).to.match(/^x is cut off: /);
+      expect(why(bytes.subarray(0, length)), `${length} bytes`).to.match(/^x is truncated: /);
     const lines = text.split('\n');
-    expect(why(gzipSync(lines.slice(0, 9).join('\n'))), 'whole lines').to.match(/^x is cut off: /);
-    expect(why(Buffer.from(text))).to.equal('x is no recording');
-    expect(why(Buffer.alloc(0))).to.equal('x is no recording');
-    expect(why(gzipSync('some log\n'))).to.equal('x is no recording');
+    expect(why(gzipSync(lines.slice(0, 9).join('\n'))), 'whole lines').to.match(/^x is truncated: /);
+    expect(why(Buffer.from(text))).to.equal('x is not a Concord recording');
+    expect(why(Buffer.alloc(0))).to.equal('x is not a Concord recording');
+    expect(why(gzipSync('some log\n'))).to.equal('x is not a Concord recording');
     expect(why(gzipSync(text.replace('{"recording":1', '{"recording":2')))).to.match(
-      /^x was written by a later Concord/,
+      /^x uses recording format version 2/,
     );
-    expect(why(gzipSync(text.replace('{"at":', '{"at":,')))).to.equal('x is damaged');
+    expect(why(gzipSync(text.replace('{"at":', '{"at":,')))).to.equal('x is corrupt');
     expect(why(gzipSync(text.replace('"known":{', '"known":{"nodes":7,"known":{'))), 'other braces').to.equal(
-      'x is damaged',
+      'x is corrupt',
     );
-    expect(why(gzipSync(text.replaceAll('"output":[', '"output":7,"x":[')))).to.equal('x is damaged');
+    expect(why(gzipSync(text.replaceAll('"output":[', '"output":7,"x":[')))).to.equal('x is corrupt');
     const bent = Buffer.from(bytes);
     bent.fill(0x55, 300, 340);
-    expect(why(bent)).to.match(/^x is (?:damaged|cut off)/);
+    expect(why(bent)).to.match(/^x is (?:corrupt|truncated)/);
   });
 
   it('may tell more than this screen knows', () => {
@@ -102,6 +102,17 @@ describe('a recording', () => {
     expect(more).to.include('weather');
     const copy = recordingIn(gzipSync(more), 'x');
     expect(toldOf(copy.stateAt(copy.to))).to.deep.equal(toldOf(recording.stateAt(copy.to)));
+  });
+
+  it('does not report a new fault if the file has the fault wording of release 0.2.0', () => {
+    const faults = [{ fault: 'slow', peer: 'n1', way: null, ms: 200, percent: null }] as const;
+    const screen = watched().tell({ kind: 'status', node: 'n2', whole: false, state: { faults } });
+    for (let second = 0; second < 8; second++) screen.pass(1000);
+    const text = gunzipSync(fileOf(screen.recording)).toString();
+    const released = text.replaceAll('"faults":"n2 adds 200 ms delay to n1"', '"faults":"n2 slow by 200 ms to n1"');
+    expect(released).not.to.equal(text);
+    const copy = recordingIn(gzipSync(released), 'x');
+    expect(copy.stateAt(copy.to).feed).to.deep.equal(screen.state.feed);
   });
 
   it('forgets what is older than ten minutes, and what is too much', () => {

@@ -192,10 +192,10 @@ describe('the failures that `status` says the cluster survives', () => {
       return word + texts[0];
     };
     expect([5, 4, 3, 2].map(verdict)).to.deep.equal([
-      'WORKS, and any 2 nodes may fail',
-      'WORKS, but without n5',
-      'WORKS, but one more failure stops it',
-      'STOPPED without n3, n4 and n5',
+      'AVAILABLE, any 2 nodes can fail',
+      'AVAILABLE, but n5 is missing',
+      'AVAILABLE, but one more failure stops it',
+      'UNAVAILABLE without n3, n4 and n5',
     ]);
   });
 });

@@ -248,6 +248,8 @@ describe('the command line of concord', () => {
       const error = await concord(...words).catch((caught: unknown) => caught);
       expect(error, words.join(' ')).to.be.instanceOf(CommanderError).and.have.property('exitCode', 1);
     }
-    expect(complaints).to.contain("unknown option '--nonsense'").and.contain('"nowhere" is no host:port');
+    expect(complaints)
+      .to.contain("unknown option '--nonsense'")
+      .and.contain('"nowhere" is neither a host:port address');
   });
 });

@@ -82,8 +82,8 @@ describe('trace', () => {
   it('is drawn as a bar for each node', () => {
     expect(traceLines(TRACED)).to.deep.equal([
       '11 ms, 7 of them waiting for the disk of n2',
-      'n1 |-=#######################=--| 0.5 had it, 1.0 sent it on, 10 on its disk, 11 answered',
-      'n2 |  ---##################--   | 9.0 on its disk: a majority',
+      'n1 |-=#######################=--| 0.5 received, 1.0 sent to followers, 10 synced, 11 responded',
+      'n2 |  ---##################--   | 9.0 synced (quorum reached)',
     ]);
   });
 });

@@ -16,21 +16,21 @@ const local = () => watched().processes(['n1'], ['n2'], ['n3']);
 describe('the verdict on the cluster', () => {
   it('follows a failure from second to second', () => {
     const screen = local();
-    expect(told(screen)).to.equal('WORKS, and any one node may fail');
+    expect(told(screen)).to.equal('AVAILABLE, any one node can fail');
     screen.processes(['n1', 'killed'], ['n2'], ['n3']);
-    expect(told(screen)).to.equal('WAIT: new leaders are chosen for 2 of 2 groups');
+    expect(told(screen)).to.equal('ELECTING new leaders for 2 of 2 groups');
     screen.tell(status('n2', { c: leading('n2', { term: 4 }), s0: leading('n2', { term: 8 }) }));
-    expect(told(screen)).to.equal('WORKS, but one more failure stops it: start n1');
+    expect(told(screen)).to.equal('AVAILABLE, but one more failure stops it: start n1');
     screen.processes(['n1', 'killed'], ['n2'], ['n3', 'paused']);
-    expect(told(screen)).to.equal('STOPPED without n1 and n3: start n1');
+    expect(told(screen)).to.equal('UNAVAILABLE without n1 and n3: start n1');
   });
 
   it('is calm while one leader hands over to the next, but not for long', () => {
     const alone = group({ term: 8, leader: '' });
     const screen = local().tell(...['n1', 'n2', 'n3'].map((id) => status(id, { c: group({ term: 3 }), s0: alone })));
     screen.tell(status('n1', { c: leading('n1', { term: 3 }), s0: alone }));
-    expect(told(screen)).to.equal('WORKS, and any one node may fail');
-    expect(told(screen.pass(1000))).to.equal('WAIT: new leaders are chosen for 1 of 2 groups');
+    expect(told(screen)).to.equal('AVAILABLE, any one node can fail');
+    expect(told(screen.pass(1000))).to.equal('ELECTING new leaders for 1 of 2 groups');
   });
 
   it('says how it begins', () => {
@@ -40,7 +40,7 @@ describe('the verdict on the cluster', () => {
     const alone = group({ leader: '', term: 1 });
     screen.processes(['n1'], ['n2']).tell(up('n1'), status('n1', { c: alone, s0: alone }));
     screen.tell(up('n2'), status('n2', { c: alone, s0: alone }));
-    expect(told(screen)).to.equal('STARTING: the nodes choose leaders');
+    expect(told(screen)).to.equal('STARTING: electing leaders');
   });
 
   it('knows a node that hears no other, though this terminal hears it', () => {
@@ -48,20 +48,20 @@ describe('the verdict on the cluster', () => {
       status('n3', { c: group({ term: 3, leader: '', commit: 17 }), s0: group({ leader: '' }) }),
     );
     screen.pass(2000);
-    expect(told(screen)).to.equal('WORKS, but one more failure stops it while n3 is missing');
+    expect(told(screen)).to.equal('AVAILABLE, but one more failure stops it while n3 is missing');
   });
 
   it('never forgets a fault that somebody put there', () => {
     const fault: Fault = { fault: 'fill', peer: null, way: null, ms: null, percent: null };
     const screen = local().tell({ kind: 'status', node: 'n2', whole: false, state: { faults: [fault] } });
-    expect(told(screen)).to.equal('WORKS, but with faults on n2: heal');
+    expect(told(screen)).to.equal('AVAILABLE, but faults are injected on n2: heal');
   });
 
   it('tells whose certificate ends next', () => {
     const ends = (node: string, day: number) =>
       ({ kind: 'status', node, whole: false, state: { certificate_ends: Date.UTC(2027, 0, day) } }) as const;
     const screen = local().tell(ends('n1', 3), ends('n2', 2));
-    expect(told(screen)).to.equal('WORKS, but the certificate of n2 ends on 2027-01-02');
+    expect(told(screen)).to.equal('AVAILABLE, but the certificate of n2 expires on 2027-01-02');
   });
 
   it('raises no alarm about a node that only this terminal cannot reach', () => {
@@ -72,12 +72,12 @@ describe('the verdict on the cluster', () => {
       whole: false,
       state: { members, responsive: ['n2', 'n3'] },
     });
-    expect(told(screen.tell(down('n3', 'ETIMEDOUT')))).to.equal('WORKS, and any one node may fail');
+    expect(told(screen.tell(down('n3', 'ETIMEDOUT')))).to.equal('AVAILABLE, any one node can fail');
   });
 
   it('says why no node answers', () => {
     const screen = watched();
     for (const id of ['n1', 'n2', 'n3']) screen.tell(down(id, 'ECONNREFUSED'));
-    expect(told(screen)).to.equal('NO ANSWER from any node: ECONNREFUSED');
+    expect(told(screen)).to.equal('NO RESPONSE from any node: ECONNREFUSED');
   });
 });

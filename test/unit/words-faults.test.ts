@@ -102,7 +102,7 @@ describe('the words about faults', () => {
     expect(await refusal('fill n2')).to.equal('FAULTS_OFF: n2 was started without --faults');
     expect(await refusal('partition n1 | n2')).to.equal('FAULTS_OFF: n2 was started without --faults');
     expect(await refusal('partition n1 | n3 --one-way')).to.equal('UNREACHABLE: n3 is down and takes no orders');
-    expect(await refusal('slow n9 5ms')).to.match(/^UNKNOWN_NODE: there is no node n9/);
+    expect(await refusal('slow n9 5ms')).to.match(/^UNKNOWN_NODE: unknown node n9/);
     expect(await refusal('faults n2')).to.match(/^FAULTS_OFF: n2/);
     expect(await refusal('faults n3')).to.match(/^UNREACHABLE: n3/);
     inForce = { n1: null, n2: null, n3: 'down' };
@@ -147,7 +147,7 @@ describe('the words about faults', () => {
   it('leave nothing unseen: health and status name what is on', async () => {
     expect((await run('health')).result).to.deep.equal({ healthy: true, problems: [] });
     inForce['n1'] = [cut('n2'), cut('n3')];
-    const problems = ['a fault is on: n1 cut off from n2 n3'];
+    const problems = ['injected fault: n1 partitioned from n2 n3'];
     expect((await run('health')).result).to.deep.equal({ healthy: false, problems });
     expect((await run('status')).result).to.deep.include({ warnings: problems });
   });
@@ -159,11 +159,16 @@ describe('faults in words', () => {
     const lose: Fault = { ...NONE, fault: 'lose', peer: 'n3', percent: 2.5 };
     expect(
       faultWords([cut('n2'), cut('n3', 'out'), cut('n4', 'in'), cut('n5'), slow('n2', 200), slow('n3', 200)]),
-    ).to.deep.equal(['cut off from n2 n5', 'not heard by n3', 'deaf to n4', 'slow by 200 ms to n2 n3']);
+    ).to.deep.equal([
+      'partitioned from n2 n5',
+      'cannot send to n3',
+      'cannot receive from n4',
+      'adds 200 ms delay to n2 n3',
+    ]);
     expect(faultWords([lose, FILL, slow(null, 10)])).to.deep.equal([
-      'loses 2.5% to n3',
-      'disk filled up',
-      'syncs take 10 ms',
+      'drops 2.5% of traffic to n3',
+      'disk full',
+      'fsync takes 10 ms',
     ]);
     expect(faultWords([])).to.deep.equal([]);
   });

@@ -68,7 +68,7 @@ describe('acquire', () => {
       cluster.locks.granting = new Promise(() => {});
       void reply({ ...contextOf(cluster), progress }, 'acquire docs build');
     });
-    expect(told).to.equal('ci-7 has build, and you are number 2 of 2 in line');
+    expect(told).to.equal('ci-7 holds build, and you are waiter 2 of 2');
   });
 
   it('ends in the refusal of the cluster', async () => {
@@ -352,7 +352,7 @@ describe('a lock in text', () => {
 describe('the loss of a lock', () => {
   it('is told in words, of all its kinds', () => {
     const news = { lock: 'build', token: 118, owner: 1, ms: 0 };
-    expect(newsText({ ...news, kind: 'revoked' })).to.equal('the lock build is lost: it was revoked (token 118)');
+    expect(newsText({ ...news, kind: 'revoked' })).to.equal('lost the lock build: it was revoked (token 118)');
     expect(newsText({ ...news, kind: 'held_too_long' })).to.contain('--hold');
     expect(newsText({ ...news, kind: 'asked', ms: 9800 })).to.contain('within 10s');
     expect(newsText({ ...news, kind: 'lost' })).to.contain('session');
@@ -394,7 +394,7 @@ describe('the loss of a lock', () => {
     while (!notes.endsWith('concord> concord> ')) await new Promise(setImmediate);
     cluster.locks.lose('other', 'revoked', 99);
     cluster.locks.lose('build');
-    expect(notes).to.equal('concord> concord> \n! the lock build is lost: it was revoked (token 118)\nconcord> ');
+    expect(notes).to.equal('concord> concord> \n! lost the lock build: it was revoked (token 118)\nconcord> ');
     input.end();
     expect(await running).to.equal(0);
     expect(out.trimEnd().split('\n')).to.have.length(1);

@@ -236,7 +236,7 @@ describe('a cluster that changes', () => {
     expect(await result(context(), 'groups s0')).to.deep.include.members([
       {
         ...{ group: 's0', replicas: ['n1', 'n2'], learners: ['n3'], leader: 'n1' },
-        ...{ term: 3, commit: 40, applied: 40, bytes: null, doing: 'n3 catches up (25%), n2 goes' },
+        ...{ term: 3, commit: 40, applied: 40, bytes: null, doing: 'n3 catching up (25%), n2 leaving' },
       },
     ]);
   });
@@ -249,6 +249,6 @@ describe('a cluster that changes', () => {
       voters: ['n1'],
       aim: ['n1', 'n3'],
     });
-    expect(underWay([], leader)).to.equal('n3 catches up (100%)');
+    expect(underWay([], leader)).to.equal('n3 catching up (100%)');
   });
 });

@@ -68,7 +68,7 @@ export async function runDashboard(watched: Watched, output: NodeJS.WriteStream)
           node: id,
           level: 40,
           time: new Date(clock.wall()).toISOString(),
-          text: `${size(bytes)} of its log came too fast to be shown`,
+          text: `skipped ${size(bytes)} of this node's log: it grows too fast to display`,
         });
       void tailLog(join(data, 'node.log'), id, ended.signal, (line) => logs.add(line), skipped);
     }
@@ -181,6 +181,6 @@ export function pictureOf(
     nodes: table,
     messages: figures.messages,
     copies: copiesIn(state),
-    logs: { label: `${figures.logs.label}   l lines  n node  q leave`, lines: figures.logs.lines() },
+    logs: { label: `${figures.logs.label}   l level  n node  q quit`, lines: figures.logs.lines() },
   };
 }

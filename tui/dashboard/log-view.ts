@@ -6,9 +6,9 @@ import type { LogLine } from './log-tail.js';
 const LINES_MAX = 2000;
 /** Levels of pino, by the names that are shown. */
 const LEVELS = [
-  ['all lines', 0],
-  ['from warnings on', 40],
-  ['errors', 50],
+  ['all levels', 0],
+  ['warnings and errors', 40],
+  ['errors only', 50],
 ] as const;
 
 export class LogView {

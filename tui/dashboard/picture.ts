@@ -109,7 +109,7 @@ export class Canvas {
     const columns = Number(screen.width);
     const rows = Number(screen.height);
     if (columns < SIZE_MIN.columns || rows < SIZE_MIN.rows) {
-      const content = `${columns}x${rows} is too small for charts: ${SIZE_MIN.columns}x${SIZE_MIN.rows} at least. q leaves.`;
+      const content = `Terminal too small (${columns}x${rows}): the dashboard needs at least ${SIZE_MIN.columns}x${SIZE_MIN.rows}. Press q to quit.`;
       screen.append(blessed.box({ content }));
       return () => {};
     }
@@ -127,17 +127,17 @@ export class Canvas {
     const title = blessed.box({ top: 0, height: 1 });
     const chart = (left: number, width: number, label: string) =>
       chartAt({ top: 1, left, width, height: charts, label }, this.#ascii);
-    const commits = chart(0, half, ' decided a second, by leader ');
-    const latencies = chart(half, columns - half, ' ms to answer a command ');
+    const commits = chart(0, half, ' commits/s by leader ');
+    const latencies = chart(half, columns - half, ' mean command latency, ms ');
     const nodes = box({ top: under, left: 0, width: nodesWidth, height: middle }, 'nodes');
-    const messages = box({ top: under, left: nodesWidth, width: MESSAGES_WIDTH, height: middle }, 'messages, by shard');
+    const messages = box({ top: under, left: nodesWidth, width: MESSAGES_WIDTH, height: middle }, 'messages by shard');
     const copies = box(
       {
         left: columns - COPIES_WIDTH,
         width: COPIES_WIDTH,
         ...(isWide ? { top: under, height: middle } : { top: logTop }),
       },
-      'cache',
+      'cached keys',
     );
     const logs = box({ top: logTop, left: 0, width: logsWidth, height: rows - logTop }, '');
     for (const widget of [title, commits, latencies, nodes, logs]) screen.append(widget);

@@ -18,7 +18,8 @@ export interface AuthorityReport {
 
 export function authorityReport(survey: AuthoritySurvey): AuthorityReport {
   const refusals = survey.nodes.flatMap(({ id, refusal }) => {
-    const mend = 'correct the files: the node reads them every minute, and would not start with them';
+    const mend =
+      'fix the certificate files: the node reloads them every minute, and could not restart with the current ones';
     return refusal === null ? [] : [warning(`${id} keeps its previous certificate: ${refusal}`, mend)];
   });
   const { findings, notes } = survey.next === null ? steadyReport(survey) : changeReport(survey, survey.next);
@@ -32,8 +33,8 @@ function lockoutFindings({ nodes, users }: AuthoritySurvey): Finding[] {
   const ids = listOf(affected.filter(({ names }) => names.length > 0).map(({ id }) => id));
   return [
     warning(
-      `users who cannot connect to ${ids}, because their secrets are for another authority: ${joinNames(names)}`,
-      'run `concord user NAME secret` for each, or `concord user NAME remove` if the user is no longer needed, or restore the previous certificate',
+      `users who cannot connect to ${ids}, because their secrets are for another CA: ${joinNames(names)}`,
+      'run `concord user NAME secret` for each user, or `concord user NAME remove` if the user is no longer needed, or restore the previous certificate',
     ),
   ];
 }
@@ -45,19 +46,21 @@ function changeReport(survey: AuthoritySurvey, next: string): AuthorityReport {
   const isOwn = survey.nodes.some(({ renewal }) => renewal === next);
   const findings: Finding[] = [];
   if (late.length > 0) {
-    const mend = isOwn ? 'run `concord certs renew` again' : 'add it to ca there, before any node gets its certificate';
-    findings.push(warning(`the new authority ${name} is not trusted by ${listOf(late)}`, mend));
+    const mend = isOwn
+      ? 'run `concord certs renew` again'
+      : 'add the new CA to the `ca` file of those nodes before any node gets a certificate signed by it';
+    findings.push(warning(`the new CA ${name} is not trusted by ${listOf(late)}`, mend));
   }
   if (unready.length > 0)
     findings.push(
       warning(
-        `users without a secret for the new authority ${name}: ${joinNames(unready)}`,
-        'run `concord user NAME secret` for each, and add the result to the secret that the user has',
+        `users without a secret for the new CA ${name}: ${joinNames(unready)}`,
+        'run `concord user NAME secret` for each user, and give their clients the new secret in addition to the current one',
       ),
     );
   const waiting = listOf(survey.nodes.filter(({ served }) => !served.includes(next)).map(({ id }) => id));
-  const step = isOwn ? 'run `concord certs renew --yes`' : `install its certificate on ${waiting}`;
-  const note = `all users have a secret for the new authority ${name}; once their programs have it, ${step}`;
+  const step = isOwn ? 'run `concord certs renew --yes`' : `install certificates signed by it on ${waiting}`;
+  const note = `all users have a secret for the new CA ${name}; once their clients have the new secrets, ${step}`;
   return { findings, notes: findings.length === 0 ? [note] : [] };
 }
 
@@ -65,8 +68,8 @@ function steadyReport(survey: AuthoritySurvey): AuthorityReport {
   const { nodes, users, current } = survey;
   if (nodes.some(({ root }) => root !== current)) {
     const shown = nodes.map(({ id, root }) => `${id} ${describeAuthority(survey, root)}`).join(', ');
-    const mend = 'install the certificate of the new authority on the remaining nodes';
-    return { findings: [warning(`nodes have certificates of different authorities: ${shown}`, mend)], notes: [] };
+    const mend = 'install a certificate signed by the new CA on the remaining nodes';
+    return { findings: [warning(`nodes have certificates from different CAs: ${shown}`, mend)], notes: [] };
   }
   const name = describeAuthority(survey, current);
   const served = nodes.flatMap((node) => node.served);
@@ -77,10 +80,13 @@ function steadyReport(survey: AuthoritySurvey): AuthorityReport {
     )
     .map(([user]) => user);
   if (indirect.length > 0) {
-    const what = `users whose secrets depend on another certificate of the chain than ${name}: ${joinNames(indirect)}`;
-    return { findings: [warning(what, 'run `concord user NAME secret` for each before the chain changes')], notes: [] };
+    const what = `users whose secrets pin a certificate in the chain other than the root CA ${name}: ${joinNames(indirect)}`;
+    return {
+      findings: [warning(what, 'run `concord user NAME secret` for each user before the certificate chain changes')],
+      notes: [],
+    };
   }
   const others = trustedAuthorities(survey).filter(({ id }) => id !== current);
-  const note = `all nodes have a certificate of ${name}; ca also trusts ${joinNames(others.map(({ id }) => shortId(id)))}`;
+  const note = `all nodes have a certificate from the CA ${name}; the \`ca\` file also trusts ${joinNames(others.map(({ id }) => shortId(id)))}`;
   return { findings: [], notes: others.length > 0 ? [note] : [] };
 }

@@ -69,17 +69,22 @@ const WEEK_MS = 7 * 86_400_000;
 export function machineFindings(facts: MachineFacts, now: number): Finding[] {
   const { file, unfit, nodes, disk, clockKept } = facts;
   return [
-    ...(unfit === '' ? [] : [error(unfit, `mend ${file}: until then no node starts with it`)]),
+    ...(unfit === '' ? [] : [error(unfit, `fix ${file}: the node cannot start with this configuration`)]),
     ...nodes.flatMap(({ id, ports }) =>
       ports.map((why) =>
-        error(why, `unless that program is ${id} itself, free the port or set another address in ${file}`),
+        error(why, `unless the process on that port is ${id} itself, free the port or set another address in ${file}`),
       ),
     ),
     ...(disk === null ? [] : diskFindings(disk, facts.settings.log_budget * Math.max(1, nodes.length))),
     ...memoryFindings(facts),
     ...nodes.flatMap((node) => fileFindings(node, facts.settings.connections)),
     ...(clockKept === false
-      ? [warning('nothing keeps the clock of this machine right', 'timedatectl set-ntp true, or install chrony')]
+      ? [
+          warning(
+            'the clock of this machine is not synchronized by NTP',
+            'run `timedatectl set-ntp true`, or install chrony',
+          ),
+        ]
       : []),
     ...certificateFindings(facts, now),
   ];
@@ -87,28 +92,30 @@ export function machineFindings(facts: MachineFacts, now: number): Finding[] {
 
 function diskFindings({ folder, free, total, kind, syncs }: DiskFacts, wanted: number): Finding[] {
   const sync = [...syncs].sort((a, b) => a - b)[Math.floor(syncs.length / 2)];
-  const elsewhere = 'put the data folder on a local disk';
+  const elsewhere = 'move the data directory to a local disk';
   return [
     ...(free < wanted
       ? [
           warning(
-            `${size(free)} of ${size(total)} are free for ${folder}, and logs alone may take ${size(wanted)}`,
-            'free or add space, but delete nothing inside the folder; or set a smaller log_budget',
+            `low disk space for ${folder}: ${size(free)} of ${size(total)} free, but the Raft logs alone can take ${size(wanted)}`,
+            'free or add disk space, or lower log_budget; do not delete anything inside the data directory',
           ),
         ]
       : []),
-    ...(kind === 'network' ? [warning(`${folder} is on a disk of another machine`, elsewhere)] : []),
-    ...(kind === 'memory' ? [warning(`${folder} is in memory, and gone when this machine stops`, elsewhere)] : []),
+    ...(kind === 'network' ? [warning(`${folder} is on a network file system`, elsewhere)] : []),
+    ...(kind === 'memory'
+      ? [warning(`${folder} is on an in-memory file system: its data is lost when this machine stops`, elsewhere)]
+      : []),
     ...(sync !== undefined && sync > SYNC_MS_MAX
       ? [
           warning(
-            `a sync of the disk takes ${latency(sync)}, and every command waits for one`,
-            'see what else writes there; put the data folder on a local SSD',
+            `slow disk: the median fsync takes ${latency(sync)}, and every command waits for an fsync`,
+            'check what else writes to this disk, or move the data directory to a local SSD',
           ),
         ]
       : []),
     ...(syncs.length === 0
-      ? [warning(`${folder} is closed to this user: how fast its disk is was not measured`, 'sudo concord doctor')]
+      ? [warning(`disk latency was not measured: this user cannot write to ${folder}`, 'run `sudo concord doctor`')]
       : []),
   ];
 }
@@ -116,15 +123,20 @@ function diskFindings({ folder, free, total, kind, syncs }: DiskFacts, wanted: n
 function memoryFindings({ file, nodes, settings, memory }: MachineFacts): Finding[] {
   const wanted = nodes.length * (settings.memory_budget + NODE_BYTES);
   if (wanted <= memory) return [];
-  const what = `memory_budget lets the nodes here take ${size(wanted)}, and there are ${size(memory)}`;
-  return [warning(what, `set a smaller memory_budget in ${file}`)];
+  const what = `with the current memory_budget, the nodes on this machine can use ${size(wanted)} of memory, but it has only ${size(memory)}`;
+  return [warning(what, `lower memory_budget in ${file}`)];
 }
 
 function fileFindings({ id, files }: NodeFacts, connections: number): Finding[] {
   if (files === null || files >= connections + OTHER_FILES) return [];
-  const what = `${id} may open ${files} files: too few for ${connections} connections`;
+  const what = `the open file limit of ${id} is ${files}, which is too low for ${connections} connections`;
   const wanted = connections + OTHER_FILES;
-  return [warning(what, `LimitNOFILE=65536 in its service, or \`ulimit -n ${wanted}\` before it is started`)];
+  return [
+    warning(
+      what,
+      `set LimitNOFILE=65536 in the node's systemd unit, or run \`ulimit -n ${wanted}\` before you start the node`,
+    ),
+  ];
 }
 
 /** A node that answers tells of its certificate itself. */
@@ -132,8 +144,8 @@ function certificateFindings({ nodes, certificateEnds: ends }: MachineFacts, now
   if (ends === null || ends - now > WEEK_MS || nodes.some(({ answers }) => answers)) return [];
   const day = new Date(ends).toISOString().slice(0, 10);
   return ends <= now
-    ? [error(`the certificate ended on ${day}: no connection comes up`, RENEW)]
-    : [warning(`the certificate ends on ${day}`, RENEW)];
+    ? [error(`the certificate expired on ${day}: new connections fail`, RENEW)]
+    : [warning(`the certificate expires on ${day}`, RENEW)];
 }
 
 /** What is wrong with a cluster. `syncs`: by node, how long one sync in a hundred took at least, s. */
@@ -147,8 +159,8 @@ export function clusterFindings(found: Survey, syncs: ReadonlyMap<string, number
       .filter(([, seconds]) => seconds > RARE_SYNC_SECONDS_MAX)
       .map(([id, seconds]) =>
         warning(
-          `one sync in a hundred has taken ${id} ${latency(seconds * 1000)} or more`,
-          'see what else writes to its disk; put its data folder on a local SSD',
+          `slow disk on ${id}: p99 fsync latency is at least ${latency(seconds * 1000)}`,
+          "check what else writes to the node's disk, or move its data directory to a local SSD",
         ),
       ),
   ];
@@ -160,7 +172,7 @@ function versionFindings({ members }: Survey): Finding[] {
     if (state !== null) versions.set(state.version, [...(versions.get(state.version) ?? []), id]);
   if (versions.size < 2) return [];
   const which = [...versions].map(([version, ids]) => `${ids.join(' ')} ${version}`).join(', ');
-  return [warning(`members have different versions: ${which}`, 'go on with the upgrade, one node after the other')];
+  return [warning(`members run different versions: ${which}`, 'finish the rolling upgrade, one node at a time')];
 }
 
 export function error(what: string, mend: string): Finding {

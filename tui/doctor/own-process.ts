@@ -25,14 +25,17 @@ export function withOwnProcess(found: Survey, own: OwnProcess): Survey {
 /** Reports an own node that is missing from the members, for example after its removal. */
 export function membershipFindings({ members }: Survey, { node: { id } }: OwnProcess): Finding[] {
   if (members.some((member) => member.id === id)) return [];
-  const mend = 'read its log: it has not joined yet, or it was removed';
-  return [warning(`${id}, the node of this machine, is not a member of the cluster`, mend)];
+  const mend = "check the node's log: it has not joined yet, or it was removed";
+  return [warning(`${id}, the node on this machine, is not a member of the cluster`, mend)];
 }
 
 /** The finding if no node answers. `own` is null on a machine without a node. */
 export function unreachableFinding(message: string, own: OwnProcess | null): Finding {
   if (/certificate/i.test(message))
-    return error(message, `check the nodes' certificate and this machine's clock. If it has expired, ${RENEW}`);
+    return error(
+      message,
+      `check the nodes' certificate and this machine's clock. If the certificate has expired, ${RENEW}`,
+    );
   const remote = 'check the addresses and the network, and run `sudo concord doctor` on the machine of a node';
   if (own === null) return error(message, remote);
   return error(message, own.isEmpty && !own.isRunning ? missingDataAdvice(own) : ownAdvice(own));
@@ -60,7 +63,7 @@ function ownAdvice(own: OwnProcess): string {
   const { id, address } = own.node;
   const log = describeLog(own);
   if (own.isRunning)
-    return `${id} is running but does not answer at ${address}: check that this machine has that address, and read ${log}; the process can be hung, or still reading its data`;
+    return `${id} is running but does not respond at ${address}: check that this machine has that address, and read ${log}; the process may be hung, or still loading its data`;
   const command = isService(own) ? ': `sudo systemctl start concord-node`' : '';
-  return `${id} is not running, and ${log} says why. Fix the cause, then start it${command}`;
+  return `${id} is not running. Find the cause in ${log}, fix it, then start the node${command}`;
 }

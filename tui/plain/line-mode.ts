@@ -63,7 +63,7 @@ async function runOn(
     await terminal.leave();
     if (stopped.length > 0) await notes.line(stoppedText(stopped));
   } catch (error) {
-    await notes.line(`the end was not clean: ${(error as Error).message}`);
+    await notes.line(`cleanup on exit failed: ${(error as Error).message}`);
     return Math.max(code, EXIT.failed);
   }
   return code;

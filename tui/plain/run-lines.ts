@@ -90,7 +90,7 @@ export async function runLines(mode: LineMode): Promise<number> {
       if (mode.out.closed || code === EXIT.interrupted || (mode.stopOnError && exitCodeOf(reply) !== EXIT.ok)) break;
     }
   } catch (error) {
-    await mode.notes.line(`the input cannot be read: ${(error as Error).message}`);
+    await mode.notes.line(`cannot read the input: ${(error as Error).message}`);
     code = Math.max(code, EXIT.failed);
   } finally {
     stopListening();
@@ -142,7 +142,10 @@ function parsed(line: string | TextError, mode: LineMode): ParsedCommand | Reply
     const raw = command.flags.raw || (mode.raw && wordOf(command.word).values !== undefined);
     if (!raw) return command;
     if (mode.json || command.flags.json)
-      throw new ConcordError('USAGE', 'either --raw or --json: the value alone, or an object with all there is to say');
+      throw new ConcordError(
+        'USAGE',
+        '--raw and --json cannot be combined: use --raw for the value alone, or --json for the full response',
+      );
     return { ...command, flags: { ...command.flags, raw } } as ParsedCommand;
   } catch (error) {
     return failed(line, error, null);

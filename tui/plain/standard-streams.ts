@@ -28,8 +28,8 @@ export async function codeOfOutput(code: number): Promise<number> {
   const { unwritten } = out;
   if (unwritten === null) return code;
   const { error, text } = unwritten;
-  const last = text === '' ? '\n' : `. Its last text was:\n${text}`;
-  await standardError().raw(`error: standard output cannot be written: ${error.message}${last}`);
+  const last = text === '' ? '\n' : `. The unwritten output was:\n${text}`;
+  await standardError().raw(`error: cannot write to standard output: ${error.message}${last}`);
   return Math.max(code, EXIT.failed);
 }
 

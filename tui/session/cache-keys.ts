@@ -50,11 +50,11 @@ function lastOf(changes: readonly Change[]): string {
   if (writer !== undefined) {
     // What is written is M, and E only once the log has it: a node that has got E to write has written nothing, its write was refused.
     const hasWritten = writer.state === 'M' || writer.cause === 'flush';
-    const wrote = `${writer.node} ${hasWritten ? 'wrote' : 'read'} it`;
-    return stale.length === 0 ? wrote : `${wrote}, ${stale.join(' ')} must ask again`;
+    const wrote = `${hasWritten ? 'written' : 'read'} by ${writer.node}`;
+    return stale.length === 0 ? wrote : `${wrote}, invalid on ${stale.join(' ')}`;
   }
   const reader = newest.find(({ cause }) => cause === 'read');
-  if (reader !== undefined) return `${reader.node} read it`;
+  if (reader !== undefined) return `read by ${reader.node}`;
   const holder = newest.find(({ state }) => state === 'S');
-  return holder === undefined ? 'no node has it any more' : `${holder.node} has a copy`;
+  return holder === undefined ? 'no longer cached' : `cached on ${holder.node}`;
 }

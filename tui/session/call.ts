@@ -220,7 +220,10 @@ export class Call {
   recorded(): Buffer {
     const bytes = this.#context.recorded?.();
     if (bytes !== undefined) return bytes;
-    throw new ConcordError('USAGE', 'only the screen remembers what it was told: start `concord`, and type this there');
+    throw new ConcordError(
+      'USAGE',
+      'recordings can only be saved from the TUI: start `concord` in a terminal, and run this command there',
+    );
   }
 
   /** Waits until a new cluster has started for the first time. */
@@ -228,7 +231,7 @@ export class Call {
     const keeper = await this.keeper();
     // While no node runs there is nobody to ask.
     if (keeper?.nodes.every(({ state }) => state !== 'running' && state !== 'starting')) return;
-    const told = () => this.tell('the nodes meet for the first time');
+    const told = () => this.tell('waiting for the new cluster to elect its first leader');
     // The command that needs the cluster reports why it cannot be reached.
     const cluster = await this.cluster().catch(() => undefined);
     if (cluster !== undefined) await this.untilAborted(firstStart(cluster, told, this.#signal), true);
@@ -259,7 +262,7 @@ export class Call {
   /** Resolves as `promise` does, or fails with CANCELLED as soon as the command is given up. `definite`: nothing has happened then. */
   async untilAborted<T>(promise: Promise<T>, definite: boolean): Promise<T> {
     const signal = this.#signal;
-    const cancelled = () => new ConcordError('CANCELLED', 'given up', { definite });
+    const cancelled = () => new ConcordError('CANCELLED', 'the command was cancelled', { definite });
     let stop = () => {};
     const aborted = new Promise<never>((_, reject) => {
       const abort = () => reject(cancelled());
@@ -283,7 +286,7 @@ export function requireNode(id: string, nodes: readonly { readonly id: string }[
     .sort(inOrder);
   if (ids.length === 0 || ids.includes(id)) return;
   const suggestion = nearest(id, ids);
-  throw new ConcordError('UNKNOWN_NODE', `there is no node ${id}: there are ${ids.join(', ')}`, {
+  throw new ConcordError('UNKNOWN_NODE', `unknown node ${id}; the nodes are ${ids.join(', ')}`, {
     details: suggestion === undefined ? { node: id } : { node: id, suggestion },
   });
 }

@@ -40,7 +40,7 @@ function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
 /** A process that ended before it ever answered. */
 function failures(old: NodeView | undefined, { id, heard, process }: NodeView): NewEvent[] {
   if (heard !== null || process?.state !== 'failed' || old?.process?.state === 'failed') return [];
-  return [event('down', `${id} did not start: ${process.reason || 'its process ended by itself'}`)];
+  return [event('down', `${id} failed to start: ${process.reason || 'process exited unexpectedly'}`)];
 }
 
 /** Who was told to leave, who has left, and who has come. */
@@ -48,7 +48,9 @@ function partings(before: ScreenState, after: ScreenState): NewEvent[] {
   const leaving = nodesInOrder(after).filter(({ id }) => isLeaving(after, id) && !isLeaving(before, id));
   const left = nodesInOrder(before).filter(({ id }) => ownValue(after.nodes, id) === undefined);
   return [
-    ...leaving.map(({ id }) => event('process', `${id} leaves the cluster: what it has moves to others`)),
+    ...leaving.map(({ id }) =>
+      event('process', `${id} is leaving the cluster: its replicas are moving to other nodes`),
+    ),
     ...left.map(({ id }) => event('process', `${id} has left the cluster`)),
   ];
 }
@@ -59,7 +61,7 @@ function leaderships(before: ScreenState, after: ScreenState): NewEvent[] {
   const groups = groupsOf(after);
   const isBegun = (leaders: ScreenState['leaders']) => groups.length > 0 && groups.every(({ id }) => leaders[id]);
   if (!isBegun(before.leaders)) {
-    return isBegun(after.leaders) ? [event('up', `each of the ${groups.length} groups has a leader`)] : [];
+    return isBegun(after.leaders) ? [event('up', `all ${groups.length} groups have a leader`)] : [];
   }
   // At the start leaders are spread over the nodes.
   if (after.now - after.began < SPREADING_MS) return [];
@@ -86,7 +88,7 @@ function waits(before: ScreenState, after: ScreenState): NewEvent[] {
     .filter(({ name, waiting, holders }) => waiting > (known.get(name)?.waiting ?? 0) && holders.includes(YOU))
     .map(({ name, queue, waiting }) => {
       const more = waiting > queue.length ? [`${waiting - queue.length} more`] : [];
-      const verb = waiting === 1 ? 'waits' : 'wait';
+      const verb = waiting === 1 ? 'is waiting' : 'are waiting';
       return {
         ...event('warn', `${listOf([...queue, ...more])} ${verb} for the lock ${name}, which you hold`),
         cause: `wait ${name}`,
@@ -98,15 +100,15 @@ function spaceEvents(old: NodeView | undefined, { id, told }: NodeView): NewEven
   const was = old?.told.space ?? 'ok';
   const is = told.space ?? 'ok';
   if (was === is) return [];
-  if (is === 'ok') return [event('good', `${id} has room on its disk again`)];
-  const what = is === 'low' ? 'nearly full' : 'full: commands that need room are refused';
+  if (is === 'ok') return [event('good', `${id} has free disk space again`)];
+  const what = is === 'low' ? 'nearly full' : 'full: commands that need disk space are rejected';
   return [event('warn', `the disk of ${id} is ${what}`)];
 }
 
 /** By one command faults come and go on several nodes: what that came to is told once a second at most. */
 function faultEvents({ faults: was }: ScreenState, { faults: is }: ScreenState): NewEvent[] {
   if (was === is) return [];
-  return [is === '' ? event('good', 'no fault is on any more') : event('warn', `fault: ${is}`)];
+  return [is === '' ? event('good', 'all injected faults have ended') : event('warn', `injected fault: ${is}`)];
 }
 
 /** All faults that are on, but for what cuts a node off: that is told with the node. */
@@ -126,9 +128,9 @@ function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEve
   const was = old?.told.repair ?? null;
   const is = told.repair ?? null;
   if (was === is) return [];
-  if (is === null) return [event('good', `${id} has refilled and votes again`)];
+  if (is === null) return [event('good', `${id} has resynced and can vote again`)];
   const waits = waitText(is);
-  return [{ ...event('warn', `${id} ${damageText(is)}${waits === '' ? '' : `; it ${waits}`}`), cause: `repair ${id}` }];
+  return [{ ...event('warn', `${id} ${damageText(is)}${waits === '' ? '' : `; ${waits}`}`), cause: `repair ${id}` }];
 }
 
 /** Replicas that a software fault has stopped, or that have resumed. */
@@ -154,10 +156,18 @@ function copies(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[]
     const bytes = fresh.reduce((sum, one) => sum + one.bytes, 0);
     const cost = `${size(bytes)} in ${spell(Math.max(...fresh.map(({ ms }) => ms)))}`;
     return [
-      { ...event('good', `${id} was far behind and has got a copy of ${some(fresh.length, 'group')}: ${cost}`), cause },
+      {
+        ...event('good', `${id} was far behind and installed a snapshot of ${some(fresh.length, 'group')}: ${cost}`),
+        cause,
+      },
     ];
   }
   const getting = ids.filter((group) => groups[group]?.installing && !known[group]?.installing);
   if (getting.length === 0) return [];
-  return [{ ...event('process', `${id} is far behind: it gets a copy of ${some(getting.length, 'group')}`), cause }];
+  return [
+    {
+      ...event('process', `${id} is far behind and is receiving a snapshot of ${some(getting.length, 'group')}`),
+      cause,
+    },
+  ];
 }

@@ -77,10 +77,10 @@ export function failed(line: string, error: unknown, ms: number | null): Reply {
 /** Names the help of the word that was typed, or of all words. */
 function usageHint(line: string): string {
   const word = wordName(lex(line).word?.text ?? '');
-  return word === undefined ? 'Look at `help`.' : `\`help ${word}\` says more.`;
+  return word === undefined ? 'Run `help` to list the commands.' : `Run \`help ${word}\` for usage.`;
 }
 
-const READONLY_HINT = 'Start the terminal without --readonly.';
+const READONLY_HINT = 'To make changes, run concord without --readonly.';
 
 /** Sections whose words use no stored data: they need not wait until a new cluster has started for the first time. */
 const WITHOUT_DATA: ReadonlySet<string> = new Set<Word['section']>(['nodes', 'cluster', 'terminal']);
@@ -95,7 +95,7 @@ function explained(word: string | undefined): object {
 function refusal(command: ParsedCommand, context: Context): ConcordError | null {
   const { effect, word } = command;
   if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
-    return new ConcordError('NOT_ALLOWED', `${word} changes something, and this terminal only reads`);
+    return new ConcordError('NOT_ALLOWED', `${word} is not allowed in read-only mode`);
   if (needsYes(command)) return new ConcordError('CONFIRM');
   return null;
 }

@@ -1,7 +1,7 @@
 /** Faults in words: what is in force on a node, for health, cards, the feed and warnings. */
 import type { Fault } from '../../protocol/node-state.js';
 
-/** What is in force on a node, one phrase for each kind: `cut off from n2 n3`, `loses 10% to n2`. */
+/** What is in force on a node, one phrase for each kind: `partitioned from n2 n3`, `drops 10% of traffic to n2`. */
 export function faultWords(faults: readonly Fault[]): string[] {
   const peers = new Map<string, string[]>();
   for (const fault of faults) {
@@ -15,14 +15,30 @@ export function faultWords(faults: readonly Fault[]): string[] {
 function phraseOf({ fault, peer, way, ms, percent, operation }: Fault): string {
   switch (fault) {
     case 'partition':
-      return way === 'both' ? 'cut off from' : way === 'out' ? 'not heard by' : 'deaf to';
+      return way === 'both' ? 'partitioned from' : way === 'out' ? 'cannot send to' : 'cannot receive from';
     case 'slow':
-      return peer === null ? `syncs take ${ms} ms` : `slow by ${ms} ms to`;
+      return peer === null ? `fsync takes ${ms} ms` : `adds ${ms} ms delay to`;
     case 'lose':
-      return `loses ${percent}% to`;
+      return `drops ${percent}% of traffic to`;
     case 'fill':
-      return 'disk filled up';
+      return 'disk full';
     case 'throw':
       return `throws in ${operation}`;
   }
+}
+
+/** Release 0.2.0 worded faults differently, and its recordings store that text. */
+const RELEASED_PHRASES = [
+  [/cut off from/g, 'partitioned from'],
+  [/not heard by/g, 'cannot send to'],
+  [/deaf to/g, 'cannot receive from'],
+  [/syncs take/g, 'fsync takes'],
+  [/slow by (\S+) ms to/g, 'adds $1 ms delay to'],
+  [/loses (\S+)% to/g, 'drops $1% of traffic to'],
+  [/disk filled up/g, 'disk full'],
+] as const;
+
+/** Converts recorded fault text to the current wording, so that a replay does not report the difference as a new fault. */
+export function upgradeFaultText(recorded: string): string {
+  return RELEASED_PHRASES.reduce((text, [released, current]) => text.replace(released, current), recorded);
 }

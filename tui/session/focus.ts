@@ -9,7 +9,7 @@ export async function groupNamed(name: string, call: Call): Promise<string> {
   const { groups } = known;
   if (!/^(?:c|s\d+)$/.test(name)) return known.groupOf(name);
   if (groups.includes(name)) return name;
-  throw new ConcordError('NO_SUCH_GROUP', `there is no group ${name}: the last one is ${groups.at(-1)}`, {
+  throw new ConcordError('NO_SUCH_GROUP', `unknown Raft group ${name}; the last group is ${groups.at(-1)}`, {
     details: { group: name },
   });
 }

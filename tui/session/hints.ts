@@ -4,28 +4,30 @@ import { CODES, type ConcordError, type ErrorCode } from '../../protocol/errors.
 const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   TLS_NEEDED:
     'CONCORD_SECRET is unset or empty: set it, or pass --secret-file. An operator creates a secret with `user`. A node needs the cert, key and ca of its cluster.',
-  LOGIN_FAILED: 'Give the whole secret, by --secret-file or CONCORD_SECRET; an operator makes a new one with `user`.',
-  FORBIDDEN: 'An operator allows it with `user`, by the names of queues, locks, semaphores, keys or files.',
-  NO_SUCH_USER: 'Look with `users`; to make one, say what it may do: `user name read all`.',
-  USER_LIMIT: 'Remove some with `user name remove`.',
+  LOGIN_FAILED:
+    'Pass the complete secret with --secret-file or CONCORD_SECRET. An operator can create a new secret with `user NAME secret`.',
+  FORBIDDEN:
+    'Ask an operator to grant the permission with `user`. Permissions apply to queues, locks, semaphores, keys and files by name.',
+  NO_SUCH_USER: 'Run `users` to list the users. To create a user, grant a permission, as in `user NAME read all`.',
+  USER_LIMIT: 'Remove unused users with `user NAME remove`.',
   NO_LEADER: 'Retry shortly. If the error persists, run `concord health`.',
-  NO_SUCH_GROUP: 'Look at `groups` for those that there are.',
-  DEADLINE: 'Allow more time with --timeout, or look at `health`.',
-  INVALID: 'Look at `help` for the word.',
-  QUEUE_FULL: 'Take messages out first, or purge them. Of dedup ids it has fewer with a shorter dedup-window.',
-  NOT_FOUND: 'Look at those that there are with `peek`.',
-  WOULD_BLOCK: 'Wait for it with --wait, or look at its holders with `lock`; at a semaphore with `sem`.',
+  NO_SUCH_GROUP: 'Run `groups` to list the Raft groups.',
+  DEADLINE: 'Increase --timeout, or run `health` to check the cluster.',
+  INVALID: 'Run `help COMMAND` for the valid arguments.',
+  QUEUE_FULL: 'Consume or purge messages first. If deduplication IDs fill the queue, lower its dedup-window.',
+  NOT_FOUND: 'Run `peek QUEUE` to list the remaining messages.',
+  WOULD_BLOCK: 'Use --wait to wait for it. To see its holders, run `lock NAME`, or `sem NAME` for a semaphore.',
   LOCK_TIMEOUT:
-    'Allow more with --wait. A lock: look at its holders with `lock`, or take it from them with `revoke`. A semaphore: look at it with `sem`.',
-  NOT_HOLDER: 'Look at its holders with `lock`, at a semaphore with `sem`; what was held may have run out.',
-  NO_SUCH_SEMAPHORE: 'Make it with `sem name set n`.',
-  NO_SUCH_FILE: 'Look with `ls` and `versions`; a key of the cache is read with `read`.',
-  TOO_FEW_COPIES: 'Look at `nodes`: a majority has to be up, and to have room on its disks.',
-  TRANSFER_FAILED: 'Look at `nodes`: the target has to be up and caught up.',
+    'Increase --wait. `lock NAME` shows the holders of a lock, and `revoke NAME` revokes it. `sem NAME` shows a semaphore.',
+  NOT_HOLDER: 'The hold may have expired. To see the current holders, run `lock NAME`, or `sem NAME` for a semaphore.',
+  NO_SUCH_SEMAPHORE: 'Create the semaphore with `sem NAME set PERMITS`.',
+  NO_SUCH_FILE: 'Run `ls` to list files, or `versions PATH` for earlier versions. To read a cache key, use `read`.',
+  TOO_FEW_COPIES: 'Run `nodes`: a majority of the nodes must be up and have free disk space.',
+  TRANSFER_FAILED: 'Run `nodes`: the target node must be up and caught up.',
   FAULTS_OFF: 'Start the nodes with --faults: `concord --temp`, or `concord down` and then `concord up --faults`.',
-  UNKNOWN_NODE: 'Type `nodes` for the list.',
+  UNKNOWN_NODE: 'Run `nodes` to list the nodes.',
   REMOVAL_BLOCKED: 'For details, run `concord doctor`.',
-  NOT_RUNNING: 'Start it with `start`.',
+  NOT_RUNNING: 'Start the node with `start NODE`.',
 };
 
 /** The hint for an error, in terms of commands and flags. */

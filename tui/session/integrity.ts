@@ -45,7 +45,7 @@ export function reasonOf({ cause, index, operation, error }: ReplicaStop): strin
     case 'entry':
       return `entry ${index} (${operation}) threw "${error}"`;
     case 'rows':
-      return `its checkpoint at entry ${index} does not load (${error})`;
+      return `its checkpoint at entry ${index} cannot be loaded (${error})`;
     case 'state':
       return `its state as of entry ${index} is unusable (${error})`;
     case 'differs':
@@ -66,11 +66,11 @@ function differenceProblems(group: string, replicas: Replicas): Problem[] {
   }
   const what = `the replica of ${group} on ${listOf(nodes)} differs from ${listOf(majority)} ${where}`;
   const leader = replicas.find(({ id, state }) => state.role === 'leader' && nodes.includes(id));
-  if (leader === undefined) return [{ what, mend: `wait: it is rebuilt automatically; ${REPORT}` }];
+  if (leader === undefined) return [{ what, mend: `wait for the automatic rebuild, and ${REPORT}` }];
   const transfer = `\`transfer ${target} --group ${group}\``;
   return [
     {
-      what: `${what}; ${leader.id} leads, so it is rebuilt only after ${transfer}`,
+      what: `${what}; ${leader.id} is the leader, so its replica is rebuilt only after ${transfer}`,
       mend: `run ${transfer}, and ${REPORT}`,
     },
   ];

@@ -9,8 +9,8 @@ import type { ScreenState } from './state.js';
 export function leavingQuestion(state: ScreenState, stops: readonly string[]): string | null {
   const others = othersOn(state, stops);
   if (others === 0) return null;
-  const programs = others === 1 ? '1 other program is' : `${some(others, 'other program')} are`;
-  return `Leaving stops ${someOf(stops)}, and ${programs} connected to them. Leave all the same?`;
+  const programs = others === 1 ? '1 other client is' : `${some(others, 'other client')} are`;
+  return `Quitting stops ${someOf(stops)}, and ${programs} still connected. Quit anyway?`;
 }
 
 /** Programs besides this terminal, as far as the nodes have told: each is connected to one node at least, most to all. */

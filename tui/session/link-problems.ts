@@ -31,9 +31,9 @@ export function absenceProblem(found: Survey, member: Surveyed, hasQuorum: boole
   const reports = reportsOn(found, id);
   const [first] = reports;
   const isInDoubt = condition === 'down' && member.hasProcess !== false && first && first.cause !== 'refused';
-  const leaves = isLeaving(found, id) ? ', and was told to leave' : '';
+  const leaves = isLeaving(found, id) ? ', and is being removed' : '';
   return {
-    what: `${id} is ${condition}${isInDoubt ? ' or cut off' : ''}${reason === '' ? '' : `: ${reason}`}${leaves}`,
+    what: `${id} is ${condition}${isInDoubt ? ' or partitioned' : ''}${reason === '' ? '' : `: ${reason}`}${leaves}`,
     mend: member.advice ?? absenceAdvice(member, first, hasQuorum),
     ...(first && { cause: describeReports(reports) }),
   };
@@ -44,17 +44,17 @@ function absenceAdvice(
   report: Report | undefined,
   hasQuorum: boolean,
 ): string {
-  if (condition === 'paused') return `\`resume ${id}\``;
-  if (condition === 'starting') return 'wait until it has read its data';
-  if (condition === 'unknown') return 'it is running but failed to report its state: read its log';
-  if (hasProcess === false) return `\`start ${id}\`; its log says why it stopped`;
+  if (condition === 'paused') return `run \`resume ${id}\``;
+  if (condition === 'starting') return `wait until ${id} has loaded its data`;
+  if (condition === 'unknown') return `${id} is running but failed to report its state: check its log`;
+  if (hasProcess === false) return `run \`start ${id}\`; the node's log shows why it stopped`;
   if (report?.cause === 'refused' && hasProcess === undefined) {
     const removal = hasQuorum ? `. Only if its data is permanently lost: \`remove ${id} --force\`` : '';
     return `nothing accepts connections at ${report.address}: if ${id} has stopped, start it (\`sudo concord doctor\` on its machine checks that)${removal}`;
   }
   if (report !== undefined && !['refused', 'timeout', 'network'].includes(report.cause)) return linkAdvice(id, report);
-  if (hasProcess === true) return 'its process exists but does not answer: read its log';
-  return `${id} can still be running: check its machine and the network to it, and run \`sudo concord doctor\` there`;
+  if (hasProcess === true) return `the process of ${id} exists but does not respond: check its log`;
+  return `${id} may still be running: check its machine and the network to it, and run \`sudo concord doctor\` there`;
 }
 
 /** The links that a member lacks to other members that are up. */
@@ -77,10 +77,10 @@ function linkAdvice(id: string, report: LinkFailure | undefined): string {
     case 'dns':
       return `make the host name in ${report.address} resolve, or correct the address of ${id} in the settings`;
     case 'certificate':
-      return 'check cert, key and ca on both nodes, and their clocks; replace files that have expired or have another CA: nodes reload them every minute';
+      return 'check cert, key and ca on both nodes, and their clocks; replace files that have expired or come from another CA: nodes reload them every minute';
     case 'wrong_cluster':
     case 'wrong_node':
-      return `another node than ${id} listens at ${report.address}: check the addresses and data directories in the settings`;
+      return `a node other than ${id} listens at ${report.address}: check the addresses and data directories in the settings`;
     case 'rejected':
       return 'one node rejects the other: the logs of both give the reason';
     default:
@@ -97,7 +97,9 @@ export function quorumAdvice(found: Survey): string {
   const causes = absent.map(({ id }) => reportsOn(found, id)[0]?.cause);
   if (causes.every((cause) => cause === 'certificate')) return restore;
   const areStopped = absent.every(({ hasProcess }, i) => hasProcess === false || causes[i] === 'refused');
-  const partition = areStopped ? '' : ' This can be the minority side of a partition, while the other side works.';
+  const partition = areStopped
+    ? ''
+    : ' This may be the minority side of a partition, while the other side is still available.';
   return `${restore}.${partition} Only if their data is permanently lost, rebuild the cluster from the survivors with \`concord-node recover\``;
 }
 
@@ -136,7 +138,7 @@ export function uncheckedProblems(found: Survey): Problem[] {
 }
 
 function describeUnchecked(groups: readonly string[]): string {
-  return `${someOf(groups)}: availability is unknown, because no node that answers has a replica`;
+  return `${someOf(groups)}: availability is unknown, because no reachable node has a replica`;
 }
 
 /** Notes on members that work although this client cannot reach them. */
@@ -144,6 +146,6 @@ export function reachabilityNotes(found: Survey): string[] {
   const groups = found.members.every(isUp) ? uncheckedGroups(found) : [];
   const notes = found.members
     .filter(({ isVouchedFor }) => isVouchedFor)
-    .map(({ id, address }) => `${id} works, but this client cannot reach it at ${address}: its state was not checked`);
+    .map(({ id, address }) => `${id} is up, but this client cannot reach it at ${address}: its state was not checked`);
   return groups.length === 0 ? notes : [...notes, describeUnchecked(groups)];
 }

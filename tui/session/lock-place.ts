@@ -8,16 +8,16 @@ import { type Found, findLock } from './lock-pages.js';
 /** How often a command that waits looks who is before it, ms. */
 const LOOK_MS = 1000;
 
-/** `ci-7 has build, and you are number 2 of 3 in line`, or null when the owner does not wait for that lock. */
+/** `ci-7 holds build, and you are waiter 2 of 3`, or null when the owner does not wait for that lock. */
 function placeText([lock, , holders, queue]: Found, session: number, owner: number): string | null {
   const place = queue.findIndex((one) => one[0] === session && one[2] === owner) + 1;
   if (place === 0) return null;
-  const line = place === 1 ? 'you are next' : `you are number ${place} of ${queue.length} in line`;
+  const line = place === 1 ? 'you are next' : `you are waiter ${place} of ${queue.length}`;
   const names = [...new Set(holders.map(([id, client]) => escapeHidden(client) || `session ${id}`))];
   const name = escapeHidden(lock);
   return names.length === 0
-    ? `${name} is free soon, and ${line}`
-    : `${listOf(names)} ${names.length === 1 ? 'has' : 'have'} ${name}, and ${line}`;
+    ? `${name} will be free soon, and ${line}`
+    : `${listOf(names)} ${names.length === 1 ? 'holds' : 'hold'} ${name}, and ${line}`;
 }
 
 /** What `taking` comes to; while it waits for one of the locks, the command tells who is before it. */

@@ -74,6 +74,6 @@ function ownCredentials(paths: CertificatePaths): Credentials {
   try {
     return readCredentials(paths);
   } catch (error) {
-    throw new ConcordError('BAD_CONFIG', `the certificate of this node: ${(error as Error).message}`);
+    throw new ConcordError('BAD_CONFIG', `cannot load the certificate of this node: ${(error as Error).message}`);
   }
 }

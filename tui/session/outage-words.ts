@@ -22,8 +22,8 @@ export function outageEvents(before: ScreenState, after: ScreenState): NewEvent[
 }
 
 function backEvent(id: string, { back, whole }: Outage): NewEvent {
-  if (whole === null) return event('up', `${id} is back and catches up`);
-  return event('good', `${id} is back, and had what it missed within ${tenths(whole - (back ?? whole))}`);
+  if (whole === null) return event('up', `${id} is back and catching up`);
+  return event('good', `${id} is back and caught up within ${tenths(whole - (back ?? whole))}`);
 }
 
 /** `n1 was killed. n2 and n3 took over its 15 groups within 0.1s`. */
@@ -32,14 +32,14 @@ function awayText(state: ScreenState, node: NodeView, outage: Outage): string {
   // Of what goes on where nobody can be heard nothing is known.
   if (head === '' || !nodesInOrder(state).some((one) => isLive(state, one))) return head;
   const { led, taken } = outage;
-  const work = led.length === 1 ? 'one group' : some(led.length, 'group');
+  const work = led.length === 1 ? 'group' : some(led.length, 'group');
   if (taken !== null) {
     const over = `${listOf(taken.by)} took over its ${work} within ${tenths(taken.ms)}`;
     return taken.by.length === 0 ? head : `${head}. ${over}`;
   }
   const { level, groups } = safetyOf(state);
-  if (level === 'lost') return `${head}, and ${groups.length} of ${groupsOf(state).length} groups stand still`;
-  return `${head}. Its ${work} ${led.length === 1 ? 'gets a new leader' : 'get new leaders'}`;
+  if (level === 'lost') return `${head}: ${groups.length} of ${groupsOf(state).length} groups have no quorum`;
+  return `${head}. Electing ${led.length === 1 ? 'a new leader' : 'new leaders'} for its ${work}`;
 }
 
 /** Rounded up: neither end is known better. */
@@ -57,13 +57,15 @@ function headOf(state: ScreenState, node: NodeView, { why }: Outage): string {
     case 'paused':
       return `${id} was paused`;
     case 'failed':
-      return `${id} has failed: ${process?.reason || 'its process ended by itself'}`;
+      return `${id} failed: ${process?.reason || 'process exited unexpectedly'}`;
     case 'silent':
-      return `${id} is silent`;
+      return `${id} is unresponsive`;
     case 'cut-off':
-      return isPartitioned(state, node) ? `${id} is cut off by a fault` : `${id} is cut off from the others`;
+      return isPartitioned(state, node)
+        ? `${id} is isolated by an injected fault`
+        : `${id} is isolated from the other nodes`;
     case 'down':
-      return `${id} cannot be reached from here${reason === '' ? '' : `: ${reason}`}`;
+      return `${id} is unreachable${reason === '' ? '' : ` (${reason})`}`;
     // What it comes to says more.
     default:
       return '';

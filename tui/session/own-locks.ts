@@ -48,12 +48,12 @@ export class OwnLocks {
 export function newsText({ kind, lock, token, ms }: LockNews): string {
   switch (kind) {
     case 'held_too_long':
-      return `the lock ${lock} is lost: it was held as long as its --hold allows (token ${token})`;
+      return `lost the lock ${lock}: its --hold time expired (token ${token})`;
     case 'revoked':
-      return `the lock ${lock} is lost: it was revoked (token ${token})`;
+      return `lost the lock ${lock}: it was revoked (token ${token})`;
     case 'asked':
-      return `the lock ${lock} is asked for: release it within ${Math.ceil(ms / 1000)}s, or it is taken away`;
+      return `the lock ${lock} is being revoked: release it within ${Math.ceil(ms / 1000)}s, or you lose it`;
     case 'lost':
-      return `the lock ${lock} is lost: the session that held it may have ended (token ${token})`;
+      return `lost the lock ${lock}: the session that held it may have ended (token ${token})`;
   }
 }

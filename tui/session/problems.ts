@@ -45,9 +45,9 @@ function clockProblems({ members }: Survey): Problem[] {
   return Object.entries(one?.ahead_ms ?? {}).map(([id, ahead_ms]) => {
     const way = `${spell(Math.abs(ahead_ms))} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
     const what = one?.agreed
-      ? `the clock of ${id} is ${way}: set it`
-      : `the clocks of ${id} and ${one?.id} are ${spell(Math.abs(ahead_ms))} apart, and no majority agrees: a stop of the cluster holds up what is dated`;
-    return { what, mend: 'have NTP set the clocks and keep them right: timedatectl set-ntp true' };
+      ? `the clock of ${id} is ${way}: synchronize it`
+      : `the clocks of ${id} and ${one?.id} are ${spell(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not advance while the cluster is stopped`;
+    return { what, mend: 'synchronize the clocks with NTP: run `timedatectl set-ntp true` on each machine' };
   });
 }
 
@@ -56,13 +56,14 @@ function certificateProblems({ members }: Survey): Problem[] {
   return members.flatMap(({ id, state }) => {
     const ends = state?.certificate_ends;
     if (typeof ends !== 'number') return [];
-    const what = `the certificate of ${id} ends on ${new Date(ends).toISOString().slice(0, 10)}: renew its files`;
+    const what = `the certificate of ${id} expires on ${new Date(ends).toISOString().slice(0, 10)}: renew it`;
     return [{ what, mend: RENEW }];
   });
 }
 
 /** What is to be done about a certificate that ends. */
-export const RENEW = 'put renewed files in place of those that cert and key name: they are read every minute';
+export const RENEW =
+  'replace the files in the `cert` and `key` settings with renewed ones: nodes reload them every minute';
 
 /**
  * The groups in which a voter follows no leader although there is one: it may be cut off. A replica that is being
@@ -89,30 +90,40 @@ function nodeProblems(found: Survey, member: Surveyed, rows: readonly GroupRow[]
     ...linkProblems(found, member),
     // That it is under repair says all.
     ...(repair === null && stray.length > 0
-      ? [{ what: `${id} follows no leader of ${someOf(stray)}`, mend: 'see whether the other nodes reach it' }]
+      ? [
+          {
+            what: `${id} has no contact with the leader of ${someOf(stray)}`,
+            mend: `check that the other nodes can reach ${id}`,
+          },
+        ]
       : []),
     ...(repair === null
       ? []
       : [
           {
-            what: `${id} ${damageText(repair)}${waits === '' ? '' : `; it ${waits}`}`,
-            mend: 'it refills by itself while the others are up: restore contact with any that are missing, and test its disk',
+            what: `${id} ${damageText(repair)}${waits === '' ? '' : `; ${waits}`}`,
+            mend: `${id} resyncs automatically while the other nodes are up: restore contact with any that are missing, and check the disk of ${id}`,
           },
         ]),
     ...(behind.length > 0
-      ? [{ what: `${id} is far behind: it gets a snapshot of ${someOf(behind)}`, mend: 'wait: it ends by itself' }]
+      ? [
+          {
+            what: `${id} is far behind and is receiving a snapshot of ${someOf(behind)}`,
+            mend: `no action needed: ${id} catches up automatically`,
+          },
+        ]
       : []),
     ...(space === 'ok'
       ? []
       : [
           {
             what: `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
-            mend: 'free or add space for its data folder, but delete nothing inside it',
+            mend: 'free or add disk space, but do not delete anything inside the data directory',
           },
         ]),
     ...faultWords(state.faults ?? []).map((fault) => ({
-      what: `a fault is on: ${id} ${fault}`,
-      mend: '`heal` ends all faults',
+      what: `injected fault: ${id} ${fault}`,
+      mend: 'run `heal` to end all injected faults',
     })),
   ];
 }
@@ -135,11 +146,11 @@ function groupProblems(
       repairing: stateOf.get(id)?.groups[group]?.repairing === true,
     }));
     const { level, alive, majority, critical, repairing } = standingOf(voters, leader ?? '');
-    const vote = repairing.length > 0 ? ' and have a vote' : '';
+    const vote = repairing.length > 0 ? ' and can vote' : '';
     if (unchecked.includes(group)) continue;
-    if (voters.length === 0) note('no node that answers has a replica', group);
+    if (voters.length === 0) note('no reachable node has a replica', group);
     else if (level === 'lost')
-      note(`no majority: ${alive} of ${voters.length} are in touch${vote}, ${majority} are needed`, group);
+      note(`no majority: ${alive} of ${voters.length} voters are reachable${vote}, a quorum needs ${majority}`, group);
     else if (leader === null) note('no leader', group);
     if (level === 'edge' && alive < voters.length) fragile.push({ id: group, critical });
   }
@@ -152,6 +163,6 @@ function groupProblems(
     })),
     ...(risk === ''
       ? []
-      : [{ what: risk, mend: 'bring back what is missing before anything else is stopped or restarted' }]),
+      : [{ what: risk, mend: 'restore the missing nodes before you stop or restart any other node' }]),
   ];
 }

@@ -81,8 +81,9 @@ export function deaths(before: ScreenState, after: ScreenState): NewEvent[] {
   return Object.entries(after.queues).flatMap(([name, { last }]) => {
     const more = last.dead - (ownValue(before.queues, name)?.last.dead ?? 0);
     if (more <= 0) return [];
-    const what =
-      more === 1 ? 'a message failed too often or was rejected' : `${more} messages failed too often or were rejected`;
-    return [event('warn', `${name}: ${what}: dead ${PLAIN.test(name) ? name : JSON.stringify(name)}`)];
+    const what = more === 1 ? '1 new dead letter' : `${more} new dead letters`;
+    return [
+      event('warn', `queue ${name} has ${what}. To inspect: dead ${PLAIN.test(name) ? name : JSON.stringify(name)}`),
+    ];
   });
 }

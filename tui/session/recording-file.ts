@@ -56,9 +56,9 @@ export function recordingIn(bytes: Buffer, name: string): Recording {
     // What is at its end is needed to go through it.
     recording.stateAt(recording.to);
   } catch {
-    throw unfit(name, 'is damaged');
+    throw unfit(name, 'is corrupt');
   }
-  if (recording.chapters.length === 0) throw unfit(name, 'has nothing in it');
+  if (recording.chapters.length === 0) throw unfit(name, 'is an empty recording');
   return recording;
 }
 
@@ -88,22 +88,27 @@ function* chaptersIn(lines: readonly string[]): Generator<Chapter, void, undefin
 }
 
 function unpacked(bytes: Buffer, name: string): string {
-  if (!bytes.subarray(0, GZIP.length).equals(GZIP)) throw unfit(name, 'is no recording');
+  if (!bytes.subarray(0, GZIP.length).equals(GZIP)) throw unfit(name, 'is not a Concord recording');
   try {
     return gunzipSync(bytes, { maxOutputLength: TEXT_BYTES_MAX }).toString();
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'Z_BUF_ERROR') throw cutOff(name);
-    throw unfit(name, code === 'ERR_BUFFER_TOO_LARGE' ? 'holds more than a recording can' : 'is damaged');
+    throw unfit(
+      name,
+      code === 'ERR_BUFFER_TOO_LARGE'
+        ? `is too large for a recording: it unpacks to more than ${TEXT_BYTES_MAX >> 20} MiB`
+        : 'is corrupt',
+    );
   }
 }
 
 function headIn(line: string, name: string): Head {
   const head = line.startsWith('{"recording":') ? headOf(line) : null;
-  if (head === null) throw unfit(name, 'is no recording');
+  if (head === null) throw unfit(name, 'is not a Concord recording');
   if (head.recording <= VERSION) return head;
-  const known = `this one knows the format up to version ${VERSION}`;
-  throw unfit(name, `was written by a later Concord, in version ${head.recording} of the format: ${known}`);
+  const known = `this release reads up to version ${VERSION}. Upgrade Concord to replay it`;
+  throw unfit(name, `uses recording format version ${head.recording}, but ${known}`);
 }
 
 function headOf(line: string): Head | null {
@@ -115,7 +120,7 @@ function headOf(line: string): Head | null {
 }
 
 function cutOff(name: string): ConcordError {
-  return unfit(name, 'is cut off: its end is missing, so copy it once more');
+  return unfit(name, 'is truncated: copy the file again');
 }
 
 function unfit(name: string, why: string): ConcordError {

@@ -4,6 +4,7 @@
  */
 import { gunzipSync, gzip } from 'node:zlib';
 import { redactSecretsInJson } from '../../protocol/secret-text.js';
+import { upgradeFaultText } from './faults.js';
 import { isTold, reduceScreen, type ScreenAction, type Told } from './reducer.js';
 import { emptyScreen, type OutputEntry, type ScreenState, toldOf } from './state.js';
 import type { Stamp } from './store.js';
@@ -178,7 +179,8 @@ function openingLine(state: ScreenState, { at, wall }: Stamp): string {
 function opened(line: string, output: readonly OutputEntry[]): Moment {
   const { at, wall, known } = JSON.parse(line) as Opening;
   // What later versions of the screen know besides is as on one that knows nothing yet.
-  return { at, wall, state: { ...emptyScreen(known.title, false, known.now), ...known, output }, isNews: false };
+  const state = { ...emptyScreen(known.title, false, known.now), ...known, output };
+  return { at, wall, state: { ...state, faults: upgradeFaultText(state.faults) }, isNews: false };
 }
 
 function write(chapter: Chapter, line: string): void {

@@ -17,7 +17,10 @@ export function replayContext(recording: Recording, ascii: boolean): ScreenConte
   const shards = shardsOf(last);
   const groups: Groups = { groups: groupsOf(shards), groupOf: (name = '') => placeOfQueue(name, shards).group };
   const nobody = async (): Promise<never> => {
-    throw new ConcordError('USAGE', 'no cluster stands behind a recording: `focus`, `save` and `help` work here');
+    throw new ConcordError(
+      'USAGE',
+      'this command needs a cluster: only `focus`, `save` and `help` work in a recording',
+    );
   };
   const view = new View();
   view.choose({ focus: recording.focus });

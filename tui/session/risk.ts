@@ -21,7 +21,7 @@ const LOSSES_MAX = 3;
 
 /**
  * `one more failure stops all 33 groups`, where that holds whoever of `alive` fails; else whose failure stops what: `losing any of n1 n2 stops
- * queues (s0 s3)`, or with many groups `losing n1 stops 14 groups (s5 s10 and 12 more), n2 12, n4 7`. `total`: so many groups there are.
+ * queues (s0 s3)`, or with many groups `losing n1 stops 14 groups (s5 s10 and 12 more), n2 stops 12, n4 stops 7`. `total`: so many groups there are.
  * `brief`: in as few words as will do. '' when no failure stops anything.
  */
 export function riskOf(fragile: readonly Fragile[], alive: readonly string[], total: number, brief = false): string {
@@ -34,9 +34,9 @@ export function riskOf(fragile: readonly Fragile[], alive: readonly string[], to
     return risks
       .map(({ nodes, groups }) => `losing ${anyOf(nodes)} stops ${nameGroups(groups, total, brief)}`)
       .join('; ');
-  const counted = others.slice(0, LOSSES_MAX).map(({ nodes, groups }) => `${anyOf(nodes)} ${groups.length}`);
+  const counted = others.slice(0, LOSSES_MAX).map(({ nodes, groups }) => `${anyOf(nodes)} stops ${groups.length}`);
   const next = others[LOSSES_MAX];
-  const rest = next === undefined ? [] : [`others up to ${next.groups.length}`];
+  const rest = next === undefined ? [] : [`others stop up to ${next.groups.length}`];
   const names = brief ? '' : ` (${someOf(worst.groups)})`;
   return [`losing ${anyOf(worst.nodes)} stops ${worst.groups.length} groups${names}`, ...counted, ...rest].join(', ');
 }
@@ -47,7 +47,7 @@ export function nameGroups(ids: readonly string[], total: number, brief = false)
     if (ids.length === total) return `all ${total} groups`;
     return brief ? `${ids.length} groups` : `${ids.length} groups (${someOf(ids)})`;
   }
-  if (brief) return ids.join(' ');
+  if (brief) return `${ids.length === 1 ? 'group' : 'groups'} ${ids.join(' ')}`;
   const shards = ids.filter((id) => id !== COORDINATION);
   const coordination = shards.length < ids.length ? [`locks (${COORDINATION})`] : [];
   return [...coordination, ...(shards.length > 0 ? [`queues (${someOf(shards)})`] : [])].join(', ');

@@ -103,6 +103,6 @@ export function findAuthority(survey: AuthoritySurvey, wanted: string): string {
   const choices = joinNames((found.length > 0 ? found : all).map(({ id }) => describeAuthority(survey, id)));
   throw new ConcordError(
     'INVALID',
-    `--authority ${wanted} matches ${found.length} authorities in ca; choose one of ${choices}`,
+    `--authority ${wanted} matches ${found.length} CAs in the \`ca\` file; choose one of ${choices}`,
   );
 }

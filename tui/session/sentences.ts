@@ -8,7 +8,7 @@ export function sentenceOf(reply: Reply): string {
   const { parsed, found, result, node } = reply;
   if (parsed === undefined) return '';
   const word = wordOf(parsed.word);
-  if (found === false) return word.nothing?.(parsed) ?? 'nothing there';
+  if (found === false) return word.nothing?.(parsed) ?? 'not found';
   return result == null ? '' : (word.said?.(result, parsed, node) ?? '');
 }
 

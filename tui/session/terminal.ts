@@ -135,7 +135,7 @@ function oneRuns(keeper: Keeper): Promise<void> {
       if (nodes.some((node) => node.state === 'running')) resolve();
       if (nodes.some((node) => node.state === 'starting')) return;
       const reasons = nodes.map((node) => `${node.id} is ${node.state}${node.reason === '' ? '' : `: ${node.reason}`}`);
-      reject(new ConcordError('START_FAILED', `no node runs: ${reasons.join('; ')}`));
+      reject(new ConcordError('START_FAILED', `no node is running: ${reasons.join('; ')}`));
     };
     stop = keeper.watch(look);
     look(keeper.nodes);

@@ -51,16 +51,16 @@ function notesOf(place: string, own: readonly TraceSpan[], all: readonly TraceSp
   const sent = all.find(({ what, where, who }) => what === 'way' && where === place && who !== place);
   const [there] = asked;
   const back = asked.at(-1);
-  if (there !== undefined) notes.push([endOf(there), 'had it']);
-  if (there !== undefined && sent !== undefined) notes.push([sent.at_us, 'sent it on']);
+  if (there !== undefined) notes.push([endOf(there), 'received']);
+  if (there !== undefined && sent !== undefined) notes.push([sent.at_us, 'sent to followers']);
   for (const span of own) {
     const { what, who, waited } = span;
-    if (what === 'disk') notes.push([endOf(span), waited ? 'on its disk: a majority' : 'on its disk']);
-    if (what === 'refused') notes.push([endOf(span), who ?? 'refused it']);
-    if (what === 'leader') notes.push([endOf(span), 'had a leader']);
-    if (what === 'line') notes.push([endOf(span), who ?? 'its turn was over']);
+    if (what === 'disk') notes.push([endOf(span), waited ? 'synced (quorum reached)' : 'synced']);
+    if (what === 'refused') notes.push([endOf(span), who ?? 'rejected']);
+    if (what === 'leader') notes.push([endOf(span), 'leader found']);
+    if (what === 'line') notes.push([endOf(span), who ?? 'wait ended']);
   }
-  if (back !== undefined && back !== there) notes.push([back.at_us, 'answered']);
+  if (back !== undefined && back !== there) notes.push([back.at_us, 'responded']);
   return notes.sort(([a], [b]) => a - b).map(([us, text]) => `${msOf(us)} ${text}`);
 }
 

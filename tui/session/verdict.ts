@@ -14,7 +14,7 @@ import { vouchesFor } from './vouching.js';
 /** What is said of the cluster. */
 export interface Verdict {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
-  /** One word or two: `WORKS`, `STOPPED`. */
+  /** One word or two: `AVAILABLE`, `NO RESPONSE`. */
   readonly word: string;
   /** What follows it, with its comma or colon: in full, and then in fewer and fewer words. */
   readonly texts: readonly [string, ...string[]];
@@ -57,15 +57,15 @@ function isVouchedFor(state: ScreenState, id: string): boolean {
 function silence(state: ScreenState, nodes: readonly NodeView[]): Verdict {
   const reason = nodes.find((node) => node.reason !== '')?.reason ?? '';
   const texts = [` from any node${reason === '' ? '' : `: ${reason}`}`, ' from any node', ''] as const;
-  return { level: 'bad', word: 'NO ANSWER', texts, command: mendOfAll(state, nodes) };
+  return { level: 'bad', word: 'NO RESPONSE', texts, command: mendOfAll(state, nodes) };
 }
 
 function stopped(state: ScreenState, safety: Safety, missing: readonly NodeView[]): Verdict {
   const isAll = safety.groups.length === groupsOf(state).length;
-  const without = missing.length === 0 ? ' without a majority' : ` without ${namesOf(missing)}`;
+  const without = missing.length === 0 ? ' without a quorum' : ` without ${namesOf(missing)}`;
   return {
     level: 'bad',
-    word: isAll ? 'STOPPED' : 'PARTLY STOPPED',
+    word: isAll ? 'UNAVAILABLE' : 'PARTLY UNAVAILABLE',
     texts: [isAll ? without : `${without}: ${namesIn(state, safety)}`, without, ''],
     command: mendOfAll(state, missing),
   };
@@ -83,11 +83,11 @@ function integrityVerdict(state: ScreenState): Verdict | undefined {
     live.flatMap(({ id, groups }) => (groups[group] === undefined ? [] : [{ id, state: groups[group] }]));
   const stopped = [...faulty].filter((group) => isStopped(replicasOf(group)));
   if (stopped.length > 0) {
-    const texts = [`: a bug has stopped ${someOf(stopped)}`, ' by a bug', ''] as const;
-    return { level: 'bad', word: 'PARTLY STOPPED', texts, command: 'health' };
+    const texts = [`: a bug has stopped ${someOf(stopped)}`, ' due to a bug', ''] as const;
+    return { level: 'bad', word: 'PARTLY UNAVAILABLE', texts, command: 'health' };
   }
   const texts = [`, but a replica of ${someOf([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
-  return { level: 'warn', word: 'WORKS', texts, command: 'health' };
+  return { level: 'warn', word: 'AVAILABLE', texts, command: 'health' };
 }
 
 /** Leaders hand groups to each other so that each has its share: between two of them is a moment that nobody notices, ms. */
@@ -106,29 +106,25 @@ function isHandedOver(state: ScreenState, group: string): boolean {
 function electing(state: ScreenState, leaderless: number): Verdict {
   const total = groupsOf(state).length;
   const isNew = Object.keys(state.leaders).length === 0;
-  if (isNew) return { level: 'warn', word: 'STARTING', texts: [': the nodes choose leaders', ''], command: '' };
-  const texts = [
-    `: new leaders are chosen for ${leaderless} of ${total} groups`,
-    ': new leaders are chosen',
-    '',
-  ] as const;
-  return { level: 'warn', word: 'WAIT', texts, command: '' };
+  if (isNew) return { level: 'warn', word: 'STARTING', texts: [': electing leaders', ''], command: '' };
+  const texts = [` new leaders for ${leaderless} of ${total} groups`, ' new leaders', ''] as const;
+  return { level: 'warn', word: 'ELECTING', texts, command: '' };
 }
 
 function working(state: ScreenState, safety: Safety, missing: readonly NodeView[]): Verdict {
   const nodes = nodesInOrder(state);
   const faulty = nodes.filter((node) => faultsOf(state, node).length > 0);
-  const works = { level: 'warn', word: 'WORKS', command: mendOfAll(state, [...missing, ...faulty]) } as const;
+  const works = { level: 'warn', word: 'AVAILABLE', command: mendOfAll(state, [...missing, ...faulty]) } as const;
   if (safety.level === 'edge') return { ...works, texts: edgeTexts(state, safety, missing, works.command !== '') };
   const full = nodes.filter((node) => isLive(state, node) && (node.told.space ?? 'ok') !== 'ok');
   const odd = [
-    ...(missing.length > 0 ? [`without ${namesOf(missing)}`] : []),
+    ...(missing.length > 0 ? [`${namesOf(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
     ...(full.length > 0 ? [`the disk of ${namesOf(full)} is ${isFull(full) ? 'full' : 'nearly full'}`] : []),
-    ...(faulty.length > 0 ? [`with faults on ${namesOf(faulty)}`] : []),
+    ...(faulty.length > 0 ? [`faults are injected on ${namesOf(faulty)}`] : []),
     ...certificateText(nodes.filter((node) => isLive(state, node))),
   ].join(', ');
   if (odd !== '') return { ...works, texts: [`, but ${odd}`, faulty.length > 0 ? ', with faults' : '', ''] };
-  return { level: 'good', word: 'WORKS', texts: [`, and ${spare(safety)} may fail`, ''], command: '' };
+  return { level: 'good', word: 'AVAILABLE', texts: [`, ${spare(safety)} can fail`, ''], command: '' };
 }
 
 /** The certificate that ends first, of those that end soon. */
@@ -138,7 +134,7 @@ function certificateText(nodes: readonly NodeView[]): string[] {
   );
   const [first] = soon.sort((a, b) => a.ends - b.ends);
   if (first === undefined) return [];
-  return [`the certificate of ${first.id} ends on ${new Date(first.ends).toISOString().slice(0, 10)}`];
+  return [`the certificate of ${first.id} expires on ${new Date(first.ends).toISOString().slice(0, 10)}`];
 }
 
 /** What one more failure would stop; and until when, where nothing that can be typed here mends it. */
@@ -153,8 +149,8 @@ function edgeTexts(
   const risk = isAll ? 'one more failure stops it' : riskIn(state, safety, true);
   const away =
     canMend || missing.length === 0 ? '' : ` while ${namesOf(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`;
-  const until = missing.length > 0 || repairing.length === 0 ? '' : ` until ${namesOf(repairing)} has refilled`;
-  return [`, but ${risk}${away}${until}`, `, but ${risk}`, isAll ? ', but on the edge' : ', partly on the edge', ''];
+  const until = missing.length > 0 || repairing.length === 0 ? '' : ` until ${namesOf(repairing)} has resynced`;
+  return [`, but ${risk}${away}${until}`, `, but ${risk}`, isAll ? ', at risk' : ', partly at risk', ''];
 }
 
 const isFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => told.space === 'full');

@@ -31,7 +31,7 @@ export function Console(props: { state: ScreenState; layout: Layout; hint: strin
 }
 
 function scrollNote(above: number, below: number): ScreenRow {
-  if (below > 0) return [span(`${below} newer below, PgDn`, { tone: 'warn' })];
+  if (below > 0) return [span(`${below} below, PgDn`, { tone: 'warn' })];
   return above > 0 ? [dim(`${above} above, PgUp`)] : [];
 }
 
@@ -57,20 +57,20 @@ function hintsOf(state: ScreenState): readonly Hint[] {
   const { question, editor, open, output, past } = state;
   if (question)
     return [
-      ['Enter', 'answer'],
-      ['Esc', 'no'],
+      ['Enter', 'submit'],
+      ['Esc', 'cancel'],
     ];
   if (editor.search)
     return [
       ['^R', 'older'],
       ['Enter', 'run'],
       ['Tab', 'edit'],
-      ['^C', 'back'],
+      ['^C', 'cancel'],
     ];
   if (editor.completion)
     return [
       ['Tab', 'next'],
-      ['Enter', 'take'],
+      ['Enter', 'select'],
       ['Esc', 'close'],
     ];
   const isRunning = output.some((entry) => entry.form === 'running');
@@ -78,14 +78,14 @@ function hintsOf(state: ScreenState): readonly Hint[] {
   const steps: readonly Hint[] = [
     ['Up Down', 'events'],
     ['Left Right', '0.1s'],
-    ...(past?.meanwhile === undefined || open !== null ? [] : [['Esc', 'go on'] as const]),
+    ...(past?.meanwhile === undefined || open !== null ? [] : [['Esc', 'live view'] as const]),
   ];
   return [
-    ...(past !== null ? steps : [isRunning ? (['^C', 'give up'] as const) : (['Tab', 'complete'] as const)]),
+    ...(past !== null ? steps : [isRunning ? (['^C', 'cancel'] as const) : (['Tab', 'complete'] as const)]),
     ...(open === null ? [] : [['Esc', 'close'] as const]),
     ...panels.map(({ name }) => [keyLabel(PANEL_KEYS[name]), name === 'raft' ? 'Raft' : name] as const),
-    ...(past === null ? [[keyLabel(STAND_KEY), 'stop time'] as const] : []),
+    ...(past === null ? [[keyLabel(STAND_KEY), 'rewind'] as const] : []),
     ['?', 'help'],
-    ['^D', 'leave'],
+    ['^D', 'quit'],
   ];
 }

@@ -62,7 +62,7 @@ function labelsOf({ readonly, past }: ScreenState): string[] {
 
 /** Whoever looks at what was has to see that. */
 function momentForms(wall: number, look: Look): ScreenRow[] {
-  return ['time stands at', 'as of'].map((text) => [
+  return ['rewound to', 'as of'].map((text) => [
     span(` ${look.glyphs.paused} ${text} ${momentOfDay(wall)} `, { tone: 'command', inverse: true, bold: true }),
   ]);
 }

@@ -31,7 +31,7 @@ export function Help({ words, columns, rows, scroll, look }: HelpProps) {
   const framed = panel(shown, columns, look, {
     title: [span('help', { bold: true })],
     corner: more > 0 ? [dim(`${more} more, PgDn`)] : [],
-    footer: [dim('Esc back')],
+    footer: [dim('Esc close')],
     edge: { tone: 'command' },
   });
   return <Lines rows={framed} width={columns} look={look} />;
@@ -45,7 +45,7 @@ export function helpScrollMax(words: readonly Candidate[], columns: number, rows
 function helpRows(words: readonly Candidate[], columns: number, look: Look): ScreenRow[] {
   const keys = section('KEYS', keyPairs(), look);
   const terms = section(
-    'WORDS',
+    'COMMANDS',
     words.map((word) => [word.text.trim(), word.help] as const),
     look,
   );
@@ -60,7 +60,7 @@ function helpRows(words: readonly Candidate[], columns: number, look: Look): Scr
 
 function keyPairs(): (readonly [string, string])[] {
   return KEYS.filter((row) => row.help !== '').map(
-    (row) => [keysLabel(row), row.place === 'past' ? `then: ${row.help}` : row.help] as const,
+    (row) => [keysLabel(row), row.place === 'past' ? `rewind: ${row.help}` : row.help] as const,
   );
 }
 

@@ -42,12 +42,12 @@ function indexRow(node: NodeWords, width: number): ScreenRow {
     dim('  commit '),
     span(node.commit === null ? '-' : count(node.commit)),
   ];
-  if (node.stale !== null) return spread(faded(indexes), [dim('when it went')], width);
+  if (node.stale !== null) return spread(faded(indexes), [dim('last known')], width);
   return spread(indexes, [stepOf(node)], width);
 }
 
 function stepOf({ missing }: NodeWords) {
-  return missing === 0 ? dim('in step') : span(`${count(missing)} behind`, { tone: 'warn' });
+  return missing === 0 ? dim('in sync') : span(`${count(missing)} behind`, { tone: 'warn' });
 }
 
 const SPARK_WIDTH = 16;
@@ -55,7 +55,7 @@ const SPARK_WIDTH = 16;
 function liveRows(node: NodeWords, top: number, width: number, look: Look): ScreenRow[] {
   const { cache, note, rates } = node;
   const graph = sparkline(rates, Math.min(SPARK_WIDTH, Math.max(0, width - 16)), top, look);
-  const work = spread([dim('work  '), span(graph)], [span(rate(rates.at(-1) ?? 0)), dim('/s')], width);
+  const work = spread([dim('load  '), span(graph)], [span(rate(rates.at(-1) ?? 0)), dim('/s')], width);
   const lines = cache === null ? [dim('cache -')] : [dim('cache '), span(cache.lines, { bold: true })];
   return [
     note === '' ? work : [span(`${look.glyphs.flag} ${note}`, { tone: 'warn' })],
@@ -67,5 +67,5 @@ function liveRows(node: NodeWords, top: number, width: number, look: Look): Scre
 function goneRows(node: NodeWords, width: number): ScreenRow[] {
   const { line, taken, mend } = node;
   const means: ScreenRow = [dim(taken.find((text) => text.length <= width) ?? taken.at(-1) ?? line)];
-  return [means, mend === '' ? [] : [dim('bring it back:  '), span(mend, { tone: 'command', bold: true })]];
+  return [means, mend === '' ? [] : [dim('to recover:  '), span(mend, { tone: 'command', bold: true })]];
 }

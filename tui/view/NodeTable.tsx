@@ -42,7 +42,7 @@ function nodeRow(node: NodeWords, names: number, words: number, width: number, l
   const speed: ScreenRow = [span(`${rate(rates.at(-1) ?? 0).padStart(isRoomy ? 6 : 5)}`), dim('/s  ')];
   const lines: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
   if (note !== '') return [...head, ...indexes, ...lines, span(`  ${look.glyphs.flag} ${note}`, { tone: 'warn' })];
-  const step: ScreenRow = missing === 0 ? [dim('  in step')] : [span(`  ${count(missing)} behind`, { tone: 'warn' })];
+  const step: ScreenRow = missing === 0 ? [dim('  in sync')] : [span(`  ${count(missing)} behind`, { tone: 'warn' })];
   return [...head, ...indexes, ...speed, ...lines, ...(isRoomy || missing > 0 ? step : [])];
 }
 

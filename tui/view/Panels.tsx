@@ -53,7 +53,7 @@ function panelRows(
   const from = isOpen ? state.scroll : 0;
   const rows = panel.table(state, { width: width - PANEL_MARGIN, from, rows: height - 2 }, look);
   if (panel.example !== undefined && panel.count(state) === 0 && rows.length < height - 2)
-    rows.push([dim('Type '), span(panel.example, { tone: 'command' }), dim(', and it stands here.')]);
+    rows.push([dim('Nothing to show yet. Try '), span(panel.example, { tone: 'command' })]);
   while (rows.length < height - 2) rows.push([]);
   const edge = isOpen ? { tone: 'command' as const } : { dim: true };
   const title = span(panel.title ?? panel.name, isOpen ? { bold: true } : { dim: true });
@@ -68,8 +68,8 @@ function cornerOf(state: ScreenState, panel: LivePanel, height: number, width: n
   const count = panel.count(state);
   const legend = panel.legend === undefined ? [] : [dim(panel.legend)];
   if (isOpen) {
-    const both = [...legend, dim(`${legend.length > 0 ? '   ' : ''}Esc closes`)];
-    return rowWidth(both) + panel.name.length + EDGE <= width ? both : [dim('Esc closes')];
+    const both = [...legend, dim(`${legend.length > 0 ? '   ' : ''}Esc close`)];
+    return rowWidth(both) + panel.name.length + EDGE <= width ? both : [dim('Esc close')];
   }
   const isAll = count <= height - (panel.name === 'events' ? 2 : 3);
   return legend.length > 0 || isAll ? legend : [dim(`${keyLabel(PANEL_KEYS[panel.name])} all ${count}`)];

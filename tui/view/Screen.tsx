@@ -64,6 +64,6 @@ function Nodes({ state, layout, look }: { state: ScreenState; layout: Layout; lo
 }
 
 function TooSmall({ columns, rows, look }: { columns: number; rows: number; look: Look }) {
-  const text = ['This terminal is too small:', 'Concord needs 40 x 8.', 'Line mode: concord --plain'];
+  const text = ['This terminal is too small:', 'Concord needs 40 x 8.', 'Or run: concord --plain'];
   return <Lines rows={text.slice(0, rows).map((line) => [span(line)])} width={columns} look={look} />;
 }

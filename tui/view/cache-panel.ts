@@ -13,7 +13,7 @@ const FRESH_MS = 1500;
 export const CACHE: LivePanel = {
   name: 'cache',
   example: 'write city Oslo',
-  legend: 'M newest  E only copy  S shared  I stale',
+  legend: 'M=modified E=exclusive S=shared I=invalid',
   count: (state) => keysOf(state).length,
   table(state, { width, from, rows }, look) {
     const shown = keysOf(state).slice(from, from + rows - 1);
@@ -29,7 +29,7 @@ export const CACHE: LivePanel = {
         width: id.length,
         cell: (view: KeyView) => copyOf(view, id, state.now, look),
       })),
-      { head: 'LAST', width: 0, cell: ({ last }) => dim(last) },
+      { head: 'LAST ACCESS', width: 0, cell: ({ last }) => dim(last) },
     ];
     return columnRows(shown, columns, width);
   },

@@ -48,9 +48,9 @@ function popupRows(state: ScreenState, layout: Layout, look: Look): ScreenRow[] 
 
 /** What to try first: each command, and what shows what it did. */
 const PAIRS = [
-  ['enqueue 5', 'dequeue', 'a value goes through a queue'],
-  ['write city Oslo', 'read city @n2', 'one node writes, another has a copy'],
-  ['kill n1', 'start n1', 'a node crashes, and work goes on'],
+  ['enqueue 5', 'dequeue', 'send and receive a value'],
+  ['write city Oslo', 'read city @n2', 'write a key, read it on another node'],
+  ['kill n1', 'start n1', 'crash a node, then restart it'],
 ] as const;
 
 function welcome(room: number, isPast: boolean): ScreenRow[] {
@@ -58,7 +58,7 @@ function welcome(room: number, isPast: boolean): ScreenRow[] {
   if (room < PAIRS.length + 1) return [];
   const typed = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
   return [
-    [span('Type these to begin with; '), span('help', { tone: 'command' }), span(' shows all words:')],
+    [span('Try these commands, or type '), span('help', { tone: 'command' }), span(' to list all:')],
     ...PAIRS.map(([first, then, what]): ScreenRow => [span('  '), typed(first, 17), typed(then, 15), span(what)]),
   ];
 }

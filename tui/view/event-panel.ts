@@ -17,7 +17,6 @@ const MARKS: Readonly<Record<EventKind, { glyph: Exclude<keyof Glyphs, 'spark' |
 
 export const EVENTS: LivePanel = {
   name: 'events',
-  title: 'what happened',
   count: ({ feed }) => feed.length,
   table: ({ feed }, { width, from, rows }, look) =>
     feed
@@ -27,9 +26,7 @@ export const EVENTS: LivePanel = {
       .slice(0, rows),
   line({ feed }, look) {
     const last = feed.at(-1);
-    return last === undefined
-      ? [dim(' nothing has happened yet')]
-      : [span(' '), ...(eventRows(last, 1000, look)[0] ?? [])];
+    return last === undefined ? [dim(' no events yet')] : [span(' '), ...(eventRows(last, 1000, look)[0] ?? [])];
   },
 };
 

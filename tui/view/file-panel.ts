@@ -40,6 +40,7 @@ export const FILES: LivePanel = {
 
 /** Who does not have it, and why. */
 function lackOf({ away, coming }: FileRow): ScreenRow {
-  if (away.length > 0) return [span(`   ${listOf(away)} ${away.length === 1 ? 'is' : 'are'} away`, { tone: 'warn' })];
-  return coming.length > 0 ? [dim(`   ${listOf(coming)} ${coming.length === 1 ? 'gets' : 'get'} it`)] : [];
+  if (away.length > 0)
+    return [span(`   ${listOf(away)} ${away.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
+  return coming.length > 0 ? [dim(`   copying to ${listOf(coming)}`)] : [];
 }

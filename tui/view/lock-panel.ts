@@ -17,11 +17,8 @@ export const LOCKS: LivePanel = {
     locksOf(state).flatMap(
       (lock): ScreenRow => [
         span(` ${lock.name}`, { bold: true }),
-        dim(lock.held === 0 ? ' kept' : ' held by '),
-        holdersOf(lock),
-        ...(lock.waiting > 0
-          ? [span(` ${lock.waiting} ${lock.waiting === 1 ? 'waits' : 'wait'}`, { tone: 'warn' })]
-          : []),
+        ...(lock.held === 0 ? [dim(' not held')] : [dim(' held by '), holdersOf(lock)]),
+        ...(lock.waiting > 0 ? [span(` ${lock.waiting} waiting`, { tone: 'warn' })] : []),
         span(' '),
       ],
     ),
@@ -42,7 +39,7 @@ function columnsOf(shown: readonly LockRow[], width: number): Column<LockRow>[] 
     { head: 'LOCK', width: name, cell: (lock) => span(lock.name) },
     { head: 'HELD BY', width: holder, cell: holdersOf },
     { head: 'FOR', width: 6, cell: ({ age, held }) => (held === 0 ? dim('-') : span(spellSlow(age))) },
-    { head: width < 50 ? 'NEXT' : 'WAITING, IN ORDER', width: 0, cell: waitersOf },
+    { head: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersOf },
   ];
 }
 

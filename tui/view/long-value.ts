@@ -31,5 +31,5 @@ export function wholeValueRows(value: unknown, width: number): ScreenRow[] {
 /** The same, and behind its end how to get to its beginning. */
 export function longValueRows(value: unknown, width: number): ScreenRow[] {
   const rows = wholeValueRows(value, width);
-  return [...rows, [dim(`${sizeOfValue(value)} in ${rows.length} rows: PgUp goes to the beginning`)]];
+  return [...rows, [dim(`${sizeOfValue(value)} in ${rows.length} rows: PgUp scrolls to the start`)]];
 }

@@ -41,9 +41,9 @@ const FACES: Readonly<Record<Condition | 'cut-off', Face>> = {
   repairing: { glyph: 'repair', word: 'REPAIRING', tone: 'warn' },
   installing: { glyph: 'snapshot', word: 'installing', tone: 'warn' },
   'no-replica': { glyph: 'dot', word: 'no replica', tone: 'plain' },
-  'cut-off': { glyph: 'down', word: 'CUT OFF', tone: 'bad' },
+  'cut-off': { glyph: 'down', word: 'ISOLATED', tone: 'bad' },
   connecting: { glyph: 'waiting', word: 'connecting', tone: 'plain' },
-  silent: { glyph: 'waiting', word: 'SILENT', tone: 'warn' },
+  silent: { glyph: 'waiting', word: 'NO RESPONSE', tone: 'warn' },
   down: { glyph: 'down', word: 'DOWN', tone: 'bad' },
   starting: { glyph: 'waiting', word: 'starting', tone: 'plain' },
   stopping: { glyph: 'waiting', word: 'stopping', tone: 'warn' },
@@ -143,30 +143,30 @@ function cacheWords(cache: CacheState | undefined): NodeWords['cache'] {
   const asked = hits + misses;
   return {
     lines: `M${modified} E${exclusive} S${shared} I${invalid}`,
-    hits: asked === 0 ? '' : `${Math.floor((100 * hits) / asked)} % hits`,
+    hits: asked === 0 ? '' : `${Math.floor((100 * hits) / asked)}% hits`,
   };
 }
 
 function noteOf(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
   const faults = faultWords(faultsOf(state, node));
   if (faults.length > 0) return `fault: ${faults.join(', ')}`;
-  if (condition === 'cut-off') return 'it hears no leader';
+  if (condition === 'cut-off') return 'no contact with any leader';
   if (condition === 'repairing' || condition === 'installing') return stateLine(state, node, condition);
-  if (isLeaving(state, node.id)) return `leaves: ${some(Object.keys(node.groups).length, 'group')} to move`;
+  if (isLeaving(state, node.id)) return `leaving: ${some(Object.keys(node.groups).length, 'group')} to move`;
   const { space = 'ok' } = node.told;
-  return space === 'ok' ? '' : `its disk is ${space === 'full' ? 'full' : 'nearly full'}`;
+  return space === 'ok' ? '' : `disk ${space === 'full' ? 'full' : 'nearly full'}`;
 }
 
 /** What became of the work of a node that is away. */
 function takenOf(state: ScreenState, { id }: NodeView): string[] {
   const outage = ownValue(state.outages, id);
   if (outage === undefined || !Object.values(state.nodes).some((node) => isLive(state, node))) return [];
-  if (safetyOf(state).level === 'lost') return ['too few nodes are left to go on'];
+  if (safetyOf(state).level === 'lost') return ['quorum lost'];
   const { taken } = outage;
-  if (taken === null) return ['its groups get new leaders'];
-  if (taken.by.length === 0) return ['the others go on without it'];
+  if (taken === null) return ['electing new leaders'];
+  if (taken.by.length === 0) return ['no failover was needed'];
   const over = `${listOf(taken.by)} took over`;
-  return outage.alone ? [`${over}: nothing is lost`, over] : [over];
+  return outage.alone ? [`${over}: no data lost`, over] : [over];
 }
 
 function lagOf(state: ScreenState, replica: ReplicaView): number {
@@ -180,29 +180,29 @@ function stateLine(state: ScreenState, node: NodeView, condition: NodeWords['con
   const term = replica?.term ?? 0;
   switch (condition) {
     case 'leader':
-      return `leads ${group} for ${held}`;
+      return `leader of ${group} for ${held}`;
     case 'follower':
       return followed(state, replica?.leader ?? '');
     case 'candidate':
-      return `asks for votes in term ${term}`;
+      return `requesting votes in term ${term}`;
     case 'precandidate':
-      return `asks whether it could win term ${term + 1}`;
+      return `pre-vote for term ${term + 1}`;
     case 'learner':
-      return `learns ${group}${replica?.leader ? ` from ${replica.leader}` : ''}`;
+      return `learner in ${group}${replica?.leader ? `, led by ${replica.leader}` : ''}`;
     case 'repairing':
       return repaired(node, replica);
     case 'installing':
-      return `gets a snapshot of ${group}${replica?.leader ? ` from ${replica.leader}` : ''}`;
+      return `receiving ${group} snapshot${replica?.leader ? ` from ${replica.leader}` : ''}`;
     case 'no-replica':
-      return `holds no replica of ${group}`;
+      return `no replica of ${group}`;
     case 'cut-off':
-      return 'it hears no leader, and the others go on without it';
+      return 'no contact with any leader';
     case 'connecting':
-      return 'no word from it yet';
+      return 'no status received yet';
     case 'silent':
-      return `nothing heard for ${spell(state.now - (node.heard ?? state.now))}`;
+      return `no response for ${spell(state.now - (node.heard ?? state.now))}`;
     case 'down':
-      return `${node.reason || 'no connection'}${isHeardByOthers(state, node.id) ? ', others reach it' : ''}`;
+      return `${node.reason || 'no connection'}${isHeardByOthers(state, node.id) ? ', but peers reach it' : ''}`;
     default:
       return processLine(state, node, condition);
   }
@@ -212,16 +212,16 @@ function repaired(node: NodeView, replica: ReplicaView | undefined): string {
   const waits = node.told.repair == null ? '' : waitText(node.told.repair);
   if (waits !== '') return waits;
   const from = replica?.leader ? ` from ${replica.leader}` : '';
-  return replica?.installing ? `gets a snapshot${from}` : `refills${from}`;
+  return replica?.installing ? `receiving snapshot${from}` : `resyncing${from}`;
 }
 
 function followed(state: ScreenState, leader: string): string {
-  if (leader === '') return 'follows nobody yet';
+  if (leader === '') return 'no known leader';
   const { leader: present, since = null } = groupOf(state, focusGroup(state)) ?? {};
-  if (present === leader && since !== null) return `follows ${leader} for ${spellSlow(state.now - since)}`;
+  if (present === leader && since !== null) return `following ${leader} for ${spellSlow(state.now - since)}`;
   // One that is there has just won or lost, and may not have said so itself yet.
   const node = ownValue(state.nodes, leader);
-  return node === undefined || isLive(state, node) ? `follows ${leader}` : `followed ${leader}, which is gone`;
+  return node === undefined || isLive(state, node) ? `following ${leader}` : `its leader ${leader} is unreachable`;
 }
 
 function processLine(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
@@ -229,13 +229,13 @@ function processLine(state: ScreenState, node: NodeView, condition: NodeWords['c
   const age = process ? spell(state.now - process.since) : '';
   switch (condition) {
     case 'starting':
-      return `its process starts, ${age}`;
+      return `starting for ${age}`;
     case 'stopping':
-      return `its process ends, ${age}`;
+      return `stopping for ${age}`;
     case 'paused':
-      return `stands still for ${age}`;
+      return `paused for ${age}`;
     case 'failed':
-      return process?.reason || 'its process ended by itself';
+      return process?.reason || 'process exited unexpectedly';
     default:
       return `${condition} ${age} ago`;
   }

@@ -28,7 +28,7 @@ export function outputRows(entries: readonly OutputEntry[], width: number, look:
     if (entry.form !== 'queued') return entryRows(entry, width, look, now);
     seen++;
     if (seen <= shown) return [queuedRow(entry, seen === queued.length, width, look)];
-    return seen === shown + 1 ? [[dim(`  and ${queued.length - shown} more, Up takes the last one back`)]] : [];
+    return seen === shown + 1 ? [[dim(`  and ${queued.length - shown} more queued, Up edits the last`)]] : [];
   });
 }
 
@@ -73,7 +73,7 @@ function queuedRow(
   width: number,
   look: Look,
 ): ScreenRow {
-  const why = asked ? 'needs a yes' : `waits for its turn${isLast ? ', Up takes it back' : ''}`;
+  const why = asked ? 'needs confirmation' : `queued${isLast ? ', Up to edit' : ''}`;
   return withNote(line, dim(`   ${why}`), width, look);
 }
 
@@ -99,7 +99,7 @@ const SPIN_MS = 100;
 function runningRow(entry: Extract<OutputEntry, { form: 'running' }>, look: Look, now: number): ScreenRow {
   const age = Math.max(0, now - entry.since);
   const picture = look.glyphs.spin[Math.floor(age / SPIN_MS) % look.glyphs.spin.length] ?? '';
-  const how = entry.givenUp ? 'giving up: its end is being asked for' : '^C gives it up';
+  const how = entry.givenUp ? 'cancelling, waiting for the outcome' : '^C to cancel';
   const progress = entry.progress === '' ? [] : [span(`   ${entry.progress}`)];
   return [span(`  ${picture} `), span(spell(age)), ...progress, dim(`   ${how}`)];
 }
@@ -240,8 +240,8 @@ function wrapRow(row: ScreenRow, width: number, look: Look): ScreenRow[] {
 
 function errorRows(reply: Reply, width: number, look: Look): ScreenRow[] {
   const { error } = reply;
-  if (!error) return [[span(`  ${look.glyphs.fail} `, { tone: 'bad', bold: true }), span('no answer')]];
-  if (isGivenUp(reply)) return withProof([dim('    given up')], [dim(proofText(reply))], width, look);
+  if (!error) return [[span(`  ${look.glyphs.fail} `, { tone: 'bad', bold: true }), span('no response')]];
+  if (isGivenUp(reply)) return withProof([dim('    cancelled')], [dim(proofText(reply))], width, look);
   const tone: Tone = error.definite ? 'bad' : 'warn';
   const mark = error.definite ? look.glyphs.fail : look.glyphs.unsure;
   const head: ScreenRow = [

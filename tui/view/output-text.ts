@@ -19,5 +19,5 @@ export function outputLines(entries: readonly OutputEntry[], width: number, look
 }
 
 function unanswered({ id, line }: Extract<OutputEntry, { form: 'running' }>): OutputEntry {
-  return { form: 'note', id, text: `${line}: left before its answer came`, tone: 'warn' };
+  return { form: 'note', id, text: `${line}: no response before exit`, tone: 'warn' };
 }

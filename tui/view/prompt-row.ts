@@ -26,7 +26,7 @@ export function promptRow(editor: EditorState, use: string, hint: string, width:
 /** The prompt while a question waits for its answer. */
 export function answerRow(question: OpenQuestion, width: number, look: Look): PromptRow {
   const wanted =
-    question.answer === 'y' ? 'y for yes, Esc for no' : `type ${question.answer} to go on, Esc to leave it`;
+    question.answer === 'y' ? 'y for yes, Esc for no' : `type ${question.answer} to confirm, Esc to cancel`;
   const head: ScreenRow = [span(`${wanted} ${look.glyphs.prompt} `, { tone: 'warn', bold: true })];
   return typedRow(head, question.typed, '', '', width, look);
 }

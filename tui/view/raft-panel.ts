@@ -25,33 +25,37 @@ const ofGroup = ({ condition }: NodeWords, value: number | null) => (condition =
 const FACTS: readonly Fact[] = [
   {
     label: 'role',
-    means: 'the leader decides what comes next; the others copy it',
+    means: 'the leader orders entries; followers replicate them',
     of: ({ condition, mark, word }) => (condition === 'no-replica' ? 'no replica' : `${mark} ${word}`),
   },
   {
     label: 'term',
-    means: 'counts elections: whoever has an older term gives way',
+    means: 'election number; a higher term supersedes a lower one',
     of: (node) => ofGroup(node, node.term),
   },
   {
     label: 'commit',
-    means: 'entries that a majority has on disk: they cannot be lost',
+    means: 'last entry known to be on disk on a majority',
     of: (node) => ofGroup(node, node.commit),
   },
-  { label: 'applied', means: 'entries that this node has carried out', of: (node) => ofGroup(node, node.applied) },
-  { label: 'lag', means: 'entries that it has not heard to be committed yet', of: ({ lag }) => number(lag) },
+  {
+    label: 'applied',
+    means: 'last entry that this node has applied to its state',
+    of: (node) => ofGroup(node, node.applied),
+  },
+  { label: 'lag', means: 'entries behind the highest known commit index', of: ({ lag }) => number(lag) },
   {
     label: 'leads',
-    means: 'of all groups that it has: leaders are spread over the nodes',
+    means: 'Raft groups that this node leads, of all that it hosts',
     of: ({ leads, holds }) => (leads === null ? '-' : `${leads} of ${holds}`),
   },
   {
     label: 'log',
-    means: 'all its groups write one log: so much of it is on disk',
+    means: 'size of the write-ahead log, shared by all groups',
     of: ({ log_bytes }) => (log_bytes === null ? '-' : size(log_bytes)),
   },
-  { label: 'up', means: 'since its process was started', of: ({ up }) => up ?? '-' },
-  { label: 'process', means: 'its number in this system', of: ({ pid }) => (pid === null ? '-' : String(pid)) },
+  { label: 'uptime', means: 'time since the process started', of: ({ up }) => up ?? '-' },
+  { label: 'pid', means: 'process ID', of: ({ pid }) => (pid === null ? '-' : String(pid)) },
 ];
 
 /** The title, the names of the nodes, a blank row, the head of the log. */
@@ -87,18 +91,18 @@ function factRows(state: ScreenState, width: number, look: Look): ScreenRow[] {
     .slice(0, fits)
     .map((node) => nodeWords(state, node, look));
   const beside = isBeside(state, width);
-  const led = leader === '' ? 'without a leader' : `led by ${leader} in term ${term}`;
+  const led = leader === '' ? 'no leader' : `led by ${leader} in term ${term}`;
   const head: ScreenRow = [
     dim(fitTo('', LABEL_WIDTH)),
     ...nodes.map(({ id }) => span(fitTo(id, VALUE_WIDTH), { bold: true })),
-    ...(beside ? [dim('what it means')] : []),
+    ...(beside ? [dim('description')] : []),
   ];
   const title: ScreenRow = [
     dim('Group '),
     span(group, { bold: true }),
     span(`, ${led}.  `),
     span('focus c', { tone: 'command' }),
-    dim(' shows another'),
+    dim(' switches group'),
   ];
   return [
     title,
@@ -118,7 +122,7 @@ function factRows(state: ScreenState, width: number, look: Look): ScreenRow[] {
 function logRows(state: ScreenState, width: number, look: Look): ScreenRow[] {
   if (state.log.length === 0) {
     const isRead = state.past === null || state.past.meanwhile !== undefined;
-    return [[dim(isRead ? 'its log is being read' : 'its log was not read then')]];
+    return [[dim(isRead ? 'loading the log' : 'the log was not recorded at this time')]];
   }
   const rows = state.log
     .toReversed()

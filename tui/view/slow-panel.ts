@@ -20,15 +20,15 @@ export const SLOWEST: LivePanel = {
     );
     const client = nameWidth(
       shown.map((slow) => slow.client),
-      4,
+      6,
       18,
     );
     return columnRows(
       shown,
       [
-        { head: 'TOOK', width: 6, align: 'right', cell: ({ ms }) => span(latency(ms), { bold: true }) },
+        { head: 'TIME', width: 6, align: 'right', cell: ({ ms }) => span(latency(ms), { bold: true }) },
         { head: 'COMMAND', width: command, cell: (slow) => span(slow.command) },
-        { head: 'FROM', width: client, from: 80, cell: (slow) => span(slow.client === '' ? '-' : slow.client) },
+        { head: 'CLIENT', width: client, from: 80, cell: (slow) => span(slow.client === '' ? '-' : slow.client) },
         { head: 'WAITED FOR', width: 0, cell: (slow) => span(waitedFor(slow)) },
       ],
       width,
