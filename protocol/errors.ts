@@ -1,337 +1,413 @@
-/** The catalogue of error codes: what each means, whether the command may have taken effect, and what to do next. */
+/** The error codes: what each means, whether the request may have taken effect, and what to do next. */
 
 interface Code {
-  /** true: it did not and will not happen. false: it may have happened. */
+  /** True if the request did not and will not take effect. False if it may have taken effect. */
   readonly definite: boolean;
-  /** One sentence for documents and `help`. */
+  /** A one-sentence description of the error, which is also its default message. */
   readonly meaning: string;
   /** The next step for an application. It names no CLI command or flag: the CLI has its own hints. */
   readonly hint: string;
 }
 
+// Replicas store the `meaning` of VOID, UNKNOWN_COMMAND and NOT_FOUNDED with cached responses, where it counts towards
+// byte limits. These three texts must keep their length, so that replicas of different releases agree.
 const code = (definite: boolean, meaning: string, hint: string): Code => ({ definite, meaning, hint });
 
-/** Every code that Concord can answer with. Codes are stable: a meaning never changes, a code is never used again. */
+/**
+ * All error codes, each with its description (`meaning`), the recommended next step (`hint`) and whether it is
+ * `definite`. Codes are stable: a code never changes its meaning and is never reused.
+ */
 export const CODES = {
   // The connection. The node closes it after each of these.
   BAD_FRAME: code(
     true,
-    'The bytes are no frame of this protocol.',
+    'The received bytes are not a valid Concord protocol frame.',
     'Check that the client speaks the Concord protocol and that nothing else writes to this port.',
   ),
   FRAME_TOO_BIG: code(
     true,
-    'A frame is larger than the limit.',
-    'Send less in one command: a frame holds at most 1 MiB.',
+    'A protocol frame exceeds the size limit.',
+    'Send less data in one request: the maximum frame size is 1 MiB.',
   ),
   BAD_MESSAGE: code(
     true,
-    'A message has a wrong kind, field or type.',
-    'Compare the message with the catalogue in protocol/README.md.',
+    'A protocol message has an unknown kind, or an invalid field or type.',
+    'Compare the message with its definition in protocol/docs/reference.md.',
   ),
   NOT_ALLOWED: code(
     true,
-    'This connection may not send that message.',
-    'A client connection can never send the messages of a peer.',
+    'This kind of protocol message is not allowed on this connection.',
+    'Send only client messages on a client connection; peer messages are reserved for nodes.',
   ),
-  HELLO_EXPECTED: code(true, 'The first message has to be a hello, in time.', 'Send HELLO first, within five seconds.'),
+  HELLO_EXPECTED: code(
+    true,
+    'The connection did not start with a hello message in time.',
+    'Send a hello message first, within 5 seconds of connecting.',
+  ),
   VERSION: code(
     true,
-    'The other side speaks another version of the protocol.',
+    'The two sides of the connection use incompatible protocol versions.',
     'Run the same version of Concord on both sides.',
   ),
   WRONG_CLUSTER: code(
     true,
-    'This node belongs to another cluster.',
-    'Check the address, or leave the cluster name out.',
+    'The node belongs to a different cluster.',
+    'Check the node address and the expected cluster name, or omit the cluster name to accept any cluster.',
   ),
   WRONG_NODE: code(
     true,
-    'This address belongs to another node than the one expected.',
-    'Check the peers in the configuration of both nodes.',
+    'A different node than expected listens at this address.',
+    'Check the peer addresses in the configuration of both nodes.',
   ),
   UNKNOWN_MEMBER: code(
     true,
-    'This node is not a member of the cluster, or lost its data and came back empty.',
-    'Restore its data folder, or remove the member and add a new one under another name.',
+    'The node is not a member of the cluster, or it restarted with an empty data directory.',
+    "Restore the node's data directory, or remove the member and add a new node with a different id.",
   ),
   REMOVED: code(
     true,
-    'This node was removed from the cluster.',
-    'Stop it. To bring the machine back, join with an empty data folder and another name.',
+    'The node was removed from the cluster.',
+    'Stop the node. To reuse its machine, join with an empty data directory and a new node id.',
   ),
   TOO_MANY_CONNECTIONS: code(
     true,
-    'The node has as many connections as it allows.',
-    'Close connections that are not used, or use another node.',
+    'The node has reached its connection limit.',
+    'Close unused connections, or connect to another node.',
   ),
   TLS_NEEDED: code(
     true,
-    'The node takes encrypted connections only.',
+    'The node accepts only TLS connections.',
     'Pass the `secret` option to connect(). An operator creates a secret for each user.',
   ),
   LOGIN_FAILED: code(
     true,
-    'There is no such secret, or none was shown.',
+    'Authentication failed: the secret is missing or invalid.',
     'Pass the complete secret in the `secret` option of connect(), or ask an operator for a new one.',
   ),
   FORBIDDEN: code(
     true,
-    'This user may not do that.',
+    'The user does not have permission for this operation.',
     'Ask an operator to grant this user a permission for that queue, lock, semaphore, key or file.',
   ),
-  NO_SUCH_USER: code(true, 'There is no such user.', 'Check the name of the user, or create the user first.'),
-  USER_LIMIT: code(true, 'There are as many users as there may be.', 'Remove a user that is no longer needed.'),
+  NO_SUCH_USER: code(true, 'The user does not exist.', 'Check the user name, or create the user first.'),
+  USER_LIMIT: code(
+    true,
+    'The cluster has reached its limit on the number of users.',
+    'Remove a user that is no longer needed.',
+  ),
   SILENT: code(
     true,
-    'Nothing came over the connection for too long.',
-    'Send a ping now and then; the client library does so.',
+    'The connection was closed after its idle timeout.',
+    'Send a ping periodically on an idle connection. The client library does this automatically.',
   ),
-  TOO_SLOW: code(true, 'The other side does not read what it is sent.', 'Read replies as fast as requests are sent.'),
+  TOO_SLOW: code(
+    true,
+    'The connection was closed because the receiver did not read its data fast enough.',
+    'Read responses as they arrive, or keep fewer requests in flight.',
+  ),
 
   // Where a command goes.
-  NOT_LEADER: code(true, 'This node does not lead the group.', 'Send the command to the leader that the reply names.'),
+  NOT_LEADER: code(
+    true,
+    'The node is not the leader of the Raft group.',
+    'Send the request to the leader that the response names.',
+  ),
   NO_LEADER: code(
     true,
-    'The group has no leader at the moment.',
+    'The Raft group currently has no leader.',
     'Retry shortly. If the error persists, check that a majority of the nodes is running.',
   ),
   MOVED: code(
     true,
-    'This node has no replica of the group.',
-    'Send it to the node that the reply names, or to another one.',
+    'The node has no replica of the Raft group.',
+    'Send the request to the node that the response names, or to another node.',
   ),
-  NO_SUCH_GROUP: code(true, 'There is no group of that name.', 'Use a name from cluster.groups.'),
-  STOPPING: code(true, 'The node is stopping.', 'Use another node.'),
-  OVERLOADED: code(true, 'The node has as much work waiting as it allows.', 'Slow down and try again.'),
-  NO_SPACE: code(true, 'The disk of the node is nearly full.', 'Make room; commands that free space still work.'),
+  NO_SUCH_GROUP: code(true, 'The Raft group does not exist.', 'Use a name from cluster.groups.'),
+  STOPPING: code(true, 'The node is shutting down.', 'Send the request to another node.'),
+  OVERLOADED: code(
+    true,
+    'The node or the client has too many pending requests.',
+    'Retry with backoff, and keep fewer requests in flight.',
+  ),
+  NO_SPACE: code(
+    true,
+    "The node's disk is nearly full.",
+    'Free disk space on the node. Commands that delete data still work.',
+  ),
   RETRY: code(
     true,
-    'The command met a change and was not executed.',
-    'Send it again; the client library does so by itself.',
+    'The request was not executed because of a temporary condition, such as a leader change.',
+    'Retry the request. The client library normally does this automatically.',
   ),
 
   // Time.
   DEADLINE: code(
     true,
-    'The deadline passed before the command was started.',
+    'The request timed out before it was started.',
     'Retry, with a larger `timeout_ms` if necessary. If the error persists, check the health of the cluster.',
   ),
   TIMEOUT: code(
     false,
-    'No answer came before the deadline; the command may have taken effect.',
-    'Look before repeating it: read the state it would have changed.',
+    'The request timed out without a response; it may have taken effect.',
+    'Check whether the operation took effect before you retry it, unless it is idempotent.',
   ),
   UNREACHABLE: code(
     true,
     'No node of the cluster could be reached.',
-    'Check that the nodes run, and that the addresses are right.',
+    'Check that the nodes are running and that their addresses are correct.',
   ),
-  CANCELLED: code(false, 'The call was given up by its caller; it may have taken effect.', 'Look before repeating it.'),
-  CLOSED: code(false, 'The client was closed before an answer came.', 'Look before repeating it.'),
+  CANCELLED: code(
+    false,
+    'The caller cancelled the request; it may have taken effect.',
+    'Check whether the operation took effect before you retry it, unless it is idempotent.',
+  ),
+  CLOSED: code(
+    false,
+    'The client was closed before the response arrived.',
+    'Check whether the operation took effect before you retry it with a new client, unless it is idempotent.',
+  ),
 
   // Sessions and lanes.
   SESSION_EXPIRED: code(
     false,
-    'The session has ended, and with it the record of what it did: an earlier copy of the command may have been executed.',
-    'Open a new one, as the client library does by itself; what the old one held is released.',
+    'The session has expired and its cached responses are gone, so an earlier attempt of the command may have taken effect.',
+    'Check whether the command took effect, and acquire any locks again. The client library opens a new session automatically.',
   ),
   LANE_GAP: code(
     true,
-    'A command arrived before one that was numbered before it.',
-    'Send the unanswered commands again, in order.',
+    'A command arrived before a command with a lower sequence number.',
+    'Resend all commands that have no response yet, in sequence order.',
   ),
   LANE_FORGOTTEN: code(
     false,
-    'The reply to this command was confirmed or is too old to be remembered.',
-    'Do not repeat a command whose reply was received.',
+    'The cached response to this command was discarded, because the client confirmed it or it is too old.',
+    'Do not resend a command after you have received its response.',
   ),
   WINDOW_FULL: code(
     true,
-    'The session has too many replies unconfirmed.',
-    'Confirm replies, or send fewer commands at once.',
+    'The session has too many responses that the client has not confirmed.',
+    'Confirm the responses that you have received, or keep fewer commands in flight.',
   ),
   VOID: code(
     true,
-    'The command was closed before it ran.',
-    'It never happened; send it again as a new command if it is still wanted.',
+    'The cancelled command will never run.',
+    'The command had no effect. If you still need it, send it as a new command.',
   ),
 
   // Commands.
   INVALID: code(
     true,
-    'The command has a wrong argument.',
+    'An argument or option is invalid.',
     'Correct the argument that the message names. A retry with the same argument fails again.',
   ),
   UNKNOWN_COMMAND: code(
     true,
-    'The node does not know this command, or a member does not.',
-    'Run the same version of Concord everywhere.',
+    'At least one cluster node does not support this operation.',
+    'Upgrade all nodes and clients to the same version of Concord.',
   ),
   TOO_BIG: code(
     true,
-    'A value is larger than the limit.',
+    'A value exceeds its size limit.',
     'Reduce the value to the limit, or store the data as a file and pass its path.',
   ),
   QUEUE_FULL: code(
     true,
-    'The queue has as many messages as it allows.',
+    'The queue or its shard has reached its limit of messages or bytes.',
     'Retry after workers have consumed messages, or purge the queue. If deduplication ids fill the queue, lower `dedup_window_ms`.',
   ),
   QUEUE_LIMIT: code(
     true,
-    'There are as many queues as there may be.',
-    'Take out what is left in some: an empty queue does not count.',
+    'The shard has reached its limit on the number of queues or schedules.',
+    'Delete queues or schedules that are no longer needed. An empty queue with default settings does not count.',
   ),
-  WAIT_LIMIT: code(true, 'Too many commands wait already.', 'Wait for fewer things at once.'),
+  WAIT_LIMIT: code(
+    true,
+    'Too many requests are already waiting for a lock, semaphore, queue or key.',
+    'Retry with backoff, and keep fewer waiting requests in flight.',
+  ),
   STALE_RECEIPT: code(
     true,
-    'The message was given to another worker since.',
+    'The receipt is stale: the message has been redelivered.',
     'Another worker may process the message too. If processing takes long, extend the visibility timeout in time.',
   ),
   NOT_FOUND: code(
     true,
-    'There is no such message.',
+    'The message does not exist in the queue.',
     'The message may have been acknowledged or removed. queue.peek() lists the remaining messages.',
   ),
   // Locks.
   WOULD_BLOCK: code(
     true,
-    'It is held by others, or others wait for it already.',
+    'The lock or semaphore is not available immediately: other owners hold it or are waiting for it.',
     'Retry later, or set `wait_ms` to wait for the current holders.',
   ),
   LOCK_TIMEOUT: code(
     true,
-    'It was not free in time.',
+    'The lock or semaphore did not become available within the wait time.',
     'Retry, or set a larger `wait_ms`. Holders can limit how long they keep a lock with `hold_ms`.',
   ),
   DEADLOCK: code(
     true,
-    'Waiting would never end: owners wait for each other in a circle.',
-    'Release all that this owner holds and begin again; to read first and write later acquire mode u.',
+    'The request was rejected to resolve a deadlock: lock owners are waiting for each other in a cycle.',
+    'Release all locks of this owner, then retry. To read first and write later, acquire the lock in update mode (u).',
   ),
   NOT_HOLDER: code(
     true,
-    'This owner does not hold it.',
-    'The hold may have expired or been revoked. Acquire it again before you continue.',
+    'The owner does not hold the lock or permits.',
+    'The hold may have expired or been revoked. Acquire the lock or permits again before you continue.',
   ),
-  STALE_TOKEN: code(true, 'The lock was given anew since that token.', 'Acquire it again; the old hold is gone.'),
+  STALE_TOKEN: code(
+    true,
+    'The fencing token is stale: the lock has been granted again since.',
+    'Acquire the lock again to get a current token.',
+  ),
   FENCED: code(
     true,
-    'The fencing token is older than one that was seen here.',
-    'The lock has had another holder since: stop, and acquire it again.',
+    'The fencing token is older than the newest token that the Raft group has seen for this lock.',
+    'Another owner has acquired the lock since. Stop the protected work, and acquire the lock again.',
   ),
-  REENTRANCY_LIMIT: code(true, 'The owner holds it as many times as it may.', 'Release it as often as it is acquired.'),
-  LOCK_LIMIT: code(true, 'There are as many locks, holds or waits as there may be.', 'Release some first.'),
+  REENTRANCY_LIMIT: code(
+    true,
+    'The owner has reached the limit on how many times it can hold the same lock.',
+    'Release the lock once for each time that you acquire it.',
+  ),
+  LOCK_LIMIT: code(
+    true,
+    'The cluster, session or client has reached its limit on locks, holds or waiting requests.',
+    'Release locks that are no longer needed, then retry.',
+  ),
   LOCK_LOST: code(
     true,
-    'The lock is no longer ours, or nobody can be sure that it is.',
-    'Stop what it guarded; acquire it again, and use fencing tokens for what others guard by it.',
+    'The lock was lost, or the client can no longer verify that it holds the lock.',
+    'Stop the protected work, and acquire the lock again. Use fencing tokens to reject writes from a former holder.',
   ),
   NO_SUCH_SEMAPHORE: code(
     true,
-    'There is no semaphore of that name.',
+    'The semaphore does not exist.',
     "Create it first: cluster.command('sem.set', [name, permits]).",
   ),
   // Keys.
-  CONFLICT: code(true, 'The value is not the one that the command expects.', 'Read it, and decide anew.'),
-  KEY_LIMIT: code(true, 'There are as many keys as there may be.', 'Delete some, or let them expire.'),
+  CONFLICT: code(
+    true,
+    'A conditional write failed: the key or file does not have the expected value or version.',
+    'Read the current value or version, then retry if the write still applies.',
+  ),
+  KEY_LIMIT: code(
+    true,
+    'The shard has reached its limit on the number of cache keys.',
+    'Delete keys that are no longer needed, or give keys an expiry.',
+  ),
   // Files.
   NO_SUCH_FILE: code(
     true,
-    'There is no such file, or not that version of it.',
+    'The file, or the requested version of it, does not exist.',
     'Check the path with files.list(), and the version with files.versions().',
   ),
   BAD_PATH: code(
     true,
-    'That cannot be the path of a file.',
-    'Write it as in `docs/notes.txt`: parts with `/` between them, none of them empty, `.` or `..`.',
+    'The file path is invalid.',
+    'Use a path such as `docs/notes.txt`: segments separated by `/`, none of which is empty, `.` or `..`.',
   ),
-  FILE_LIMIT: code(true, 'There are as many files as there may be.', 'Remove some: they count for another 24 hours.'),
+  FILE_LIMIT: code(
+    true,
+    'The cluster has reached its limit on the number of files, or of file versions with metadata.',
+    'Remove files that are no longer needed. A removed file counts towards the limit for another 24 hours.',
+  ),
   RESTAGE: code(
     true,
-    'The bytes of the file are not on enough nodes, or were sent too long ago.',
-    'Put it again; the client library does so by itself.',
+    'The uploaded file data is on too few nodes, or was uploaded too long ago to be committed.',
+    'Upload the file again. The client library retries automatically before it reports this error.',
   ),
   TOO_FEW_COPIES: code(
     true,
-    'Too few nodes could take the bytes of the file.',
+    'Too few nodes could store the file data.',
     'Retry when a majority of the nodes is running and has free disk space.',
   ),
   NO_COPY: code(
     true,
-    'No node that could be asked has those bytes undamaged.',
-    'Bring back the nodes that are down, and try again.',
+    'No reachable node has an intact copy of the file data.',
+    'Start the nodes that are down, then retry.',
   ),
   LOCAL_FILE: code(
     true,
-    'A file of this machine cannot be read or written.',
-    'Check its name, who may use it, and the room on its disk.',
+    'A local file cannot be read or written.',
+    "Check the file's path and permissions, and the free disk space.",
   ),
   // Members.
   NOT_FOUNDED: code(
     true,
     'The cluster has no members yet.',
-    'Start all of its first members: it is founded once each has met the others.',
+    'Start all initial members: the cluster is bootstrapped once they have all connected to each other.',
   ),
   NAME_TAKEN: code(
     true,
-    'A node of that name was a member before, with other data.',
-    'Take another name for the new node, or start it with the data that it had: a name stays with its data for ever.',
+    'The node id belongs to a current or former member with a different data directory.',
+    'Choose a new node id, or start the node with its original data directory. Node ids are never reused.',
   ),
   MEMBER_LIMIT: code(
     true,
-    'There are as many members as there may be.',
-    'Remove one first, or bring back one that was there before.',
+    'The cluster has reached its limit on the number of members or node ids.',
+    'Remove a member first, or restart an existing member instead of adding a new one.',
   ),
   LAST_MEMBER: code(
     true,
-    'The last member cannot leave.',
-    'Add another one first; to end the cluster, stop its nodes.',
+    'The last member of a cluster cannot be removed.',
+    'Add another member first. To shut the cluster down, stop its nodes.',
   ),
   TRANSFER_FAILED: code(
     true,
-    'The leadership was not handed over.',
+    'The leadership transfer failed.',
     'Retry when the target node is running and has caught up.',
   ),
   FAULTS_OFF: code(
     true,
-    'This node takes no faults: it was started without --faults.',
+    'Fault injection is disabled: the node was started without --faults.',
     'Enable fault injection on the nodes, for example with startTestCluster({ faults: true }).',
   ),
 
   // The terminal.
-  USAGE: code(true, 'The command line could not be understood.', 'Look at `help`.'),
-  UNKNOWN_WORD: code(true, 'There is no such word.', 'Type `help` for the list.'),
-  UNKNOWN_NODE: code(true, 'There is no node of that name.', 'Use the id of a node from cluster.members.'),
+  USAGE: code(true, 'The command line is invalid.', 'Run `help` for the usage.'),
+  UNKNOWN_WORD: code(true, 'The command does not exist.', 'Run `help` to list the commands.'),
+  UNKNOWN_NODE: code(true, 'The cluster has no node with this id.', 'Use the id of a node from cluster.members.'),
   NO_KEEPER: code(
     true,
-    'The nodes of this cluster were not started from here.',
-    'Start and stop them where they were started.',
+    'The nodes of this cluster are not managed by a local supervisor.',
+    'Start and stop each node on its own machine, with the tool that started it.',
   ),
-  ALREADY: code(true, 'It is so already.', 'Nothing to do.'),
+  ALREADY: code(true, 'The node or cluster is already in the requested state.', 'No action is needed.'),
   NOT_RUNNING: code(true, 'The node is not running.', 'Start the node first.'),
   REMOVAL_BLOCKED: code(
     true,
     'The removal of a member could not finish, so it was not started.',
     'Resolve the cause, then repeat the removal.',
   ),
-  PORT_TAKEN: code(true, 'A port is in use by another program.', 'Free it, or name another one in the configuration.'),
-  START_FAILED: code(true, 'A node did not start.', 'Mend that, then start it again.'),
-  BAD_CONFIG: code(true, 'The configuration has a mistake.', 'Mend that, then try again.'),
-  CONFIRM: code(true, 'This destroys something and needs a yes.', 'Repeat it with --yes.'),
-  INTERNAL: code(false, 'A defect of Concord.', 'Please report it with the log of the node.'),
+  PORT_TAKEN: code(
+    true,
+    'A port is in use by another process.',
+    'Stop the process that uses the port, or configure a different port.',
+  ),
+  START_FAILED: code(true, 'A node failed to start.', 'Fix the reported problem, then start the node again.'),
+  BAD_CONFIG: code(true, 'The configuration is invalid.', 'Fix the reported problem, then retry.'),
+  CONFIRM: code(true, 'The command is destructive and requires confirmation.', 'Repeat the command with --yes.'),
+  INTERNAL: code(
+    false,
+    'An internal error occurred, which indicates a bug in Concord.',
+    "Please report the bug, and include the node's log.",
+  ),
 } as const satisfies Record<string, Code>;
 
-/** A code of the catalogue. */
+/** The code of a `ConcordError`, such as `TIMEOUT` or `QUEUE_FULL`: one of the keys of `CODES`. */
 export type ErrorCode = keyof typeof CODES;
 
-/** True when `text` is a code of the catalogue. */
+/** True if `text` is one of the keys of `CODES`. */
 export function isErrorCode(text: string): text is ErrorCode {
   return Object.hasOwn(CODES, text);
 }
 
-/** Further facts of an error, plain data: `{leader: 'n2', address: '127.0.0.1:7102'}`. */
+/**
+ * Additional data about an error, which depends on its code. For example, NOT_LEADER has
+ * `{ leader: 'n2', address: '127.0.0.1:7102' }`.
+ */
 export type ErrorDetails = Readonly<Record<string, unknown>>;
 
 /** The details that came with an error; none when somebody has sent anything else. */
@@ -343,27 +419,45 @@ export function detailsIn(value: unknown): ErrorDetails {
 /** Marks the errors of every copy of the library in a process. */
 const BRAND = Symbol.for('concord.error');
 
-/** An error of the catalogue with what happened to what. */
+/**
+ * The error with which library calls fail. Branch on `code` and `definite`: the wording of `message` can change between
+ * releases.
+ */
 export class ConcordError extends Error {
+  /** Always `'ConcordError'`. */
   override readonly name = 'ConcordError';
+  /** The stable error code, such as `TIMEOUT` or `QUEUE_FULL`. */
   readonly code: ErrorCode;
-  /** false: the command may have taken effect. */
+  /**
+   * True if the request did not and will not take effect, so a retry cannot apply it twice. False if it may have taken
+   * effect.
+   */
   readonly definite: boolean;
+  /** Additional data about the error, such as the current `version` for CONFLICT. `{}` if there is none. */
   readonly details: ErrorDetails;
 
-  /** `definite` overrides the catalogue, for example when a first attempt may have gone through. */
-  constructor(code: ErrorCode, message?: string, options: { definite?: boolean; details?: ErrorDetails } = {}) {
+  /** Creates an error. The default for `message` is the description of the code. */
+  constructor(
+    code: ErrorCode,
+    message?: string,
+    options: {
+      /** Whether the request certainly had no effect. Default: the value for this code in `CODES`. */
+      definite?: boolean;
+      /** Additional data about the error. Default: `{}`. */
+      details?: ErrorDetails;
+    } = {},
+  ) {
     super(message ?? CODES[code].meaning);
     this.code = code;
     this.definite = options.definite ?? CODES[code].definite;
     this.details = options.details ?? {};
   }
 
-  /** The next step for the application. */
+  /** The recommended next step for the application. */
   get hint(): string {
     // The catalogue speaks of a command that may have taken effect. A retry would only hit a bug again.
     if (this.definite && !CODES[this.code].definite && this.code !== 'INTERNAL')
-      return 'It did not happen: repeat it if it is still wanted.';
+      return 'The operation did not happen, so it is safe to retry.';
     return CODES[this.code].hint;
   }
 }

@@ -1,50 +1,62 @@
-/**
- * Clusters for the tests of programs, whatever runs these: real nodes in a temporary folder, on free ports. They end with the process that has started them,
- * also when that is killed.
- */
+/** Starts clusters for application tests, with any test runner. */
 import { dirname } from 'node:path';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
 import { type KeysOf, OptionNames } from '../protocol/client/session/option-names.js';
 import { attachKeeper } from './cluster/attach.js';
 import { LOCAL_NODES_MAX, type NodeVerb } from './cluster/types.js';
 
-/** What a test cluster is made of. */
+/** Options of `startTestCluster()`. */
 export interface TestClusterOptions {
-  /** How many nodes, 1 to 9. Default 3: they are called n1, n2, n3. */
+  /** The number of nodes, from 1 to 9. Their ids are `n1`, `n2` and so on. Default: 3. */
   readonly nodes?: number;
-  /** The nodes take faults on order: `concord partition n1 '|' n2 n3 --data folder` cuts their links, for instance. Default false. */
+  /**
+   * Enables fault injection, so that commands such as `concord partition` and `concord drill` work on this cluster.
+   * Default: false.
+   */
   readonly faults?: boolean;
 }
 
-/** A cluster that runs, and what a test may do to its nodes. Each function resolves once it is done. */
+/**
+ * A running test cluster, returned by `startTestCluster()`. Each method resolves when its action is complete.
+ * `await using` closes the cluster.
+ */
 export interface TestCluster extends AsyncDisposable {
-  /** The data folder: `concord --data folder` shows this cluster, and `concord drill file --data folder` breaks it while the program works. */
+  /**
+   * The cluster's temporary data directory. Pass it to the CLI as `--data` to inspect the cluster or run a drill
+   * against it.
+   */
   readonly folder: string;
+  /** The node ids, such as `['n1', 'n2', 'n3']`. */
   readonly nodes: readonly string[];
-  /** For `connect`, in this process or another one. */
+  /** The node addresses, for the `nodes` option of `connect()` in this process or another one. */
   readonly addresses: readonly string[];
-  /** A client of this cluster. It is closed with it. */
+  /** Connects a new client to this cluster. Closing the test cluster also closes the client. */
   connect(options?: Omit<ConnectOptions, 'nodes'>): Promise<Cluster>;
-  /** Ends a node as `kill -9` does. */
+  /** Kills a node with SIGKILL, to simulate a crash. */
   kill(node: string): Promise<void>;
-  /** Asks a node to end. */
+  /** Shuts a node down gracefully. */
   stop(node: string): Promise<void>;
-  /** Starts a node again, with what it had on its disk. */
+  /** Restarts a killed or stopped node with its existing data. */
   start(node: string): Promise<void>;
-  /** Lets a node stand still: it keeps its connections and says nothing. */
+  /** Suspends a node's process: its connections stay open, but it does not respond. */
   pause(node: string): Promise<void>;
+  /** Resumes a node that `pause()` has suspended. */
   resume(node: string): Promise<void>;
-  /** Closes the clients, and ends the nodes. */
+  /** Closes the clients that `connect()` has returned, and stops the nodes. */
   close(): Promise<void>;
 }
 
 const OPTIONS = new OptionNames('startTestCluster', { nodes: true, faults: true } satisfies KeysOf<TestClusterOptions>);
 
-/** Starts a cluster. Resolves when all of its nodes serve. @throws ConcordError START_FAILED */
+/**
+ * Starts a cluster of real node processes, in a temporary directory and on free ports. Resolves when the cluster serves
+ * requests. The nodes stop when the calling process exits, even if it is killed.
+ * @throws ConcordError START_FAILED if a node does not start; RangeError if `nodes` is out of range
+ */
 export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   const { nodes = 3, faults = false } = OPTIONS.check(options);
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > LOCAL_NODES_MAX)
-    throw new RangeError(`a test cluster has 1 to ${LOCAL_NODES_MAX} nodes, not ${nodes}`);
+    throw new RangeError(`\`nodes\` must be an integer from 1 to ${LOCAL_NODES_MAX}, got ${nodes}`);
   const keeper = await attachKeeper({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
   const clients: Cluster[] = [];
   const order = (verb: NodeVerb) => async (node: string) => {

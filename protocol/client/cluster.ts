@@ -11,7 +11,7 @@ import { RemoteFiles } from './files/files.js';
 import type { Files } from './files/types.js';
 import type { Member } from './links/member.js';
 import { Locks } from './locks/locks.js';
-import type { AcquireOptions, Lock, LockContext, LockNews, NamedLock, Semaphore } from './locks/types.js';
+import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
 import { Queues } from './queues/queue.js';
 import type { Queue } from './queues/types.js';
@@ -20,7 +20,7 @@ import { ClusterConnection, type Settings } from './session/connection.js';
 import type { Deputy } from './session/deputy/deputy.js';
 import { intervalOf, Observers } from './session/observe.js';
 import { same } from './session/receipts.js';
-import type { CallOptions, Observation, OperationOptions, Receipt, SessionInfo, Trace } from './session/types.js';
+import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 import { CallTrace } from './trace/trace.js';
 import type { Cluster } from './types.js';
 
@@ -73,9 +73,18 @@ export class Client implements Cluster {
     return this.#queues.placeOf(queue).group;
   }
 
-  command<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<Receipt> {
+  command<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options?: OperationOptions,
+  ): Promise<CallResponse> {
     if (name === 'session.open' || name === 'lane.void' || name === 'lane.confirm')
-      return Promise.reject(new ConcordError('INVALID', `${name} is for the client library alone`));
+      return Promise.reject(
+        new ConcordError(
+          'INVALID',
+          `operation ${name} is reserved for the client library and cannot be called directly`,
+        ),
+      );
     return promised(() => {
       CLUSTER_OPTIONS.command.check(options);
       const place = this.#serving(name, options?.key ?? options?.queue);
@@ -84,10 +93,10 @@ export class Client implements Cluster {
     });
   }
 
-  read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<Receipt> {
+  read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse> {
     return promised(() => {
       const { key, queue, group } = CLUSTER_OPTIONS.read.check(options) ?? {};
-      if (group !== undefined && !this.groups.includes(group)) invalid(`there is no group ${shown(group)}`);
+      if (group !== undefined && !this.groups.includes(group)) invalid(`unknown Raft group ${shown(group)}`);
       const place = group === undefined ? this.#serving(name, key ?? queue) : { group, name: '' };
       return this.#connection.askAt(place, name, argument, options, same);
     });
@@ -95,14 +104,15 @@ export class Client implements Cluster {
 
   /** Where an operation goes that is about `name`. @throws ConcordError INVALID */
   #serving(operation: OperationName, name?: string | null): Destination {
-    if (!Object.hasOwn(OPERATIONS, operation)) invalid(`there is no operation ${shown(operation)}`);
-    return placeOf(operation, nameOf('a queue or key', name || DEFAULT_QUEUE), this.#connection.links.shards);
+    if (!Object.hasOwn(OPERATIONS, operation)) invalid(`unknown operation ${shown(operation)}`);
+    return placeOf(operation, nameOf('the queue name or key', name || DEFAULT_QUEUE), this.#connection.links.shards);
   }
 
-  admin(word: string, argument: unknown, options?: CallOptions): Promise<Receipt> {
+  admin(word: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
     return promised(() => {
       const terms = this.#connection.check(CLUSTER_OPTIONS.admin.check(options));
-      if (terms.fence !== '') invalid(`${word} asks a node, not a group: nobody there could check a fence`);
+      if (terms.fence !== '')
+        invalid(`admin request ${word} does not accept \`fence\`: only requests to a Raft group can be fenced`);
       const message = (correlation: number, deadline_ms: number) =>
         ({ kind: 'admin', correlation, deadline_ms, word, argument: sent }) as const;
       // As the argument is now: it may be sent more than once.
@@ -143,7 +153,7 @@ export class Client implements Cluster {
     return this.#locks.semaphore(name);
   }
 
-  onLockNews(listener: (news: LockNews) => void): () => void {
+  onLockNews(listener: (news: LockEvent) => void): () => void {
     return this.#locks.listen(listener);
   }
 
@@ -156,8 +166,8 @@ export class Client implements Cluster {
     return this.#caches.near<T>(options);
   }
 
-  observe(listener: (news: Observation) => void, options?: { readonly interval_ms?: number }): () => void {
-    needFunction('a listener', listener);
+  observe(listener: (news: NodeEvent) => void, options?: { readonly interval_ms?: number }): () => void {
+    needFunction('the listener', listener);
     return this.#observers.add(listener, intervalOf(CLUSTER_OPTIONS.observe.check(options)?.interval_ms));
   }
 

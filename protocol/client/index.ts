@@ -22,12 +22,14 @@ const TTL_MS = 10_000;
 const TIMEOUT_MS = 5000;
 
 /**
- * Connects to a cluster. Resolves when the first node has welcomed the client and named the members. Connections to the others follow.
- * @throws ConcordError UNREACHABLE when no node answers within `timeout_ms`, INVALID, and what all nodes refuse with (WRONG_CLUSTER, VERSION)
+ * Connects to a cluster. Resolves when the first node has accepted the client and returned the list of members. The
+ * client then connects to the other nodes in the background.
+ * @throws ConcordError UNREACHABLE if no node responds within `timeout_ms`; INVALID for an invalid option; or the error
+ * with which all nodes reject the client, such as WRONG_CLUSTER, VERSION or LOGIN_FAILED
  */
 export async function connect(options: ConnectOptions): Promise<Cluster> {
   if (typeof options !== 'object' || options === null)
-    invalid(`connect takes options, { nodes: ['127.0.0.1:7101'] } at least, not ${shown(options)}`);
+    invalid(`connect() requires an options object such as { nodes: ['127.0.0.1:7101'] }, got ${shown(options)}`);
   CLUSTER_OPTIONS.connect.check(options);
   const { secret, ca } = options;
   let env = options.env ?? { ...realEnv(), deputy: deputyOfProcess };
@@ -60,22 +62,23 @@ function caOf(ca: unknown): string | undefined {
 
 /** @throws ConcordError INVALID */
 function nodesOf(nodes: readonly string[]): readonly string[] {
-  if (!Array.isArray(nodes)) invalid(`nodes is a list of addresses, ['127.0.0.1:7101'], not ${shown(nodes)}`);
+  if (!Array.isArray(nodes))
+    invalid(`\`nodes\` must be an array of addresses such as ['127.0.0.1:7101'], got ${shown(nodes)}`);
   if (nodes.length === 0 || nodes.length > LIMITS.members_max)
-    invalid(`nodes has to name 1 to ${LIMITS.members_max} addresses`);
+    invalid(`\`nodes\` must contain 1 to ${LIMITS.members_max} addresses, got ${nodes.length}`);
   for (const address of nodes as readonly unknown[])
     if (typeof address !== 'string' || address.length > LIMITS.address_length_max || !isAddress(address))
-      invalid(`not an address: ${shown(address)}, expected host:port, with nothing before or behind it`);
+      invalid(`invalid node address ${shown(address)}: expected host:port, without a scheme or path`);
   return [...nodes];
 }
 
 function checkSettings({ cluster, clientId, follow, ttl_ms }: Settings): void {
-  if (cluster !== '') nameOf('the cluster', cluster);
+  if (cluster !== '') nameOf('`cluster`', cluster);
   // Nodes refuse such a name too, but only when the client opens a session.
-  if (/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u.test(nameOf('the client, clientId,', clientId)))
-    invalid('clientId has no control characters');
-  if (typeof follow !== 'boolean') invalid(`follow is true or false, not ${shown(follow)}`);
+  if (/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u.test(nameOf('`clientId`', clientId)))
+    invalid('`clientId` must not contain control characters');
+  if (typeof follow !== 'boolean') invalid(`\`follow\` must be a boolean, got ${shown(follow)}`);
   const { ttl_ms_min, ttl_ms_max } = LIMITS;
   if (!Number.isInteger(ttl_ms) || ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max)
-    invalid(`ttl_ms has to be a whole number from ${ttl_ms_min} to ${ttl_ms_max}, not ${shown(ttl_ms)}`);
+    invalid(`\`ttl_ms\` must be an integer from ${ttl_ms_min} to ${ttl_ms_max}, got ${shown(ttl_ms)}`);
 }

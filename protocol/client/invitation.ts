@@ -23,7 +23,10 @@ export function readInvitation(text: string): Invitation {
   const nodes = text.slice(0, Math.max(0, slash)).split(',');
   const secret = readSecret(text.slice(slash + 1));
   if (secret !== undefined && nodes.every(isAddress)) return { nodes, secret };
-  throw new ConcordError('USAGE', 'this is no invitation: `concord invite` prints one, host:port/join-1@cluster/...');
+  throw new ConcordError(
+    'USAGE',
+    'invalid invitation: expected host:port/join-1@cluster/..., as printed by `concord invite`',
+  );
 }
 
 /** A new one, under the next free name. */
@@ -40,5 +43,7 @@ export async function invite(cluster: Cluster, common: Pick<Secret, 'tls_name' |
 export function invitationAdvice(invitation: string): string {
   // The brackets of an IPv6 address are a glob pattern, and zsh rejects a pattern without a match.
   const word = invitation.includes('[') ? `'${invitation}'` : invitation;
-  return ['on each other machine, within an hour:', `  echo ${word} | sudo concord-node setup`].join('\n');
+  return ['to add a node, run this on its machine within an hour:', `  echo ${word} | sudo concord-node setup`].join(
+    '\n',
+  );
 }

@@ -3,7 +3,7 @@ import { ConcordError, type ErrorCode, isUnknownCommand } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import type { ResultOf } from '../operations.js';
 import { USERS } from '../services/users.js';
-import type { CallOptions, Cluster, Receipt } from './types.js';
+import type { CallOptions, CallResponse, Cluster } from './types.js';
 
 /** This many users with the most and longest rights fit a response. Release 0.2.0 crashes if a response does not fit. */
 const OLD_USER_ROWS = 16;
@@ -28,7 +28,7 @@ export function isUnavailable(error: unknown): error is ConcordError {
 /** All rows of a list, and the receipt of its last page. */
 export interface Listing<Rows> {
   readonly rows: Rows;
-  readonly receipt: Receipt;
+  readonly receipt: CallResponse;
 }
 
 /** The users whose names sort after `after`. */
@@ -58,7 +58,7 @@ export async function listMembers(cluster: Reader, options?: CallOptions): Promi
 /** `readPage` returns `[rows, more]`. Each row begins with its name. */
 async function readPages<Row extends readonly [string, ...unknown[]]>(
   after: string,
-  readPage: (after: string) => Promise<Receipt>,
+  readPage: (after: string) => Promise<CallResponse>,
 ): Promise<Listing<Row[]>> {
   const rows: Row[] = [];
   for (;;) {

@@ -1,13 +1,13 @@
-/** What a program sees of a cluster. The types of queues, locks, cache and files stand in their folders. */
+/** The public types of a cluster connection. Those of queues, locks, the cache and files are in their directories. */
 import type { Env } from '../env.js';
 import type { ArgumentOf, OperationName } from '../operations.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
 import type { Files } from './files/types.js';
 import type { Member } from './links/member.js';
-import type { AcquireOptions, Lock, LockContext, LockNews, NamedLock, Semaphore } from './locks/types.js';
+import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import type { Queue } from './queues/types.js';
 import type { Deputy } from './session/deputy/deputy.js';
-import type { CallOptions, Observation, OperationOptions, Receipt, SessionInfo, Trace } from './session/types.js';
+import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
 export type { LockMode } from '../services/locks.js';
 export type * from './cache/types.js';
@@ -17,84 +17,165 @@ export type * from './locks/types.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
 
-/** How to reach a cluster. */
+/** Options of `connect()`. */
 export interface ConnectOptions {
-  /** Addresses "host:port" of one or more nodes. The client learns the others from them. */
+  /** Addresses (`host:port`) of 1 to 64 nodes. One reachable node is enough: the client discovers the others. */
   readonly nodes: readonly string[];
-  /** Refuse nodes of another cluster. Default: any. */
+  /**
+   * The expected cluster name. The client rejects nodes of any other cluster with WRONG_CLUSTER. Default: any cluster.
+   */
   readonly cluster?: string;
-  /** A name for this client, shown by `sessions`. Default: a random one. */
+  /**
+   * A name for this client, of up to 255 characters, shown in lists of sessions, workers and lock holders. Default:
+   * `client-` and 8 random hexadecimal digits.
+   */
   readonly clientId?: string;
-  /** Follow redirects and wait for elections. Default true. With false, calls end in NOT_LEADER, MOVED or NO_LEADER. */
+  /**
+   * If true, the client follows redirects to the leader and waits for elections. If false, such calls fail with
+   * NOT_LEADER, MOVED or NO_LEADER. Default: true.
+   */
   readonly follow?: boolean;
   /**
-   * The user's secret, as the `user` command printed it, for a cluster with TLS. Bytes can be UTF-8 or UTF-16. A function is
-   * called for each new connection, and can be async. If it fails at a reconnect, or takes more than 5 s, the client emits a
-   * process warning and retries. With a secret, the client sends nothing to a node of another cluster.
+   * The user's secret, as printed by `concord user`. A cluster with TLS requires it. Bytes can be UTF-8 or UTF-16. A
+   * function is called for each new connection, and can be async. If the function fails at a reconnect, or takes more
+   * than 5 s, the client emits a process warning and retries. With a secret, the client sends nothing to a node of
+   * another cluster. Default: none (no TLS).
    */
   readonly secret?: string | Uint8Array | (() => string | Uint8Array | PromiseLike<string | Uint8Array>);
-  /** Certificates of the CAs that the client trusts, PEM. Default: the CA that the secret identifies. */
+  /**
+   * The CA certificates that the client trusts, in PEM format. Used only together with `secret`. Default: the CA that
+   * the secret identifies.
+   */
   readonly ca?: string | Uint8Array;
-  /** TTL of the session, ms, 1,000 to 3,600,000. Default 10,000. */
+  /**
+   * The session's time to live, in milliseconds, from 1,000 to 3,600,000. If the cluster receives no keepalive for this
+   * long, it ends the session, releases its locks and redelivers its messages. Default: 10,000.
+   */
   readonly ttl_ms?: number;
-  /** Time allowed for a call that names none, ms. Default 5,000. */
+  /**
+   * The timeout of `connect()`, and of every call that does not set its own `timeout_ms`, in milliseconds. Default:
+   * 5,000.
+   */
   readonly timeout_ms?: number;
-  /** Time, sockets, randomness, and the deputy that renews the session while the program computes. Default: the real ones. Without `deputy` nobody does that. */
-  readonly env?: Env & { readonly deputy?: () => Deputy };
+  /**
+   * Replaces the client's timers, network and random numbers, for simulation tests. With this option, the client does
+   * not use `secret` or `ca`. Default: the real environment.
+   */
+  readonly env?: Env & {
+    /**
+     * Creates the keepalive thread, which renews the session while the event loop is blocked. Default: none, so only
+     * the event loop renews the session.
+     */
+    readonly deputy?: () => Deputy;
+  };
 }
 
-/** A cluster to which the program is connected. */
+/**
+ * A client's connection to a cluster, returned by `connect()`. It reconnects, follows leader changes and resends
+ * requests automatically. `await using` closes it.
+ */
 export interface Cluster extends AsyncDisposable {
+  /** This client's name: the `clientId` option of `connect()`, or a generated name. */
   readonly clientId: string;
-  /** The present session. The first command opens it. */
+  /** The client's current session. The first command opens a session. */
   readonly session: SessionInfo;
-  /** Every known member. */
+  /** All cluster members that this client knows of. */
   readonly members: readonly Member[];
-  /** Every group: `c`, then the shards by number. */
+  /** The names of all Raft groups: the coordination group `c`, then the shards `s0`, `s1` and so on. */
   readonly groups: readonly string[];
-  /** The member that leads the group, as far as this client knows; '' for none. */
+  /**
+   * Returns the id of the node that leads the Raft group, as far as this client knows, or `''` if it knows of no
+   * leader.
+   */
   leaderOf(group: string): string;
-  /** The group that keeps the queue with this name (default `default`), even if the queue is empty. */
+  /**
+   * Returns the Raft group (shard) that stores the queue, even if the queue is empty. The default for `queue` is
+   * `'default'`.
+   */
   groupOf(queue?: string): string;
-  /** Runs a command of the catalogue exactly once. @throws ConcordError */
-  command<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<Receipt>;
-  /** Answers a linearizable read of the catalogue. @throws ConcordError */
-  read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<Receipt>;
-  /** Asks one node: `status`, `log`, `transfer`, `sessions`, `metrics`, `ring`, or a fault word. @throws ConcordError */
-  admin(word: string, argument: unknown, options?: CallOptions): Promise<Receipt>;
-  /** For the option `trace` of a call: tells where its time went. */
+  /**
+   * Runs a state-changing operation of the wire protocol exactly once, for example
+   * `command('sem.set', ['uploads', 4])`. This is a low-level call for operations that have no method of their own.
+   * @throws ConcordError with the operation's error code
+   */
+  command<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse>;
+  /**
+   * Runs a read-only operation of the wire protocol, for example `read('member.list', [])`. The read is linearizable.
+   * This is a low-level call for operations that have no method of their own.
+   * @throws ConcordError with the operation's error code
+   */
+  read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse>;
+  /**
+   * Sends an admin request to one node, which the `node` option selects. `word` names the request, such as `status`,
+   * `log`, `transfer`, `sessions`, `metrics`, `ring` or a fault injection request.
+   * @throws ConcordError with the request's error code, or INVALID if `fence` is set
+   */
+  admin(word: string, argument: unknown, options?: CallOptions): Promise<CallResponse>;
+  /** Starts a latency trace. Pass it as the `trace` option of one or more calls, then call its `report()`. */
   trace(): Trace;
   /**
-   * The queue with this name, up to 255 characters. Default `default`. A queue exists while there are messages in it. Commands to one queue are done in the order
-   * of the calls. The same holds for queues that share a part of their names in braces.
+   * Returns a handle for the queue with this name, of up to 255 characters. The default name is `'default'`. Queues
+   * need not be created: a queue exists while it has messages. A client's commands to one queue run in call order. That
+   * also holds across queues whose names have the same part in braces, such as `jobs{a}` and `done{a}`.
    */
   queue<Job = unknown>(name?: string): Queue<Job>;
+  /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
-  /** A new owner of locks. It lasts as long as the client, over all its sessions. */
+  /**
+   * Creates a lock owner, which can hold several locks and acquire them reentrantly. The owner stays valid across
+   * sessions, until the client is closed.
+   */
   lockContext(): LockContext;
   /**
-   * Acquires the lock, calls `run`, and releases the lock whatever happens. Returns the result of `run`. If the lock is lost meanwhile, `lock.signal` is
-   * aborted, and the call ends in LOCK_LOST after `run` has ended.
+   * Acquires the lock, calls `run`, and releases the lock even if `run` throws. Resolves with the result of `run`. If
+   * the lock is lost while `run` is running, `lock.signal` is aborted, and the call fails with LOCK_LOST after `run`
+   * has finished.
+   * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
   withLock<T>(
     name: string,
     run: (lock: Lock) => T | Promise<T>,
-    options?: AcquireOptions & { readonly context?: LockContext },
+    options?: AcquireOptions & {
+      /** The owner that acquires the lock, from `cluster.lockContext()`. Default: a new owner. */
+      readonly context?: LockContext;
+    },
   ): Promise<T>;
-  semaphore(name: string): Semaphore;
-  /** Keys and values in the caches of the nodes. The option `node` of a call names the cache to ask. */
-  cache<T = unknown>(): Cache<T>;
-  /** The same keys, but this program holds those that it reads. Each client has one near cache: further calls return it, and may change its size. */
-  nearCache<T = unknown>(options?: NearCacheOptions): NearCache<T>;
-  /** Files that every node has. */
-  readonly files: Files;
-  /** Calls `listener` once with each piece of news of locks that this client holds or held. Returns a function that removes the listener. */
-  onLockNews(listener: (news: LockNews) => void): () => void;
-  /** Calls `listener` with the state of each node as it changes, at most once per `interval_ms` and node. Returns a function that removes the listener. */
-  observe(listener: (news: Observation) => void, options?: { readonly interval_ms?: number }): () => void;
   /**
-   * Ends the session and closes the connections. Reads, and calls that wait for something, end in CLOSED at once. All other calls are answered first, if that
-   * takes no longer than 3 s.
+   * Returns a handle for the semaphore with this name, of up to 255 characters. Create the semaphore first, with
+   * `cluster.command('sem.set', [name, permits])`.
+   */
+  semaphore(name: string): Semaphore;
+  /**
+   * Returns a handle for the cluster's key-value cache. Each call goes to the cache of one node, which the `node`
+   * option can select.
+   */
+  cache<T = unknown>(): Cache<T>;
+  /**
+   * Returns a handle for the same keys as `cache()` that also keeps the values it reads in this process. A client has
+   * one near cache: later calls return the same one, and resize it if they pass options.
+   */
+  nearCache<T = unknown>(options?: NearCacheOptions): NearCache<T>;
+  /** The cluster's replicated file storage. */
+  readonly files: Files;
+  /**
+   * Calls `listener` once for each event that affects a lock that this client holds or held, such as a revocation.
+   * Returns a function that removes the listener.
+   */
+  onLockNews(listener: (event: LockEvent) => void): () => void;
+  /**
+   * Calls `listener` when the client connects to a node or loses it, and when the state of a node changes. Returns a
+   * function that removes the listener.
+   */
+  observe(
+    listener: (event: NodeEvent) => void,
+    options?: {
+      /** The minimum time between two state updates from one node, in milliseconds. Default: 100. */
+      readonly interval_ms?: number;
+    },
+  ): () => void;
+  /**
+   * Ends the session, which releases its locks and messages, and closes the connections. Reads, and calls that are
+   * waiting for a message or a lock, fail immediately with CLOSED. Other calls in flight get up to 3 s to complete.
    */
   close(): Promise<void>;
 }

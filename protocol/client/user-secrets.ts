@@ -5,7 +5,7 @@ import { hashOf, type Secret } from '../secret.js';
 import { USERS } from '../services/users.js';
 import type { UserSecrets } from '../tls/authorities.js';
 import { listUsers } from './listings.js';
-import type { CallOptions, Cluster, Receipt } from './types.js';
+import type { CallOptions, CallResponse, Cluster } from './types.js';
 
 /** `replaces`: drop an earlier secret for the same authority, rather than the secret for another authority. */
 export async function addSecret(
@@ -13,7 +13,7 @@ export async function addSecret(
   { user, text, root }: Secret,
   replaces = false,
   options?: CallOptions,
-): Promise<Receipt> {
+): Promise<CallResponse> {
   try {
     return await cluster.command('user.secret', [user, hashOf(text), root, replaces], options);
   } catch (error) {

@@ -73,7 +73,7 @@ describe('a program that uses the library', () => {
     );
     expect(await program.ended).to.equal(0);
     expect(program.lines).to.deep.equal(['held', 'held']);
-    expect(program.complaints.match(/no thread keeps the session .*not here/g)).to.have.length(1);
+    expect(program.complaints.match(/the keepalive thread is unavailable, .*not here/g)).to.have.length(1);
   });
 
   it('is alone with a message that dequeue gave it, if it computes at once, and is given none that came to another while it stood still', async () => {

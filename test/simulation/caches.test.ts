@@ -313,7 +313,7 @@ describe('the caches of simulated nodes', () => {
     const near = client.nearCache<number>();
     expect(await cluster.result(near.update<number>('count', (n = 0) => n / 2))).to.equal(6);
     const error = await failure(cluster, counters.update('count', 7 as never));
-    expect(error.message).to.equal('a change is a function, not 7');
+    expect(error.message).to.equal('the second argument of update() must be a function, got 7');
   });
 
   it('tell the value that is there as it was written, whether a cache or the log refuses', async () => {
@@ -451,7 +451,7 @@ describe('the caches of simulated nodes', () => {
   it('say what a version is', async () => {
     const ifVersion = '1' as never;
     const { message } = await failure(cluster, cache.set('city', 'Balikpapan', { ifVersion }));
-    expect(message).to.equal('a version is a whole number, not "1"');
+    expect(message).to.equal('the version must be a non-negative integer, got "1"');
   });
 
   it('tell a program that waits for a key in vain what stands in the way', async () => {
@@ -472,8 +472,8 @@ describe('the caches of simulated nodes', () => {
   it('hold as much for a program as it has said, and refuse what is no size', async () => {
     const sizes = [0, -1, 0.5, Number.NaN, Number.POSITIVE_INFINITY, '5' as unknown as number];
     for (const size of sizes) {
-      expect(() => client.nearCache({ lines: size }), `${size} lines`).to.throw(/lines is a whole number above 0/);
-      expect(() => client.nearCache({ bytes: size }), `${size} bytes`).to.throw(/bytes is a whole number above 0/);
+      expect(() => client.nearCache({ lines: size }), `${size} lines`).to.throw(/`lines` must be a positive integer/);
+      expect(() => client.nearCache({ bytes: size }), `${size} bytes`).to.throw(/`bytes` must be a positive integer/);
     }
     client.nearCache({ lines: 1 });
     const near = client.nearCache<string>({ bytes: 1 << 20 });

@@ -37,14 +37,14 @@ describe('client: arguments', () => {
   });
 
   const wrongOptions: Record<string, unknown> = {
-    'signal is an AbortSignal, not a value of type AbortController: pass its .signal': {
+    '`signal` must be an AbortSignal, got a value of type AbortController: pass its .signal': {
       signal: new AbortController(),
     },
-    'timeout_ms has to be above 0': { timeout_ms: '5000' },
-    'node is the id of a node, not 1': { node: 1 },
-    'a fence is a lock and its token': { fence: null },
-    'onReceipt is a function': { onReceipt: 'told' },
-    'options are an object': 'soon',
+    '`timeout_ms` must be greater than 0': { timeout_ms: '5000' },
+    '`node` must be a node id such as "n1", got 1': { node: 1 },
+    '`fence` must be a lock name and its fencing token': { fence: null },
+    '`onReceipt` must be a function': { onReceipt: 'told' },
+    'options must be an object': 'soon',
   };
   for (const [words, options] of Object.entries(wrongOptions))
     it(`are refused before anything is sent: ${words}`, async () => {
@@ -72,7 +72,9 @@ describe('client: arguments', () => {
         () => cluster.queue(name).enqueue(1),
         () => cluster.queue(name).dequeue(),
       ])
-        expect((await failure(call())).message).to.match(/^(the name of a|a name has at most)/);
+        expect((await failure(call())).message).to.match(
+          /^the (lock|semaphore|queue) name (must be a string|has 256 characters|contains an unpaired surrogate)/,
+        );
     }
     expect(await failure(cluster.lock('').acquire())).to.include({ code: 'INVALID' });
   });
@@ -95,8 +97,8 @@ describe('client: arguments', () => {
   });
 
   it('are functions where something is called back', async () => {
-    expect(() => cluster.observe(any(undefined))).to.throw('a listener is a function');
-    expect(() => cluster.onLockNews(any({}))).to.throw('a listener is a function');
+    expect(() => cluster.observe(any(undefined))).to.throw('the listener must be a function');
+    expect(() => cluster.onLockNews(any({}))).to.throw('the listener must be a function');
     expect(await failure(cluster.withLock('k', any(undefined)))).to.include({ code: 'INVALID' });
     expect(fake.groups.c.locks.held('k')).to.equal(0);
   });
@@ -107,7 +109,7 @@ describe('client: arguments', () => {
     await world.result((await world.result(cluster.lock('k').acquire(thirds))).release());
     expect(await failure(cluster.lock('k').acquire({ hold_ms: -1 })))
       .to.include({ code: 'INVALID' })
-      .and.have.property('message', 'hold_ms is a time in ms, 0 to 4294967295, not -1');
+      .and.have.property('message', '`hold_ms` must be a number of milliseconds from 0 to 4294967295, got -1');
   });
 
   it('are bytes in any Uint8Array, and plain objects of any realm', async () => {
@@ -121,7 +123,7 @@ describe('client: arguments', () => {
   it('are TOO_BIG together, each of which is not', async () => {
     const error = await failure(cluster.queue().produceMany([1, 2].map(() => 'x'.repeat(600_000))));
     expect(error).to.include({ code: 'TOO_BIG', definite: true });
-    expect(error.message).to.match(/^queue\.produce: 12\d{5} bytes in one command, which carries at most 1000000$/);
+    expect(error.message).to.match(/^queue\.produce: the request has 12\d{5} bytes; the maximum is 1000000$/);
   });
 
   it('are TOO_BIG when they are', async () => {
@@ -135,7 +137,9 @@ describe('client: arguments', () => {
 
   it('of what nodes would close the connection for never leave', async () => {
     expect(await failure(cluster.admin('x'.repeat(33), null))).to.include({ code: 'INVALID' });
-    expect(() => cluster.observe(() => {}, { interval_ms: 2 ** 32 })).to.throw('interval_ms has to be at most');
+    expect(() => cluster.observe(() => {}, { interval_ms: 2 ** 32 })).to.throw(
+      '`interval_ms` must be a number of at most',
+    );
     expect(() => cluster.observe(() => {}, { interval_ms: Number.NaN })).to.throw('interval_ms');
   });
 

@@ -40,7 +40,7 @@ describe('client: a write to a cache', () => {
     fake.node('n1').kill();
     const { error, ms } = await settled();
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
-    expect(error.message).to.contain('nobody listens there any more; this may have taken effect');
+    expect(error.message).to.contain('which no longer accepts connections; the call may have taken effect');
     expect(ms).to.be.below(500);
     expect([writesAt('n2'), writesAt('n3')]).to.deep.equal([0, 0]);
   });
@@ -53,7 +53,7 @@ describe('client: a write to a cache', () => {
     node.listen();
     const { error, ms } = await settled();
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
-    expect(error.message).to.contain('n1 ended before it answered');
+    expect(error.message).to.contain('node n1 restarted before it responded');
     expect(ms).to.be.below(500);
     expect(writesAt('n1')).to.equal(1);
   });

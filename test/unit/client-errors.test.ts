@@ -70,16 +70,16 @@ describe('client: errors', () => {
     const jobs = cluster.queue('jobs');
     const timeout_ms = 100;
     expect(await told(jobs.enqueue(1, { timeout_ms }))).to.equal(
-      'queue jobs: no answer within 100 ms; it may have taken effect',
+      'queue jobs: no response within 100 ms; it may have taken effect',
     );
     expect(await told(jobs.dequeue({ timeout_ms }))).to.equal(
-      'queue jobs: no answer within 100 ms; whatever it is given goes back',
+      'queue jobs: no response within 100 ms; any message, lock or permit that arrives later is released',
     );
     expect(await told(cluster.lock('deploy').acquire({ wait_ms: 0, timeout_ms }))).to.equal(
-      'lock deploy: no answer within 100 ms; whatever it is given goes back',
+      'lock deploy: no response within 100 ms; any message, lock or permit that arrives later is released',
     );
     expect(await told(cluster.command('lock.revoke', ['deploy', 0], { timeout_ms }))).to.equal(
-      'lock deploy: no answer within 100 ms; it may have taken effect',
+      'lock deploy: no response within 100 ms; it may have taken effect',
     );
     const { id } = cluster.session;
     fake.expire(id);
@@ -87,11 +87,11 @@ describe('client: errors', () => {
       `queue jobs: session ${id} has ended; it may have taken effect`,
     );
     for (const node of fake.nodes) node.intercept = () => true;
-    expect(await told(jobs.size({ timeout_ms }))).to.equal('queue jobs: no answer within 100 ms');
-    expect(await told(cluster.files.stat('a/b', { timeout_ms }))).to.equal('file a/b: no answer within 100 ms');
-    expect(await told(cluster.cache().get('user:7', { timeout_ms }))).to.equal('key user:7: no answer within 100 ms');
+    expect(await told(jobs.size({ timeout_ms }))).to.equal('queue jobs: no response within 100 ms');
+    expect(await told(cluster.files.stat('a/b', { timeout_ms }))).to.equal('file a/b: no response within 100 ms');
+    expect(await told(cluster.cache().get('user:7', { timeout_ms }))).to.equal('key user:7: no response within 100 ms');
     expect(await told(cluster.cache().set('user:7', 1, { timeout_ms }))).to.equal(
-      'key user:7: no answer within 100 ms; it may have taken effect',
+      'key user:7: no response within 100 ms; it may have taken effect',
     );
     for (const node of fake.nodes) node.intercept = () => false;
   });
@@ -100,7 +100,7 @@ describe('client: errors', () => {
     await start();
     fake.node('n3').intercept = () => true;
     const asked = cluster.cache().get('city', { node: 'n3', timeout_ms: 100 });
-    expect((await failure(asked)).message).to.equal('key city: no answer from n3 within 100 ms');
+    expect((await failure(asked)).message).to.equal('key city: no response from n3 within 100 ms');
   });
 
   it('answers TIMEOUT, indefinite, for a command that may have run, whether it did or not', async () => {

@@ -325,7 +325,7 @@ describe('client: files', () => {
           };
           const error = await beside(cluster.files[word]('a', { file }, { onProgress }).catch((reason) => reason));
           expect(error).to.include({ code: 'LOCAL_FILE', definite: true });
-          expect(error.message).to.include('changed while it was read');
+          expect(error.message).to.include('changed during the upload');
           expect(String(await read('a'))).to.equal('good');
         });
   });
@@ -552,7 +552,7 @@ describe('client: files', () => {
     // Nothing of it takes simulated time.
     expect(await cluster.files.put('a', { file: socket }).catch((error) => error)).to.include({
       code: 'LOCAL_FILE',
-      message: `${socket} cannot be read: no such device or address`,
+      message: `cannot read local file ${socket}: no such device or address`,
     });
     server.close();
   });
@@ -568,10 +568,10 @@ describe('client: files', () => {
   it('says what is wrong before anything is sent', async () => {
     const wrong: readonly (readonly [FileSource | string, object, string, string])[] = [
       ['text', {}, 'INVALID', 'Buffer.from(text)'],
-      [{ file: '/no/such/file' }, {}, 'LOCAL_FILE', 'cannot be read'],
-      [{ file: '/' }, {}, 'LOCAL_FILE', 'folder'],
-      [noise(1), { copies: 'one' }, 'INVALID', 'quorum or all'],
-      [noise(1), { ifVersion: -1 }, 'INVALID', 'whole number'],
+      [{ file: '/no/such/file' }, {}, 'LOCAL_FILE', 'cannot read local file'],
+      [{ file: '/' }, {}, 'LOCAL_FILE', 'directory'],
+      [noise(1), { copies: 'one' }, 'INVALID', '"quorum" or "all"'],
+      [noise(1), { ifVersion: -1 }, 'INVALID', 'non-negative integer'],
     ];
     for (const [source, options, code, text] of wrong) {
       // Nothing of it takes simulated time.

@@ -41,7 +41,9 @@ describe('client: nodes of the first release', () => {
     for (const [name, call] of Object.entries(calls)) {
       const { code, definite, message } = await world.failure<ConcordError>(call());
       expect({ code, definite }, name).to.deep.equal({ code: 'UNKNOWN_COMMAND', definite: true });
-      expect(message, name).to.match(/^n\d is of an earlier release: update it$/);
+      expect(message, name).to.match(
+        /^node n\d runs an older release that does not support this request; upgrade the node$/,
+      );
     }
     expect(cluster.members.every(({ connected }) => connected)).to.equal(true);
   });

@@ -133,7 +133,7 @@ describe('client: work queues', () => {
       const jobs = cluster.queue('jobs');
       expect(await world.failure(jobs.produce(1, { priority: 10 })))
         .to.include({ code: 'INVALID' })
-        .and.have.property('message', 'priority is a whole number of 0 to 9, not 10');
+        .and.have.property('message', '`priority` must be an integer from 0 to 9, got 10');
       expect(await world.failure(jobs.consume({ n: 0 }))).to.include({ code: 'INVALID' });
       expect(await world.failure(jobs.work(() => {}, { limit_ms: 10 }))).to.include({ code: 'INVALID' });
       expect(work().ran).to.deep.equal([]);
@@ -291,7 +291,7 @@ describe('client: work queues', () => {
         [1, 'no such file', 'Error: no such file'],
         [2, 'gone', ''],
         [3, '[object Object]', ''],
-        [4, 'an error that cannot be told', ''],
+        [4, 'the thrown value cannot be converted to a string', ''],
       ]);
       expect(ran('queue.nack').map(([, argument]) => argument)).to.deep.equal([[5, 1, null, false]]);
       work().isOld = true;
@@ -365,7 +365,7 @@ describe('client: work queues', () => {
       );
       await world.result(ended);
       const [{ message }] = await warned;
-      expect(message).to.equal('queue jobs: message 1 failed, it was acknowledged before: Error: too late');
+      expect(message).to.equal('queue jobs: message 1 failed after it had been acknowledged: Error: too late');
     });
 
     for (const options of [{ delay_ms: -1 }, { timeout_ms: -1 }])

@@ -109,7 +109,7 @@ describe('the words of work queues', () => {
     const { error } = await reply(contextOf(cluster), 'ack s0.jobs.1.1 s0.jobs.2.3');
     expect(error).to.include({ code: 'STALE_RECEIPT', definite: false });
     expect(error?.message).to.equal(
-      'message 2 of queue jobs was given to somebody else: that was delivery 4; acknowledged were s0.jobs.1.1',
+      'stale receipt: message 2 in queue jobs was redelivered (current delivery: 4); acknowledged were s0.jobs.1.1',
     );
   });
 

@@ -542,7 +542,7 @@ export class CacheHost<R> implements Service {
 
   #refuses(request: R): boolean {
     if (!this.#ending) return false;
-    const error = new ConcordError('CLOSED', 'the cache is being closed', { definite: true });
+    const error = new ConcordError('CLOSED', 'the cache is closing', { definite: true });
     this.alarms.defer(() => this.#handlers.failed(request, error));
     return true;
   }
@@ -593,8 +593,8 @@ function fitting(lines: readonly (readonly [key: string, record: LineRecord | nu
 }
 
 function lostSession(definite: boolean): ConcordError {
-  const message = 'the cache lost its session';
+  const message = 'the session of the cache expired';
   return definite
-    ? new ConcordError('RETRY', `${message} before it did this`)
+    ? new ConcordError('RETRY', `${message} before the request ran`)
     : new ConcordError('TIMEOUT', `${message}; the write may have taken effect`);
 }

@@ -5,13 +5,13 @@
 import { READ_FLAGS } from '../../services/cache.js';
 import type { Terms } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { Receipt } from '../session/types.js';
+import type { CallResponse } from '../session/types.js';
 import { forEach } from './concurrency.js';
 
 /** A node that does not reply within this time is skipped for the rest of the listing. */
 const PROBE_MS = 1000;
 
-type Read = (key: string, terms: Terms, flags: number) => Promise<Receipt>;
+type Read = (key: string, terms: Terms, flags: number) => Promise<CallResponse>;
 
 export class KeyProbe {
   readonly #connection: ClusterConnection;

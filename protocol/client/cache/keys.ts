@@ -25,7 +25,9 @@ export async function* keysIn(
   const { after = '', onUnavailable, ...options } = optionsOf(CACHE_OPTIONS.keys.check(given));
   for (const text of [prefix, after])
     if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
-      invalid(`keys are listed by the text that they begin with, not ${shown(text)}`);
+      invalid(
+        `the key prefix and \`after\` must be strings of at most ${LIMITS.name_length_max} characters, got ${shown(text)}`,
+      );
   if (onUnavailable !== undefined && typeof onUnavailable !== 'function')
     invalid(`\`onUnavailable\` must be a function, got ${shown(onUnavailable)}`);
   connection.check(options);

@@ -17,7 +17,7 @@ import type { Line, LineRecord } from './line.js';
 import { CACHE_OPTIONS } from './options.js';
 import { keysOf, type NearReads, type RemoteCache } from './remote.js';
 import { decodeStored } from './stored-value.js';
-import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, Written } from './types.js';
+import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, WriteResult } from './types.js';
 
 const LINES = 10_000;
 const BYTES = 64 << 20;
@@ -102,11 +102,11 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
     return this.#entry<V>(key, options, (record) => freeze(decodeOf(record)));
   }
 
-  set(key: string, value: T, options?: WriteOptions): Promise<Written> {
+  set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
     return this.#remote.set(key, value, options);
   }
 
-  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<Written> {
+  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
     return this.#remote.cas(key, expected, value, options);
   }
 
@@ -114,7 +114,7 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
     return this.#remote.update<V>(key, change, options);
   }
 
-  delete(key: string, options?: WriteOptions): Promise<Written> {
+  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
     return this.#remote.delete(key, options);
   }
 
@@ -158,8 +158,9 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
   }
 
   onInvalidate(listener: (key: string) => void): () => void {
-    needFunction('a listener', listener);
-    if (this.#listeners.size >= LISTENERS_MAX) throw new RangeError(`more than ${LISTENERS_MAX} listeners`);
+    needFunction('the listener', listener);
+    if (this.#listeners.size >= LISTENERS_MAX)
+      throw new RangeError(`cannot add an onInvalidate listener: the maximum is ${LISTENERS_MAX} per client`);
     // The same function may listen twice.
     const own = (key: string) => listener(key);
     this.#listeners.add(own);
@@ -217,15 +218,19 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
   }
 
   async #load(key: string, options: CallOptions | undefined): Promise<LineRecord> {
-    nameOf('a key', key);
+    nameOf('the key', key);
     const { timeout_ms, signal } = this.#connection.check(CACHE_OPTIONS.get.check(options));
     if (signal?.aborted === true)
-      throw new ConcordError('CANCELLED', 'given up before it was sent', { definite: true });
+      throw new ConcordError('CANCELLED', 'the call was cancelled before it was sent', { definite: true });
     const giveUp = (error: ConcordError) => {
       if (this.#leave(waiting)) waiting.reject(error);
     };
     const waiting = new Waiting(key, () => {
-      const late = { code: 'DEADLINE', message: `no copy of ${key} within ${timeout_ms} ms`, details: {} } as const;
+      const late = {
+        code: 'DEADLINE',
+        message: `the near cache could not load key ${key} within ${timeout_ms} ms`,
+        details: {},
+      } as const;
       const { code, message, details } = this.#host.obstacleTo(key) ?? late;
       giveUp(new ConcordError(code, message, { details }));
     });
@@ -257,7 +262,7 @@ function sizesOf(options: NearCacheOptions | undefined) {
   const sizes = { lines, bytes };
   for (const [name, size] of Object.entries(sizes))
     if (size !== undefined && !(Number.isSafeInteger(size) && size > 0))
-      invalid(`${name} is a whole number above 0, not ${shown(size)}`);
+      invalid(`\`${name}\` must be a positive integer, got ${shown(size)}`);
   return sizes;
 }
 

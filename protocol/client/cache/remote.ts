@@ -9,14 +9,14 @@ import { bodyOf } from '../session/body.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
 import { same, valueIn } from '../session/receipts.js';
-import type { CallOptions, Receipt } from '../session/types.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
 import { forEach } from './concurrency.js';
 import { KeyProbe } from './key-probe.js';
 import { keysIn } from './keys.js';
 import type { Condition } from './line.js';
 import { CACHE_OPTIONS } from './options.js';
 import { bytesOf, decodeStored, withDecodedValue } from './stored-value.js';
-import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, Written } from './types.js';
+import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, WriteResult } from './types.js';
 import { type Stored, Updates, type UpdateTarget } from './updates.js';
 
 /** The reads of the near cache. They are used while the program listens to changes. */
@@ -48,28 +48,28 @@ export class RemoteCache<T> implements Cache<T> {
 
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
     if (this.#isHeld(options)) return this.#near().entry<V>(key, options);
-    nameOf('a key', key);
+    nameOf('the key', key);
     return entryOf<V>(await this.#read(key, this.#connection.check(CACHE_OPTIONS.get.check(options))));
   }
 
-  set(key: string, value: T, options?: WriteOptions): Promise<Written> {
+  set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
     return this.#write(key, () => bytesOf(value), CACHE_OPTIONS.set, options);
   }
 
-  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<Written> {
+  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
     const condition = (): Condition => ['value', expected === undefined ? null : bytesOf(expected)];
     return this.#write(key, () => bytesOf(value), CACHE_OPTIONS.cas, options, condition);
   }
 
   async update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
-    needFunction('a change', change);
-    nameOf('a key', key);
+    needFunction('the second argument of update()', change);
+    nameOf('the key', key);
     const terms = this.#connection.check(CACHE_OPTIONS.update.check(options));
     const { durability, expire_ms } = settingsOf(options);
     return (await this.#updates.run(key, durability, { change, expire_ms, terms })) as V;
   }
 
-  delete(key: string, options?: WriteOptions): Promise<Written> {
+  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
     return this.#write(key, () => null, CACHE_OPTIONS.delete, options);
   }
 
@@ -85,7 +85,9 @@ export class RemoteCache<T> implements Cache<T> {
 
   async setMany(entries: Iterable<readonly [string, T]>, options?: WriteOptions): Promise<void> {
     if (!isList(entries))
-      invalid(`entries are pairs of key and value, as Object.entries(object) gives them, not ${shown(entries)}`);
+      invalid(
+        `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${shown(entries)}`,
+      );
     await forEach(new Map(entries), ([key, value]) => this.set(key, value, options));
   }
 
@@ -128,8 +130,8 @@ export class RemoteCache<T> implements Cache<T> {
     names: OptionNames,
     options: WriteOptions | undefined,
     condition?: () => Condition,
-  ): Promise<Written> {
-    nameOf('a key', key);
+  ): Promise<WriteResult> {
+    nameOf('the key', key);
     const terms = this.#connection.check(names.check(options));
     const { durability, expire_ms = 0 } = settingsOf(options);
     const change: ArgumentOf<'line.write'> = [value(), expire_ms, condition?.() ?? conditionOf(options?.ifVersion)];
@@ -140,13 +142,13 @@ export class RemoteCache<T> implements Cache<T> {
     }
   }
 
-  #read(key: string, terms: Terms): Promise<Receipt> {
+  #read(key: string, terms: Terms): Promise<CallResponse> {
     // A group promises to refuse smaller tokens from now on, and only an entry of the log can promise that.
     if (terms.fence === '') return this.#readAtNode(key, terms, 0);
     return this.#connection.runAt(this.#place(key), 'line.read', [], optionsFor(terms), same);
   }
 
-  #readAtNode(key: string, terms: Terms, flags: number): Promise<Receipt> {
+  #readAtNode(key: string, terms: Terms, flags: number): Promise<CallResponse> {
     return this.#connection.ask(
       terms,
       { effect: false, answers: 'reply', group: '' },
@@ -161,7 +163,7 @@ export class RemoteCache<T> implements Cache<T> {
     change: ArgumentOf<N>,
     durability: Durability,
     terms: Terms,
-  ): Promise<Receipt> {
+  ): Promise<CallResponse> {
     if (durability === 'quorum' || terms.fence !== '')
       return this.#connection.runAt(this.#place(key), name, change, optionsFor(terms), same);
     return this.#inMemory(key, bodyOf(name, 'command', change), terms);
@@ -210,7 +212,7 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   /** Has the cache of a node do the write. Without an answer it is sent again, to the same process only: that does it once. */
-  #inMemory(key: string, change: Buffer, terms: Terms): Promise<Receipt> {
+  #inMemory(key: string, change: Buffer, terms: Terms): Promise<CallResponse> {
     const { random } = this.#connection;
     this.#writer ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
     const number = ++this.#writes;
@@ -243,7 +245,7 @@ export class RemoteCache<T> implements Cache<T> {
 
 /** Checks a list of keys. A text is iterable too, but its letters are not meant. @throws ConcordError INVALID */
 export function keysOf(keys: Iterable<string>): Iterable<string> {
-  return isList(keys) ? keys : invalid(`keys are a list of texts, not ${shown(keys)}`);
+  return isList(keys) ? keys : invalid(`\`keys\` must be an array or other iterable of strings, got ${shown(keys)}`);
 }
 
 function isList(given: unknown): boolean {
@@ -254,10 +256,10 @@ function isList(given: unknown): boolean {
 function settingsOf(options: WriteOptions | undefined): { durability: Durability; expire_ms: number | undefined } {
   const { durability = 'memory', expire_ms: given } = optionsOf(options);
   if (durability !== 'memory' && durability !== 'quorum')
-    invalid(`durability is memory or quorum, not ${shown(durability)}`);
+    invalid(`\`durability\` must be "memory" or "quorum", got ${shown(durability)}`);
   const expire_ms = given ?? undefined;
   if (expire_ms !== undefined && (!Number.isSafeInteger(expire_ms) || expire_ms < 0))
-    invalid(`expire_ms is a whole number of milliseconds below 2^53, 0 for never, not ${shown(expire_ms)}`);
+    invalid(`\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${shown(expire_ms)}`);
   return { durability, expire_ms };
 }
 
@@ -266,18 +268,18 @@ function optionsFor({ timeout_ms, signal, node, fence, onReceipt, hops }: Terms)
   return { timeout_ms, signal, node, fence: fence || undefined, onReceipt, trace: hops as unknown } as CallOptions;
 }
 
-function storedOf({ value: answer, node }: Receipt): Stored {
+function storedOf({ value: answer, node }: CallResponse): Stored {
   const [value, version] = Array.isArray(answer) ? (answer as unknown[]) : [];
   if (value === null) return { value, version: 0 };
   if (Buffer.isBuffer(value) && typeof version === 'number') return { value, version };
-  throw new ConcordError('INTERNAL', `${node} answered with no value`);
+  throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
 }
 
-function entryOf<V>({ value: answer, node }: Receipt): CacheEntry<V> | undefined {
+function entryOf<V>({ value: answer, node }: CallResponse): CacheEntry<V> | undefined {
   const [value, version, state = 'I', source = 'miss'] = Array.isArray(answer) ? (answer as unknown[]) : [];
   if (value === null) return undefined;
   if (!Buffer.isBuffer(value) || typeof version !== 'number')
-    throw new ConcordError('INTERNAL', `${node} answered with no value`);
+    throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
   return {
     value: decodeStored(value) as V,
     version,
@@ -288,9 +290,9 @@ function entryOf<V>({ value: answer, node }: Receipt): CacheEntry<V> | undefined
 }
 
 /** The answer to a write. A shard tells only the version. */
-function writtenOf({ value, node }: Receipt): Written {
-  const [version, state] = Array.isArray(value) ? (value as [unknown, Written['state'] | undefined]) : [];
+function writtenOf({ value, node }: CallResponse): WriteResult {
+  const [version, state] = Array.isArray(value) ? (value as [unknown, WriteResult['state'] | undefined]) : [];
   if (typeof version === 'number')
     return { version, state: state ?? 'I', durability: state === undefined ? 'quorum' : 'memory' };
-  throw new ConcordError('INTERNAL', `${node} answered with no version`);
+  throw new ConcordError('INTERNAL', `node ${node} sent a response to a cache write without a version`);
 }

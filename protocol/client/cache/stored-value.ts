@@ -10,7 +10,7 @@ const VALUE_BYTES_MAX = CACHE.limits.value_bytes_max.value;
 export function bytesOf(value: unknown): Buffer {
   const bytes = encodeValue(value);
   if (bytes.length <= VALUE_BYTES_MAX) return bytes;
-  throw new ConcordError('TOO_BIG', `a value of ${bytes.length} bytes; at most ${VALUE_BYTES_MAX} are allowed`);
+  throw new ConcordError('TOO_BIG', `the cache value has ${bytes.length} bytes; the maximum is ${VALUE_BYTES_MAX}`);
 }
 
 /** Decodes stored bytes. Returns undefined for null, which means that the key does not exist. */

@@ -1,4 +1,4 @@
-/** What a cache does with a line in each state: the controller follows this table, and the page of the library shows it. */
+/** What a cache does with a line in each state: the controller follows this table, and node/docs/design/cache.md shows it. */
 import type { LineEvent, LineState } from '../../services/cache.js';
 
 /**

@@ -1,30 +1,40 @@
-/** What a program sees of the cache. */
+/** The public types of the cache. */
 import type { ConcordError } from '../../errors.js';
 import type { LineState } from '../../services/cache.js';
 import type { CallOptions } from '../session/types.js';
 
 /**
- * Where a write is when it is acknowledged. memory: in the memory of two nodes, and durable on a majority a second or so later; if there is no second node it
- * is durable at once. quorum: durable on a majority.
+ * When a cache write is acknowledged. `memory`: once it is in the memory of two nodes; it becomes durable on a majority
+ * about a second later, or before the acknowledgement if no second node is available. `quorum`: once it is durable on a
+ * majority of replicas.
  */
 export type Durability = 'memory' | 'quorum';
 
-/** How a key is written. */
+/** Options of cache writes. */
 export interface WriteOptions extends CallOptions {
   /**
-   * Time until the key expires, in milliseconds; 0 for never. It also passes while the cluster is stopped. Default:
-   * `update` keeps the key's expiry; `set`, `setMany` and `cas` remove it.
+   * The time until the key expires, in milliseconds; 0 for no expiry. The time also passes while the cluster is
+   * stopped. Default: `update()` keeps the key's expiry; `set()`, `setMany()` and `cas()` remove it.
    */
   readonly expire_ms?: number;
-  /** Write only if the key has this version; 0: only if there is no such key. Otherwise CONFLICT, whose details tell `version` and `value`. */
+  /**
+   * Writes only if the key has this version, or with 0, only if the key does not exist. Otherwise the call fails with
+   * CONFLICT, whose `details` contain the current `version` and `value`. Default: no condition.
+   */
   readonly ifVersion?: number;
-  /** Default `memory`. A fenced write is always `quorum`. */
+  /**
+   * When the write is acknowledged. `memory`: once two nodes have it in memory. `quorum`: once it is durable on a
+   * majority of replicas. A fenced write always uses `quorum`. Default: `memory`.
+   */
   readonly durability?: Durability;
 }
 
-/** Which keys are listed. */
+/** Options of `cache.keys()`. */
 export interface KeysOptions extends CallOptions {
-  /** Only those behind this key: the last one of a page, to go on from there. */
+  /**
+   * Lists only keys that sort after this key. Pass the last key of a page to get the next page. Default: start at the
+   * first key.
+   */
   readonly after?: string;
   /**
    * Allows a partial listing. If a shard cannot list all of its keys within `timeout_ms`, this function is called once
@@ -33,85 +43,123 @@ export interface KeysOptions extends CallOptions {
   readonly onUnavailable?: (shard: string, error: ConcordError) => void;
 }
 
-/** A key as a cache has it. */
+/** A cached value with its metadata, returned by `cache.entry()`. */
 export interface CacheEntry<T> {
+  /** The key's value. */
   readonly value: T;
-  /** Grows with every write of the key, even after it was deleted. */
+  /**
+   * The key's version, for use with `ifVersion`. It increases with every write, even if the key was deleted in between.
+   */
   readonly version: number;
-  /** State of the line in the cache that answered. M: newer than in the log. E: no other cache has it. S: others may have copies. I: not kept there. */
+  /**
+   * The state of the key's cache line in the cache that responded. `M` (modified): newer than the Raft log. `E`
+   * (exclusive): no other cache has a copy. `S` (shared): other caches may have copies. `I` (invalid): not cached
+   * there.
+   */
   readonly state: LineState;
-  /** hit: the value came from the memory of this cache. */
+  /** `hit` if the responding cache had the value in memory, and `miss` if it had to fetch the value. */
   readonly source: 'hit' | 'miss';
-  /** The node that answered; '' for a near cache. */
+  /** The id of the node that responded, or `''` for a near cache. */
   readonly node: string;
 }
 
-/** A write that was done. */
-export interface Written {
+/** The result of a cache write. */
+export interface WriteResult {
+  /** The key's version after the write. */
   readonly version: number;
-  /** State of the line in the cache that did the write; I when it went through the log. */
+  /**
+   * The state of the key's cache line in the node cache that performed the write: `M`, `E`, `S` or `I`, as in
+   * `CacheEntry.state`. It is `I` if the write went directly through the Raft log.
+   */
   readonly state: LineState;
+  /** How the write was acknowledged: by a node's cache (`memory`) or through the Raft log (`quorum`). */
   readonly durability: Durability;
 }
 
 /**
- * Keys and values, coherent over the whole cluster: whichever node is asked, a read never returns a value that was replaced before the read began. Values are
- * JSON values, bytes and dates, up to 900,000 bytes. Keys have 1 to 255 characters.
+ * A key-value cache that is coherent across the cluster: whichever node serves a read, it never returns a value that
+ * was overwritten before the read began. Keys have 1 to 255 characters. Values are JSON values, bytes and dates, of up
+ * to 900,000 bytes. Returned by `cluster.cache()`.
  */
 export interface Cache<T = unknown> {
-  /** The value, or undefined when there is no such key. */
+  /** Returns the key's value, or undefined if the key does not exist. */
   get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined>;
-  /** As `get`, with version, state and source. */
+  /** Returns the key's value with its version and cache metadata, or undefined if the key does not exist. */
   entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined>;
-  /** @throws ConcordError CONFLICT, TOO_BIG */
-  set(key: string, value: T, options?: WriteOptions): Promise<Written>;
   /**
-   * Writes only if the present value is `expected`; undefined stands for no such key. An object with its keys in another order is another value.
-   * @throws ConcordError CONFLICT
+   * Sets the key's value.
+   * @throws ConcordError CONFLICT if `ifVersion` does not match; TOO_BIG if the value exceeds 900,000 bytes
    */
-  cas(key: string, expected: T | undefined, value: T, options?: Omit<WriteOptions, 'ifVersion'>): Promise<Written>;
+  set(key: string, value: T, options?: WriteOptions): Promise<WriteResult>;
   /**
-   * Atomically replaces the value with the result of `change`, and returns that result. `change` gets undefined if the
-   * key does not exist. It must be synchronous and free of side effects, because it runs again after a conflict with
-   * another writer. The key keeps its expiry unless `expire_ms` is given.
+   * Compare-and-swap: sets the key only if its current value is `expected`. Pass undefined to require that the key does
+   * not exist. Values are compared in encoded form, so the order of an object's properties matters.
+   * @throws ConcordError CONFLICT if the key has a different value
+   */
+  cas(key: string, expected: T | undefined, value: T, options?: Omit<WriteOptions, 'ifVersion'>): Promise<WriteResult>;
+  /**
+   * Atomically replaces the value with the result of `change`, and returns that result. `change` receives undefined if
+   * the key does not exist. It must be synchronous and free of side effects, because it runs again after a conflict
+   * with another writer. The key keeps its expiry unless `expire_ms` is set.
    */
   update<V extends T = T>(
     key: string,
     change: (value: V | undefined) => V,
     options?: Omit<WriteOptions, 'ifVersion'>,
   ): Promise<V>;
-  /** Deletes the key, if it is there. @throws ConcordError CONFLICT */
-  delete(key: string, options?: Omit<WriteOptions, 'expire_ms'>): Promise<Written>;
-  /** The values of the keys that exist. Each key is read by itself, so they may be of different moments. */
+  /**
+   * Deletes the key. It also succeeds if the key does not exist.
+   * @throws ConcordError CONFLICT if `ifVersion` does not match
+   */
+  delete(key: string, options?: Omit<WriteOptions, 'expire_ms'>): Promise<WriteResult>;
+  /**
+   * Returns the values of the given keys, omitting keys that do not exist. Each key is read separately with its own
+   * timeout, so the result is not a snapshot.
+   */
   getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>>;
-  /** Writes each key by itself. When one write fails, others may have been done. */
+  /**
+   * Sets several keys. Each key is written separately with its own timeout, so if the call fails, some keys may have
+   * been written.
+   */
   setMany(entries: Iterable<readonly [key: string, value: T]>, options?: WriteOptions): Promise<void>;
+  /**
+   * Deletes several keys. Each key is deleted separately with its own timeout, so if the call fails, some keys may have
+   * been deleted.
+   */
   deleteMany(keys: Iterable<string>, options?: Omit<WriteOptions, 'expire_ms'>): Promise<void>;
   /**
-   * The keys that begin with `prefix`, in order; '' for all. A key that is written or deleted meanwhile may be there or not: `for await (const key of
-   * cache.keys('user:'))`.
+   * Lists the keys that start with `prefix`, in sorted order, for use with `for await`. Without a prefix, it lists all
+   * keys. A key that is written or deleted during the listing may or may not be included.
    */
   keys(prefix?: string, options?: KeysOptions): AsyncIterable<string>;
   /**
-   * Calls `listener` with a key that this client has read when the key has changed, or may have: once, until it is read again. While there are listeners, this
-   * program holds the lines that it reads, as a near cache does. Returns a function that removes the listener.
+   * Calls `listener` when a key that this client has read has changed, or may have. It is called once per key, until
+   * the key is read again. While there are listeners, the client keeps the values that it reads in its near cache.
+   * Returns a function that removes the listener.
    */
   onInvalidate(listener: (key: string) => void): () => void;
 }
 
-/** How much a near cache holds. Keys that were used longest ago go first. */
+/** The size limits of the near cache. At either limit, the least recently used keys are evicted. */
 export interface NearCacheOptions {
-  /** Default 10,000. */
+  /** The maximum number of keys. Default: 10,000. */
   readonly lines?: number;
-  /** Bytes of keys and values, roughly. Default 64 MiB. */
+  /** The approximate maximum size of all keys and values, in bytes. Default: 67,108,864 (64 MiB). */
   readonly bytes?: number;
 }
 
 /**
- * A cache in the program itself. A client that writes a key takes it back from here first, so no value is ever stale. All reads of a key return the same
- * object, which is frozen. A value that contains a Date is decoded for each read.
+ * A cache that keeps the values it reads in the application's process. Any write to a key first invalidates the copy
+ * here, so values are never stale. All reads of a key return the same frozen object, except that a value that contains
+ * a `Date` is decoded for each read. Returned by `cluster.nearCache()`.
  */
 export interface NearCache<T = unknown> extends Cache<T> {
-  /** Returns the value at once if this program has it; undefined if not, or if there is no such key. */
+  /**
+   * Returns the key's value synchronously from this process's memory. Returns undefined if the key is not in the near
+   * cache or does not exist.
+   */
   peek<V extends T = T>(key: string): V | undefined;
 }
+
+/** @deprecated Use `WriteResult`. */
+export type Written = WriteResult;

@@ -9,7 +9,7 @@ import { onAbort } from '../session/abort.js';
 import type { Terms } from '../session/arguments.js';
 import { about, givenUp } from '../session/ending.js';
 import { rejecter } from '../session/failing.js';
-import type { Receipt } from '../session/types.js';
+import type { CallResponse } from '../session/types.js';
 import { bytesOf, decodeStored, withDecodedValue } from './stored-value.js';
 import type { Durability } from './types.js';
 
@@ -267,7 +267,7 @@ class UpdateQueue {
     const calls = [...this.#batch];
     const { terms } = calls[0] as UpdateCall;
     const listeners = calls.filter((call) => call.terms.onReceipt !== undefined);
-    const onReceipt = (receipt: Receipt) => {
+    const onReceipt = (receipt: CallResponse) => {
       for (const call of listeners) {
         try {
           if (this.#calls.has(call)) call.terms.onReceipt?.(receipt);

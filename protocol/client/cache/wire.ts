@@ -132,6 +132,6 @@ function checked<N extends Answered>(name: N, answer: unknown): Held<(typeof ope
   try {
     return operations[name].result.check(answer) as Held<(typeof operations)[N]['result']>;
   } catch (error) {
-    throw new ConcordError('INTERNAL', `the answer to ${name} cannot be read: ${(error as Error).message}`);
+    throw new ConcordError('INTERNAL', `cannot decode the response to ${name}: ${(error as Error).message}`);
   }
 }

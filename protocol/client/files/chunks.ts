@@ -31,7 +31,10 @@ export function rootOf(hashes: readonly Buffer[]): { readonly root: Buffer; read
 /** The hashes in the index of a file of `size` bytes. @throws ConcordError INTERNAL when the index has another length */
 export function hashesIn(index: Buffer, size: number): Buffer[] {
   if (index.length !== Math.ceil(size / CHUNK_BYTES) * HASH_BYTES)
-    throw new ConcordError('INTERNAL', `an index of ${index.length} bytes cannot be that of ${size}`);
+    throw new ConcordError(
+      'INTERNAL',
+      `the chunk index has ${index.length} bytes, which does not match the file size of ${size} bytes`,
+    );
   return Array.from({ length: index.length / HASH_BYTES }, (_, i) =>
     index.subarray(i * HASH_BYTES, (i + 1) * HASH_BYTES),
   );
@@ -59,8 +62,9 @@ export async function open(source: FileSource): Promise<Opened> {
     }
     if (typeof source.file === 'string') return openFile(source.file);
   }
-  const meant = typeof source === 'string' ? ': for a file say { file: name }, for text Buffer.from(text)' : '';
-  return invalid(`a file is made of a stream, bytes or { file: name }, not of ${shown(source)}${meant}`);
+  const meant =
+    typeof source === 'string' ? '; pass { file: path } for a local file, or Buffer.from(text) for a string' : '';
+  return invalid(`the file source must be a Buffer, a stream or { file: path }, got ${shown(source)}${meant}`);
 }
 
 async function* once(piece: unknown): AsyncGenerator<unknown, void, undefined> {
@@ -103,7 +107,7 @@ function openWeb(source: ReadableStream<unknown>): Opened {
 async function openFile(file: string): Promise<Opened> {
   try {
     const about = await stat(file);
-    if (about.isDirectory()) throw new Error('it is a folder');
+    if (about.isDirectory()) throw new Error('it is a directory');
     if (!about.isFIFO()) return await openPlain(file);
     const stream = await openPipe(file);
     hush(stream);
@@ -150,7 +154,7 @@ async function* unchanged(
   // Files that the kernel makes up have no length.
   const isWhole = read === size || size === 0n;
   if (isWhole && after.size === size && after.mtimeNs === mtimeNs) return;
-  throw new ConcordError('LOCAL_FILE', `${file} changed while it was read: nothing of it was put`);
+  throw new ConcordError('LOCAL_FILE', `local file ${file} changed during the upload, so nothing was stored`);
 }
 
 /**
@@ -171,7 +175,7 @@ async function* readable(file: string, stream: Readable): AsyncGenerator<Buffer,
 }
 
 function unreadable(file: string, error: unknown): ConcordError {
-  return new ConcordError('LOCAL_FILE', `${file} cannot be read: ${systemMessage(error)}`);
+  return new ConcordError('LOCAL_FILE', `cannot read local file ${file}: ${systemMessage(error)}`);
 }
 
 /** The same pieces, until `signal` is aborted. Then this fails at once, however long the next piece takes. */
@@ -232,7 +236,8 @@ export async function begun(
   const next = await chunks.next().catch((error: unknown) => {
     if (!signal.aborted) throw error;
   });
-  if (signal.aborted) throw new ConcordError('CANCELLED', 'given up before the file was put', { definite: true });
+  if (signal.aborted)
+    throw new ConcordError('CANCELLED', 'the upload was cancelled before the file was stored', { definite: true });
   return { first: next?.value ?? Buffer.alloc(0), others: chunks };
 }
 
@@ -241,5 +246,5 @@ function bytesOf(piece: unknown): Buffer {
   if (Buffer.isBuffer(piece)) return piece;
   if (typeof piece === 'string') return Buffer.from(piece);
   if (types.isUint8Array(piece)) return Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
-  return invalid(`a stream for a file has bytes or text in it, not ${shown(piece)}`);
+  return invalid(`the source stream of a file must yield bytes or strings, got ${shown(piece)}`);
 }

@@ -17,7 +17,7 @@ import { FILE_OPTIONS } from './options.js';
 import { ChunkStream, fetchAll, hashesOf } from './stream.js';
 import type {
   AppendOptions,
-  DescribedFile,
+  FileInfo,
   FileSource,
   FileState,
   FileStream,
@@ -103,7 +103,7 @@ export class RemoteFiles implements Files, Service {
     }, terms.signal);
   }
 
-  async stat(path: string, given?: CallOptions & { readonly version?: number }): Promise<DescribedFile | undefined> {
+  async stat(path: string, given?: CallOptions & { readonly version?: number }): Promise<FileInfo | undefined> {
     const options = optionsOf(FILE_OPTIONS.stat.check(given));
     this.#check(path, options);
     const found = await this.#naming.look(path, versionOf(options.version ?? 0), options);
@@ -111,7 +111,7 @@ export class RemoteFiles implements Files, Service {
   }
 
   async *list(prefix = '', options?: CallOptions): AsyncGenerator<FileState, void, undefined> {
-    if (typeof prefix !== 'string') invalid(`the beginning of a path is text, not ${shown(prefix)}`);
+    if (typeof prefix !== 'string') invalid(`the path prefix must be a string, got ${shown(prefix)}`);
     FILE_OPTIONS.list.check(options);
     const most = limits.files_per_list_max.value;
     for (let after = ''; ; ) {
@@ -174,7 +174,7 @@ export class RemoteFiles implements Files, Service {
   }
 
   #check(path: string, options: CallOptions | undefined): Terms {
-    if (typeof path !== 'string') invalid(`the path of a file is text, not ${shown(path)}`);
+    if (typeof path !== 'string') invalid(`the file path must be a string, got ${shown(path)}`);
     const problem = pathProblem(path);
     if (problem !== undefined) throw new ConcordError('BAD_PATH', `${shown(path)} ${problem}`);
     return this.#connection.check(options);
@@ -182,7 +182,7 @@ export class RemoteFiles implements Files, Service {
 
   #orderOf(path: string, options: PutOptions, total: number | null): Order {
     const { copies = 'quorum' } = options;
-    if (!SPREAD.includes(copies)) invalid(`copies is quorum or all, not ${shown(copies)}`);
+    if (!SPREAD.includes(copies)) invalid(`\`copies\` must be "quorum" or "all", got ${shown(copies)}`);
     conditionOf(options.ifVersion);
     const description = descriptionOf(options);
     return { path, copies, options, terms: this.#check(path, options), total, description };
@@ -214,7 +214,7 @@ function stateOf(path: string, [version, , size, sha256, , age_ms, on, missing]:
   return { path, version, size, sha256: sha256.toString('hex'), on, missing, age_ms };
 }
 
-function describedOf(path: string, row: FoundFile, [contentType, metadata]: Description): DescribedFile {
+function describedOf(path: string, row: FoundFile, [contentType, metadata]: Description): FileInfo {
   return { ...stateOf(path, row), contentType, metadata: Object.fromEntries(metadata) };
 }
 
@@ -234,7 +234,7 @@ function descriptionOf(
     return DESCRIPTION.check(description);
   } catch (error) {
     const { code = 'INVALID', message } = error as FieldError;
-    throw new ConcordError(code, `contentType is text, and metadata an object of texts: ${message}`);
+    throw new ConcordError(code, `invalid \`contentType\` or \`metadata\`: ${message}`);
   }
 }
 
@@ -260,14 +260,17 @@ function checkLengths(contentType: unknown, entries: readonly [string, unknown][
 }
 
 function conflict(path: string, version: number, wanted: number): ConcordError {
-  const is = version === 0 ? 'there is no such file' : `it has version ${version}`;
+  const is = version === 0 ? 'the file does not exist' : `the current version is ${version}`;
   const message =
     wanted === 0
-      ? `there is a file ${path} already, of version ${version}`
-      : `${path} was to have version ${wanted}, and ${is}`;
+      ? `file ${path} already exists (version ${version})`
+      : `expected version ${wanted} of file ${path}, but ${is}`;
   return new ConcordError('CONFLICT', message, { details: { version } });
 }
 
 function missing(path: string, version: number): ConcordError {
-  return new ConcordError('NO_SUCH_FILE', `there is no file ${path}${version === 0 ? '' : ` of version ${version}`}`);
+  return new ConcordError(
+    'NO_SUCH_FILE',
+    `${version === 0 ? '' : `version ${version} of `}file ${path} does not exist`,
+  );
 }

@@ -38,7 +38,11 @@ export class Line {
       };
       const giveUp = () => {
         if (this.#waiting.delete(begin))
-          reject(new ConcordError('CANCELLED', 'given up before it was its turn', { definite: true }));
+          reject(
+            new ConcordError('CANCELLED', 'the file operation was cancelled while it was queued in the client', {
+              definite: true,
+            }),
+          );
       };
       const unlisten = onAbort(signal, giveUp);
       this.#waiting.add(begin);

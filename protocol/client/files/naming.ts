@@ -6,7 +6,7 @@ import type { ArgumentOf } from '../../operations.js';
 import { type DESCRIPTION, FILES } from '../../services/files.js';
 import { conditionOf, type Terms } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { CallOptions, Receipt } from '../session/types.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
 import type { ChunkNodes, Spread } from './nodes.js';
 import type { StoredFile, TransferOptions } from './types.js';
 import type { Staged } from './upload.js';
@@ -92,7 +92,7 @@ export class Naming {
   ): Promise<StoredFile> {
     const condition = conditionOf(ifVersion);
     const file: ArgumentOf<'file.put'> = [path, root, size, sha256, state, staged_at, [...nodes], condition];
-    const take = ({ value }: Receipt) => versionIn(value);
+    const take = ({ value }: CallResponse) => versionIn(value);
     const version = await (description === undefined
       ? this.#connection.run('file.put', file, options, take)
       : this.#connection.run('file.describe', [file, description], options, take));

@@ -10,7 +10,7 @@ import type { Terms } from '../session/arguments.js';
 import { type Question, Questions } from '../session/ask.js';
 import { givenUp } from '../session/ending.js';
 import { type Kind, question } from '../session/question.js';
-import type { Receipt } from '../session/types.js';
+import type { CallResponse } from '../session/types.js';
 import { Line } from './line.js';
 
 /** Shortest time for a message with bytes, ms; and seconds without a sign of life after which a link is dropped. A chunk takes time on a slow line. */
@@ -154,7 +154,7 @@ export class ChunkNodes {
   }
 
   /** Reads a chunk, from the node in `terms` or from any. @throws ConcordError NO_COPY */
-  read(hash: Buffer, terms: ChunkTerms): Promise<Receipt> {
+  read(hash: Buffer, terms: ChunkTerms): Promise<CallResponse> {
     const message: Question['message'] = (correlation, deadline_ms) =>
       ({ kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true }) as const;
     const ask = () => this.#question(patient(terms), LOOK, message);
@@ -205,7 +205,7 @@ export class ChunkNodes {
     { timeout_ms, signal, node, hops }: ChunkTerms,
     kind: Kind,
     message: Question['message'],
-  ): Promise<Receipt> {
+  ): Promise<CallResponse> {
     // This may be another attempt after a pause, and all connections may be closed by now: no answer would ever come.
     if (this.#closed) return Promise.reject(givenUp('CLOSED', true));
     const terms = { timeout_ms, signal, node, fence: '', onReceipt: undefined, hops };

@@ -5,7 +5,7 @@ import { onAbort } from '../session/abort.js';
 import { CHUNK_BYTES, hashesIn, hashOf } from './chunks.js';
 import type { FoundFile } from './naming.js';
 import type { ChunkNodes, ChunkTerms } from './nodes.js';
-import type { DescribedFile, FileStream } from './types.js';
+import type { FileInfo, FileStream } from './types.js';
 
 /** A chunk, and the node that gave it. */
 export interface Given {
@@ -16,7 +16,7 @@ export interface Given {
 export async function fetch(nodes: ChunkNodes, hash: Buffer, terms: ChunkTerms): Promise<Given> {
   const { value, node } = await nodes.read(hash, terms);
   if (Buffer.isBuffer(value) && hashOf(value).equals(hash)) return { bytes: value, node };
-  throw new ConcordError('NO_COPY', `${node} gave other bytes than it was asked for`);
+  throw new ConcordError('NO_COPY', `node ${node} returned a corrupt file chunk: its checksum does not match`);
 }
 
 /** The hashes of the chunks of a file. */
@@ -50,12 +50,12 @@ export async function* fetchAll(
 
 /** The file that a stream reads. */
 export interface Found {
-  readonly file: DescribedFile;
+  readonly file: FileInfo;
   readonly chunks: AsyncIterator<Given>;
 }
 
 export class ChunkStream extends Readable implements FileStream {
-  readonly file: Promise<DescribedFile>;
+  readonly file: Promise<FileInfo>;
   readonly #found: Promise<Found>;
   readonly #stop = new AbortController();
   readonly #unlisten: () => void;
@@ -65,7 +65,9 @@ export class ChunkStream extends Readable implements FileStream {
   constructor(find: (signal: AbortSignal) => Promise<Found>, signal: AbortSignal | undefined) {
     super();
     const giveUp = () =>
-      this.destroy(new ConcordError('CANCELLED', 'given up before all of it was read', { definite: true }));
+      this.destroy(
+        new ConcordError('CANCELLED', 'the download was cancelled before the end of the file', { definite: true }),
+      );
     this.#unlisten = onAbort(signal, giveUp);
     this.#found = find(this.#stop.signal);
     this.file = this.#found.then(({ file }) => file);

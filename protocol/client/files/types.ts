@@ -1,106 +1,187 @@
-/** What a program sees of the files. */
+/** The public types of file storage. */
 import type { Readable } from 'node:stream';
 import type { RecentFile } from '../../node-state.js';
 import type { CallOptions } from '../session/types.js';
 
-/** The source of a file: bytes, a stream of bytes (text in it is written as UTF-8), or a file of this machine. */
-export type FileSource = Uint8Array | AsyncIterable<Uint8Array | string> | { readonly file: string };
+/**
+ * The content to upload: bytes, a stream or other async iterable of bytes or strings (written as UTF-8), or a local
+ * file.
+ */
+export type FileSource =
+  | Uint8Array
+  | AsyncIterable<Uint8Array | string>
+  | {
+      /** The path of the local file to upload. */
+      readonly file: string;
+    };
 
-/** How far the bytes of a file have come. */
+/** The progress of an upload or download. */
 export interface FileProgress {
+  /** The number of bytes transferred so far. */
   readonly bytes: number;
-  /** null when nobody knows how many bytes there will be. */
+  /** The total number of bytes, or null if it is unknown, as for an upload from a stream. */
   readonly total: number | null;
 }
 
 /**
- * How files are read and written. `timeout_ms` is the time for each answer, and not for the whole file; messages with bytes have at least a minute. `node`:
- * reads and writes go to this node first.
+ * Options of uploads and downloads. Here `timeout_ms` applies to each request, not to the whole transfer, and is at
+ * least one minute for requests that carry file data. `node` selects the node to try first.
  */
 export interface TransferOptions extends CallOptions {
+  /** Called after each transferred chunk of up to 512 KiB. Default: none. */
   readonly onProgress?: (progress: FileProgress) => void;
 }
 
-/** How a file is written. */
+/** Options of `files.put()`. */
 export interface PutOptions extends TransferOptions {
-  /** Write only if the file has this version; 0: only if there is no such file. Otherwise CONFLICT, whose details tell `version`. */
+  /**
+   * Writes only if the file has this version, or with 0, only if the file does not exist. Otherwise the call fails with
+   * CONFLICT, whose `details` contain the current `version`. Default: no condition.
+   */
   readonly ifVersion?: number;
   /**
-   * The media type, such as `image/png`, of up to 255 characters. '' clears it. Default: with `ifVersion`, the content
-   * type of that version; otherwise none.
+   * The media type, such as `image/png`, of up to 255 characters. `''` clears it. Default: with `ifVersion`, the
+   * content type of that version; otherwise none.
    */
   readonly contentType?: string;
   /**
-   * Up to 16 names with a string each, of 1,000 characters in total. Replaces all previous metadata, so `{}` clears it.
+   * Up to 16 string properties, of 1,000 characters in total. They replace all previous metadata, so `{}` clears it.
    * Default: with `ifVersion`, the metadata of that version; otherwise none.
    */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Which nodes have all bytes when the call returns: a majority (`quorum`, the default), or `all`. The others get them soon. */
+  /**
+   * Which nodes must have stored the whole file before the call resolves: a majority (`quorum`) or `all`. Any other
+   * nodes copy it in the background. Default: `quorum`.
+   */
   readonly copies?: 'quorum' | 'all';
 }
 
-/** How bytes are appended to a file. What was said of it stays. */
+/** Options of `files.append()`. The file keeps its content type and metadata. */
 export type AppendOptions = Omit<PutOptions, 'ifVersion' | 'contentType' | 'metadata'>;
 
-/** A file that was put. */
+/** The file version that `files.put()` or `files.append()` has created. */
 export interface StoredFile extends RecentFile {
-  /** In hexadecimal, as `sha256sum` prints it. */
+  /** The SHA-256 hash of the content, in hexadecimal, as `sha256sum` prints it. */
   readonly sha256: string;
 }
 
-/** A file as the cluster has it. */
+/** A file version with its age, as `files.list()` and `files.revert()` return it. */
 export interface FileState extends StoredFile {
-  /** Age of this version, ms, by the clocks of the nodes. Time for which the cluster was stopped counts too. */
+  /**
+   * The age of this version, in milliseconds, by the clocks of the nodes. It includes time during which the cluster was
+   * stopped.
+   */
   readonly age_ms: number;
 }
 
-/** A file with what was said of it when it was put. */
-export interface DescribedFile extends FileState {
-  /** '' when nobody has said it. */
+/** A file version with its content type and metadata, as `files.stat()` returns it. */
+export interface FileInfo extends FileState {
+  /** The media type, such as `image/png`, or `''` if none was set. */
   readonly contentType: string;
+  /** The user-defined metadata, or `{}` if none was set. */
   readonly metadata: Readonly<Record<string, string>>;
 }
 
-/** A version of a file. `sha256` is null if this version is the removal of the file. */
+/** One entry of a file's version history, as `files.versions()` returns it. */
 export interface FileVersion {
+  /** The version number, for use with `files.get()`, `files.stat()` and `files.revert()`. */
   readonly version: number;
+  /** The size of this version, in bytes. */
   readonly size: number;
+  /** The SHA-256 hash of the content, in hexadecimal, or null if this version records the removal of the file. */
   readonly sha256: string | null;
+  /** The age of this version, in milliseconds. */
   readonly age_ms: number;
 }
 
-/** The bytes of one version, whatever is written meanwhile. All are checked. */
+/**
+ * A readable stream of one file version, unaffected by concurrent writes. Each chunk is verified against its checksum.
+ */
 export interface FileStream extends Readable {
-  /** The file that is read. Rejected when the stream fails before that is known. */
-  readonly file: Promise<DescribedFile>;
-  /** The node from which the last bytes came; '' before there are any. */
+  /**
+   * Resolves with the version, size and metadata of the file being read. Rejects if the stream fails before these are
+   * known.
+   */
+  readonly file: Promise<FileInfo>;
+  /** The id of the node that sent the latest chunk, or `''` before the first chunk. */
   readonly node: string;
 }
 
 /**
- * The files of a cluster, the same on every node. A path is a name like `docs/notes.txt`; there are no folders to make. A file has up to 4 GiB. A program that
- * reads a file while it is replaced gets all of the old version, or all of the new one.
+ * The cluster's file storage, which is replicated to every node. A file has a path such as `docs/notes.txt` and up to 4
+ * GiB of content. Directories need not be created. A read that overlaps a write returns either the complete old version
+ * or the complete new one.
  */
 export interface Files {
-  /** Writes a new version of a file. Nobody sees any of it before all of it is there. @throws ConcordError CONFLICT, BAD_PATH, TOO_BIG */
-  put(path: string, source: FileSource, options?: PutOptions): Promise<StoredFile>;
-  /** Appends to a file, or creates it. What several programs append at the same time stands there one after the other. */
-  append(path: string, source: FileSource, options?: AppendOptions): Promise<StoredFile>;
-  /** Reads the newest version, or the given one. The stream fails with NO_SUCH_FILE when there is none. */
-  get(path: string, options?: TransferOptions & { readonly version?: number }): FileStream;
-  /** The newest version, or the given one; undefined when there is none. */
-  stat(path: string, options?: CallOptions & { readonly version?: number }): Promise<DescribedFile | undefined>;
-  /** All files whose paths begin with `prefix`, in the order of their paths. */
-  list(prefix?: string, options?: CallOptions): AsyncIterable<FileState>;
-  /** Removes a file. Its versions can be brought back for 24 hours. Returns the version that stands for the removal. @throws ConcordError NO_SUCH_FILE, CONFLICT */
-  remove(path: string, options?: CallOptions & { readonly ifVersion?: number }): Promise<number>;
   /**
-   * Gives a file another path, and replaces the file that was there. `ifVersion`: only if the replaced file has this version; 0: only if there is none.
-   * Returns the new version.
+   * Creates or replaces a file atomically: the new version becomes visible only once it is completely stored.
+   * @throws ConcordError CONFLICT, BAD_PATH, TOO_BIG, or LOCAL_FILE if a local source file is unreadable or changes
    */
-  move(from: string, to: string, options?: CallOptions & { readonly ifVersion?: number }): Promise<number>;
-  /** The last six versions, newest first; also of a file that was removed in the last 24 hours. */
+  put(path: string, source: FileSource, options?: PutOptions): Promise<StoredFile>;
+  /**
+   * Appends to a file, and creates the file if it does not exist. Concurrent appends are applied one after another, and
+   * are never interleaved.
+   */
+  append(path: string, source: FileSource, options?: AppendOptions): Promise<StoredFile>;
+  /** Downloads a file as a stream. If the file or version does not exist, the stream fails with NO_SUCH_FILE. */
+  get(
+    path: string,
+    options?: TransferOptions & {
+      /** The version to read. Default: the latest version. */
+      readonly version?: number;
+    },
+  ): FileStream;
+  /** Returns a file's size, hash, content type and metadata, or undefined if the file or version does not exist. */
+  stat(
+    path: string,
+    options?: CallOptions & {
+      /** The version to describe. Default: the latest version. */
+      readonly version?: number;
+    },
+  ): Promise<FileInfo | undefined>;
+  /**
+   * Lists the files whose paths start with `prefix`, ordered by path, for use with `for await`. Without a prefix, it
+   * lists all files.
+   */
+  list(prefix?: string, options?: CallOptions): AsyncIterable<FileState>;
+  /**
+   * Removes a file. For 24 hours, `revert()` can restore its retained versions. Resolves with the version number that
+   * records the removal.
+   * @throws ConcordError NO_SUCH_FILE, or CONFLICT if `ifVersion` does not match
+   */
+  remove(
+    path: string,
+    options?: CallOptions & {
+      /** Removes the file only if it has this version. Default: no condition. */
+      readonly ifVersion?: number;
+    },
+  ): Promise<number>;
+  /**
+   * Renames a file, replacing any file at the destination. Resolves with the new version number.
+   * @throws ConcordError NO_SUCH_FILE, or CONFLICT if `ifVersion` does not match
+   */
+  move(
+    from: string,
+    to: string,
+    options?: CallOptions & {
+      /**
+       * Moves the file only if the file at the destination has this version, or with 0, only if the destination does
+       * not exist. Default: no condition.
+       */
+      readonly ifVersion?: number;
+    },
+  ): Promise<number>;
+  /**
+   * Returns the last 6 versions of a file, newest first. This also works for a file that was removed in the last 24
+   * hours.
+   */
   versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]>;
-  /** Makes an old version the newest one, also after the file was removed. */
+  /**
+   * Creates a new version with the content of an earlier version. This also restores a removed file.
+   * @throws ConcordError NO_SUCH_FILE if that version is not retained
+   */
   revert(path: string, version: number, options?: CallOptions): Promise<FileState>;
 }
+
+/** @deprecated Use `FileInfo`. */
+export type DescribedFile = FileInfo;

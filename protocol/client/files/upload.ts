@@ -100,7 +100,8 @@ export class Upload {
         .finally(() => under.delete(one));
       under.add(one);
     };
-    const giveUp = () => fail(new ConcordError('CANCELLED', 'given up before the file was put', { definite: true }));
+    const giveUp = () =>
+      fail(new ConcordError('CANCELLED', 'the upload was cancelled before the file was stored', { definite: true }));
     const unlisten = onAbort(signal, giveUp);
     if (signal?.aborted === true) giveUp();
     const release = this.#nodes.hold(this.#hashes, this.#stop.signal);
@@ -108,7 +109,7 @@ export class Upload {
     try {
       for await (const chunk of cut(until(this.#stop.signal, pieces))) {
         size += chunk.length;
-        if (size > FILE_BYTES_MAX) throw tooBig('more');
+        if (size > FILE_BYTES_MAX) throw tooBig('more than that');
         const hash = hashOf(chunk);
         this.#hashes.push(hash);
         this.#whole.add(chunk);
@@ -171,11 +172,14 @@ function harmless(error: unknown): unknown {
   if (!(error instanceof ConcordError) || error.definite) return error;
   const { code, message, details } = error;
   if (code === 'CLOSED')
-    return new ConcordError(code, 'the client was closed before the file was put', { definite: true });
+    return new ConcordError(code, 'the client was closed before the file was stored', { definite: true });
   return new ConcordError(code === 'TIMEOUT' ? 'DEADLINE' : code, message, { definite: true, details });
 }
 
 /** `has`: the size of the file, for the message. */
 export function tooBig(has: string): ConcordError {
-  return new ConcordError('TOO_BIG', `a file has at most ${FILE_BYTES_MAX / 2 ** 30} GiB, and this one has ${has}`);
+  return new ConcordError(
+    'TOO_BIG',
+    `the maximum file size is ${FILE_BYTES_MAX / 2 ** 30} GiB, and this file has ${has}`,
+  );
 }

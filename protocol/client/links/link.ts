@@ -111,7 +111,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #backoff: Backoff;
   readonly #redial = new Reminder(() => this.connect());
   readonly #look = new Reminder(() => this.#lookForLife());
-  readonly #late = new Reminder(() => this.drop(`no answer within ${STRAIGHT_MS_MAX / 1000} s`), false);
+  readonly #late = new Reminder(() => this.drop(`no response within ${STRAIGHT_MS_MAX / 1000} s`), false);
   readonly #nextHedge = new Reminder(() => this.#startHedge());
   readonly #requests = new Requests<Request>();
   /** To be called once there is room for new requests, in this order. */
@@ -256,7 +256,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#connection = connection;
     this.#called = route;
     if (route.to === '') this.#roundabout = undefined;
-    else this.#roundabout ??= { by: 'us', error: null, message: 'no answer' };
+    else this.#roundabout ??= { by: 'us', error: null, message: 'no response' };
   }
 
   /** The member has another address from now on. A direct connection stays, and a relayed one ends once it is idle. */
@@ -313,7 +313,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Answers in place of a node that does not know the question: the node would close the connection, and all other requests with it. */
   #decline({ correlation }: { readonly correlation: number }): void {
-    const message = `${this.node} is of an earlier release: update it`;
+    const message = `node ${this.node} runs an older release that does not support this request; upgrade the node`;
     this.#alarms.defer(() =>
       this.#requests
         .take(correlation)
@@ -345,7 +345,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const connection = this.#connection;
     // What has still to leave is not to be asked elsewhere too.
     connection?.flush();
-    if (connection !== undefined) this.close(connection, { by: 'us', error: null, message: 'closed by this side' });
+    if (connection !== undefined) this.close(connection, { by: 'us', error: null, message: 'closed by the client' });
     this.#alarms.clear(this.#redial);
     connection?.end();
   }
@@ -356,7 +356,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (connection !== this.#connection) return;
     this.#stopHedging();
     if (this.led && welcome.id !== this.node) {
-      connection.refuse('WRONG_NODE', `expected ${this.node}, this is ${welcome.id}`);
+      connection.refuse('WRONG_NODE', `expected node ${this.node}, but reached node ${welcome.id}`);
       return;
     }
     const refusal = this.#owner.refusal(welcome);
@@ -434,7 +434,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** A stopped node keeps its connections open and says nothing. */
   #lookForLife(): void {
     if (this.outdated && this.#requests.size === 0) {
-      this.drop('to be welcomed anew');
+      this.drop('reconnecting to refresh the cluster information');
       return;
     }
     const late = this.#alarms.now() - this.#look.at_ms > LATE_MS;
@@ -444,7 +444,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#heard = false;
     this.#received = received;
     if (this.#silentLooks >= this.#silentLooksAllowed()) {
-      this.drop(`no sign of life for ${(this.#silentLooks * LOOK_MS) / 1000} s`);
+      this.drop(`the node was unresponsive for ${(this.#silentLooks * LOOK_MS) / 1000} s`);
       return;
     }
     if (this.#silentLooks === 1 || late) this.send({ kind: 'ping', correlation: 0 });

@@ -190,11 +190,15 @@ export class Links implements LinkOwner {
     }
     const leader = this.leaderOf(group);
     const details = { group, leader };
-    if (leader === '') return { code: 'NO_LEADER', message: `${group} has no leader`, details };
+    if (leader === '') return { code: 'NO_LEADER', message: `Raft group ${group} has no leader`, details };
     if (this.get(leader) !== undefined) return undefined;
     const problem = this.identity?.source?.problem;
     const cause = problem === undefined ? '' : `: ${problem}`;
-    return { code: 'UNREACHABLE', message: `${leader}, the leader of ${group}, could not be reached${cause}`, details };
+    return {
+      code: 'UNREACHABLE',
+      message: `node ${leader}, the leader of Raft group ${group}, could not be reached${cause}`,
+      details,
+    };
   }
 
   /** The next link that is up after `link`, going round; the same one when there is no other. */
@@ -264,15 +268,18 @@ export class Links implements LinkOwner {
       if (!isReplaced || !this.#links.some((link) => link.up && link.outdated)) return undefined;
       return new ConcordError(
         'NOT_FOUNDED',
-        `${id} has other data than before, and may be of another cluster than ${known}`,
+        `node ${id} restarted with a different data directory, and may not belong to cluster ${known}`,
       );
     }
     if (isNamesake && !isFounded(cluster))
       return new ConcordError(
         'NOT_FOUNDED',
-        `this node has no members yet, and may become another cluster than ${known}`,
+        `the node has not been bootstrapped yet, so the client cannot verify that it belongs to cluster ${known}`,
       );
-    return new ConcordError('WRONG_CLUSTER', `this node is of cluster ${cluster}, and this client of ${known}`);
+    return new ConcordError(
+      'WRONG_CLUSTER',
+      `the node belongs to cluster ${cluster}, but this client uses cluster ${known}`,
+    );
   }
 
   linkUp(link: Link, welcome: MessageOf<'welcome'>): boolean {

@@ -3,7 +3,7 @@ import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName } from '../../operations.js';
 import { termsOf, timeWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { CallOptions, Receipt } from '../session/types.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
 import { type Life, PERMISSION_LOST } from './life.js';
 import { Unsure } from './unsure.js';
 
@@ -33,8 +33,8 @@ export interface Witness {
 
 /** What becomes of a grant: `take` gives it to the program, `giveBack` returns it unused. */
 export interface Grant<T> {
-  take(receipt: Receipt): T;
-  giveBack(receipt: Receipt): void;
+  take(receipt: CallResponse): T;
+  giveBack(receipt: CallResponse): void;
 }
 
 /** The claims of one client. */
@@ -70,11 +70,11 @@ export class Claims {
     const now_ms = this.#connection.alarms.now();
     this.#connection.session.sure(now_ms);
     if (this.#held.size >= HELD_MAX)
-      throw new ConcordError('LOCK_LIMIT', `this client holds ${HELD_MAX} locks and permits already`);
+      throw new ConcordError('LOCK_LIMIT', `this client has reached its limit of ${HELD_MAX} held locks and permits`);
     const timeout_ms = timeWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms);
     const { signal } = termsOf(options, timeout_ms);
     const until_ms = now_ms + timeout_ms;
-    const whenSure = (receipt: Receipt): T | Promise<T> => {
+    const whenSure = (receipt: CallResponse): T | Promise<T> => {
       if (this.look()) return take(receipt);
       return this.#unsure.wait(
         until_ms,
@@ -93,12 +93,12 @@ export class Claims {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: Receipt) => T,
+    take: (receipt: CallResponse) => T,
   ): Promise<T> {
     return this.#connection.run(name, argument, options, take, { steadfast: true, late: take });
   }
 
-  /** Releases `claim`, as `Held.release` says. */
+  /** Releases `claim`, as `Hold.release` says. */
   async release<N extends OperationName>(
     claim: Claim,
     name: N,
@@ -116,7 +116,7 @@ export class Claims {
       // The end of the session has released the claim.
       if (error.code === 'SESSION_EXPIRED') return;
       if (error.code === 'NOT_HOLDER') {
-        const loss = life.lose('it was not held any more when it was released');
+        const loss = life.lose('the cluster had already ended the hold before release() was called');
         life.tell();
         throw loss;
       }
@@ -130,7 +130,11 @@ export class Claims {
   }
 
   /** As `steadfast`, but nobody waits for the result. */
-  send<N extends OperationName>(name: N, argument: ArgumentOf<N>, take: (receipt: Receipt) => void = ignore): void {
+  send<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    take: (receipt: CallResponse) => void = ignore,
+  ): void {
     this.steadfast(name, argument, undefined, take).catch(ignore);
   }
 
@@ -157,7 +161,7 @@ export class Claims {
    */
   endanger(): void {
     const claims = [...this.#held];
-    this.lose(claims, 'the session was out of touch for so long that it may have ended');
+    this.lose(claims, 'the client could not renew its session in time, so the session may have expired');
     for (const claim of claims) claim.giveBack();
     this.#witness.lost(claims);
   }
@@ -171,7 +175,9 @@ export class Claims {
   ended(session: number): void {
     const claims = [...this.#held];
     this.lose(claims, `session ${session} has ended`);
-    this.#unsure.fail(new ConcordError('LOCK_LOST', `granted, but session ${session} has ended since`));
+    this.#unsure.fail(
+      new ConcordError('LOCK_LOST', `the lock or permits were granted, but session ${session} has since ended`),
+    );
     this.#witness.lost(claims);
   }
 
@@ -188,7 +194,7 @@ export class Claims {
       claim.keep();
       return;
     }
-    claim.life.lose('it could not be released, and nobody can be sure of it now');
+    claim.life.lose('the release failed, and the session may have expired');
     claim.giveBack();
   }
 

@@ -1,2 +1,2 @@
-/** Default time that a request waits for other holders, in milliseconds. */
+/** The default `wait_ms` of lock and semaphore requests: 30,000 milliseconds. */
 export const WAIT_MS = 30_000;

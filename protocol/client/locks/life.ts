@@ -1,16 +1,16 @@
 /** The life of a lock or of permits: held, then released or lost. A signal tells of the loss. */
 import { setMaxListeners } from 'node:events';
 import { ConcordError } from '../../errors.js';
-import type { Held } from './types.js';
+import type { Hold } from './types.js';
 
 /** The reason of a loss after which calls on the handle fail with FORBIDDEN, like all other calls on that name. */
-export const PERMISSION_LOST = 'the user no longer has the permission for it';
+export const PERMISSION_LOST = "the user's permission was revoked";
 
 /** A life. It looks at the clock each time it is asked for its state: after a stall of the process timers are late. */
 export class Life {
   readonly #what: string;
   readonly #look: () => void;
-  #state: Held['state'] = 'held';
+  #state: Hold['state'] = 'held';
   #loss: ConcordError | undefined;
   #isForbidden = false;
   #controller: AbortController | undefined;
@@ -21,7 +21,7 @@ export class Life {
     this.#look = look;
   }
 
-  get state(): Held['state'] {
+  get state(): Hold['state'] {
     if (this.#state === 'held') this.#look();
     return this.#state;
   }
@@ -45,7 +45,7 @@ export class Life {
     const state = this.state;
     if (this.#isForbidden) throw new ConcordError('FORBIDDEN', this.#loss?.message);
     if (state === 'lost') throw this.#loss ?? new ConcordError('LOCK_LOST');
-    if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#what} was released before`);
+    if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#what} was already released`);
   }
 
   /** Changes the state to `lost`. `tell` aborts the signal later: first all that is lost together has to be marked. */

@@ -6,7 +6,7 @@ import type { ArgumentOf } from '../../operations.js';
 import type { LockMode } from '../../services/locks.js';
 import { LOCK_MODES, lockModeName } from '../../services/locks.js';
 import { invalid, nameOf, optionsOf, shown, spanOf, waitOf } from '../session/arguments.js';
-import type { CallOptions, Receipt } from '../session/types.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
 import type { Claims } from './claims.js';
 import { WAIT_MS } from './defaults.js';
 import { Handle, type HandleOwner, type Hold } from './lock.js';
@@ -91,14 +91,14 @@ export class Context implements LockContext, HandleOwner {
     const argument = (): ArgumentOf<'lock.convert'> => {
       return [this.owner, hold.name, modeNumber(mode), wait_ms, this.#birth];
     };
-    const take = (receipt: Receipt) => learn(hold, rowOf(receipt.value));
+    const take = (receipt: CallResponse) => learn(hold, rowOf(receipt.value));
     try {
       if (LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) {
         // From here on the cluster may let others in, whether an answer comes or not.
         hold.mode = mode;
         await this.#request(() => this.#claims.steadfast('lock.convert', argument(), options, take));
       } else {
-        const giveBack = (receipt: Receipt) => this.#weaken(hold, rowOf(receipt.value));
+        const giveBack = (receipt: CallResponse) => this.#weaken(hold, rowOf(receipt.value));
         await this.#request(() => this.#claims.grant('lock.convert', argument(), options, wait_ms, { take, giveBack }));
       }
     } catch (error) {
@@ -107,7 +107,7 @@ export class Context implements LockContext, HandleOwner {
         if (error instanceof ConcordError && error.definite && hold.mode === mode) hold.mode = before;
         throw error;
       }
-      this.#claims.lose([...hold.handles], 'it was not held any more when it was converted');
+      this.#claims.lose([...hold.handles], 'the cluster had already ended the hold before convert() was called');
     }
     handle.life.need();
   }
@@ -158,7 +158,10 @@ export class Context implements LockContext, HandleOwner {
   /** Counts a request while `run` is under way. */
   async #request<T>(run: () => Promise<T>): Promise<T> {
     if (this.#underWay >= REQUESTS_MAX)
-      throw new ConcordError('OVERLOADED', `${REQUESTS_MAX} requests of owner ${this.owner} are under way already`);
+      throw new ConcordError(
+        'OVERLOADED',
+        `lock owner ${this.owner} has reached its limit of ${REQUESTS_MAX} requests in flight`,
+      );
     this.#underWay++;
     this.#concerned.set(this.owner, this);
     try {
@@ -187,14 +190,17 @@ export class Context implements LockContext, HandleOwner {
       if (gone.includes(row)) this.#disown(row.name, row.token);
       else this.#return(row);
     }
-    throw new ConcordError('LOCK_LOST', `lock ${gone[0]?.name} was granted and has been taken away since`);
+    throw new ConcordError(
+      'LOCK_LOST',
+      `lock ${gone[0]?.name} was granted, but expired or was revoked before the response arrived`,
+    );
   }
 
   #add(row: HeldRow): Lock {
     let hold = this.#holds.get(row.name);
     if (hold !== undefined && row.token > hold.token && LOCK_MODES[row.mode] <= LOCK_MODES[hold.mode]) {
       // The greater token does not come from a conversion. So the earlier hold has ended, and news of that is on its way.
-      this.#claims.lose([...hold.handles], 'it was taken away, and given to the same owner anew');
+      this.#claims.lose([...hold.handles], 'it expired or was revoked, and the same owner then acquired it again');
       hold = undefined;
     }
     if (hold === undefined) hold = { name: row.name, mode: row.mode, token: row.token, handles: [] };
@@ -251,18 +257,18 @@ function askedOf(
   const list = Array.isArray(locks) ? (locks as readonly (string | readonly [string, LockMode])[]) : [locks as string];
   return list.map((one) => {
     const [name, own] = Array.isArray(one) ? (one as [string, LockMode]) : [one as string, mode];
-    return [nameOf('a lock', name), modeNumber(own)];
+    return [nameOf('the lock name', name), modeNumber(own)];
   });
 }
 
 /** @throws ConcordError INVALID */
 function modeNumber(mode: LockMode): number {
   if (typeof mode === 'string' && Object.hasOwn(LOCK_MODES, mode)) return LOCK_MODES[mode];
-  return invalid(`a lock has the modes s, u and x, not ${shown(mode)}`);
+  return invalid(`the lock mode must be "s" (shared), "u" (update) or "x" (exclusive), got ${shown(mode)}`);
 }
 
 /** @throws ConcordError INTERNAL */
-function rowsOf({ value }: Receipt): HeldRow[] {
+function rowsOf({ value }: CallResponse): HeldRow[] {
   return (Array.isArray(value) ? value : [value]).map(rowOf);
 }
 
@@ -271,5 +277,5 @@ function rowOf(value: unknown): HeldRow {
   const [name, number, token] = Array.isArray(value) ? (value as unknown[]) : [];
   const mode = lockModeName(number);
   if (typeof name === 'string' && mode !== undefined && typeof token === 'number') return { name, mode, token };
-  throw new ConcordError('INTERNAL', 'the answer to a request for a lock is no grant');
+  throw new ConcordError('INTERNAL', 'the cluster sent a malformed response to a lock request');
 }

@@ -2,8 +2,8 @@
 import { Reminder } from '../../alarms.js';
 import { FORBIDDEN_NEWS, LOCK_NEWS } from '../../services/locks.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { Receipt } from '../session/types.js';
-import type { LockNews } from './types.js';
+import type { CallResponse } from '../session/types.js';
+import type { LockEvent } from './types.js';
 
 /** How long one command waits for news, ms. The next follows while locks are held. */
 const NEWS_WAIT_MS = 60_000;
@@ -20,7 +20,7 @@ const KINDS: ReadonlyMap<number, keyof typeof LOCK_NEWS> = new Map(
 export class NewsFeed {
   readonly #connection: ClusterConnection;
   readonly #wanted: () => boolean;
-  readonly #heard: (news: LockNews) => void;
+  readonly #heard: (news: LockEvent) => void;
   readonly #forbidden: (owner: number, name: string, token: number) => void;
   readonly #pause = new Reminder(() => this.start());
   #asking = false;
@@ -31,7 +31,7 @@ export class NewsFeed {
   constructor(
     connection: ClusterConnection,
     wanted: () => boolean,
-    heard: (news: LockNews) => void,
+    heard: (news: LockEvent) => void,
     forbidden: (owner: number, name: string, token: number) => void,
   ) {
     this.#forbidden = forbidden;
@@ -66,7 +66,7 @@ export class NewsFeed {
   #ask(): Promise<void> {
     const argument: [number, number] = [this.#seq, NEWS_WAIT_MS];
     // Read the news as soon as it arrives: later answers may bring new grants, which it is not about.
-    const take = (receipt: Receipt) => this.#take(receipt.value);
+    const take = (receipt: CallResponse) => this.#take(receipt.value);
     return this.#connection.run('lock.news', argument, { timeout_ms: TIMEOUT_MS }, take, { steadfast: true });
   }
 

@@ -8,7 +8,7 @@ import { Handle, type Hold } from './lock.js';
 import { Context } from './lock-context.js';
 import { NewsFeed } from './lock-news.js';
 import { semaphoreOf } from './semaphore.js';
-import type { AcquireOptions, Lock, LockContext, LockNews, NamedLock, Semaphore } from './types.js';
+import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './types.js';
 
 // Tests of a program may replace the global.
 const { queueMicrotask } = globalThis;
@@ -25,7 +25,7 @@ export class Locks implements Service {
   readonly #feed: NewsFeed;
   /** Owners that hold or ask for something, by number. */
   readonly #concerned = new Map<number, Context>();
-  readonly #listeners = new Set<(news: LockNews) => void>();
+  readonly #listeners = new Set<(news: LockEvent) => void>();
   /** Contexts that the program was given. */
   readonly #contexts = new WeakSet<LockContext>();
   /** The permits that are held, by owner. */
@@ -59,7 +59,7 @@ export class Locks implements Service {
 
   /** As `Cluster.withLock`. */
   async withLock<T>(name: string, run: (lock: Lock) => T | Promise<T>, options?: Options): Promise<T> {
-    needFunction('what runs under a lock', run);
+    needFunction('the second argument of withLock()', run);
     const lock = await this.#acquire(name, options);
     let result: T;
     try {
@@ -77,11 +77,12 @@ export class Locks implements Service {
   }
 
   /** As `Cluster.onLockNews`. @throws RangeError */
-  listen(listener: (news: LockNews) => void): () => void {
-    needFunction('a listener', listener);
-    if (this.#listeners.size >= LISTENERS_MAX) throw new RangeError(`more than ${LISTENERS_MAX} listeners`);
+  listen(listener: (news: LockEvent) => void): () => void {
+    needFunction('the listener', listener);
+    if (this.#listeners.size >= LISTENERS_MAX)
+      throw new RangeError(`cannot add an onLockNews listener: the maximum is ${LISTENERS_MAX} per client`);
     // The same function may listen twice.
-    const own = (news: LockNews) => listener(news);
+    const own = (news: LockEvent) => listener(news);
     this.#listeners.add(own);
     return () => this.#listeners.delete(own);
   }
@@ -109,9 +110,10 @@ export class Locks implements Service {
     const options = optionsOf(given);
     const { context } = options;
     if (context !== undefined && context !== null && !this.#contexts.has(context))
-      throw new ConcordError('INVALID', 'the lock context is not one of this client');
+      throw new ConcordError('INVALID', '`context` must be the result of lockContext() on the same client');
     const [lock] = await (context ?? this.#fresh()).acquire(name, options);
-    if (lock === undefined) throw new ConcordError('INTERNAL', `lock ${name} was granted, but not named`);
+    if (lock === undefined)
+      throw new ConcordError('INTERNAL', `the cluster sent an empty response to the request for lock ${name}`);
     return lock;
   }
 
@@ -119,10 +121,10 @@ export class Locks implements Service {
     return new Context(++this.#owners, this.#claims, this.#concerned);
   }
 
-  #heard(news: LockNews): void {
+  #heard(news: LockEvent): void {
     const { kind, owner, lock, token } = news;
     const context = this.#concerned.get(owner);
-    if (kind === 'held_too_long') context?.ended(lock, token, 'it was held for as long as it may be');
+    if (kind === 'held_too_long') context?.ended(lock, token, 'its maximum hold time (`hold_ms`) expired');
     if (kind === 'revoked') context?.ended(lock, token, 'it was revoked');
     this.#tell(news);
   }
@@ -146,7 +148,7 @@ export class Locks implements Service {
   }
 
   /** Listeners run the program's own code, so call them later, after the signals. */
-  #tell(news: LockNews): void {
+  #tell(news: LockEvent): void {
     for (const listener of this.#listeners)
       queueMicrotask(() => {
         if (this.#listeners.has(listener)) listener(news);

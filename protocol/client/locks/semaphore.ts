@@ -16,9 +16,9 @@ export function semaphoreOf(name: string, claims: Claims, held: Map<number, Clai
     async acquire(count, given) {
       const options = optionsOf(LOCK_OPTIONS.acquirePermits.check(given));
       const permits = count ?? 1;
-      nameOf('a semaphore', name);
+      nameOf('the semaphore name', name);
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
-        invalid(`permits are a number from 1 to ${PERMITS_MAX}, not ${shown(count)}`);
+        invalid(`the number of permits must be an integer from 1 to ${PERMITS_MAX}, got ${shown(count)}`);
       const wait_ms = waitOf(options.wait_ms, WAIT_MS);
       const taken = new Taken(name, permits, owner(), claims, held);
       return await claims.grant('sem.acquire', [taken.owner, name, permits, wait_ms], options, wait_ms, {
@@ -47,7 +47,9 @@ class Taken implements Permits, Claim {
     this.name = name;
     this.permits = permits;
     this.owner = owner;
-    this.life = new Life(`the hold of ${permits} permits of ${name}`, () => claims.look());
+    this.life = new Life(`the hold on ${permits} ${permits === 1 ? 'permit' : 'permits'} of semaphore ${name}`, () =>
+      claims.look(),
+    );
     this.#claims = claims;
   }
 

@@ -1,86 +1,163 @@
-/** What a program sees of locks and semaphores. */
+/** The public types of locks and semaphores. */
 import type { LockMode } from '../../services/locks.js';
 import type { CallOptions } from '../session/types.js';
 
-/** How locks are acquired. Times in ms. */
+/** Options for acquiring a lock. */
 export interface AcquireOptions extends CallOptions {
-  /** The mode of locks for which none is named. Default x. */
+  /**
+   * The lock mode: `s` (shared), `u` (update) or `x` (exclusive). In a list of locks, it applies to those that have no
+   * mode of their own. Default: `x`.
+   */
   readonly mode?: LockMode;
-  /** How long to wait for other holders, besides the time for the call. Then the call ends in LOCK_TIMEOUT; with 0 in WOULD_BLOCK, at once. Default 30,000. */
+  /**
+   * How long to wait for other holders, in milliseconds, in addition to `timeout_ms`. The call then fails with
+   * LOCK_TIMEOUT. With 0, it fails immediately with WOULD_BLOCK. Default: 30,000.
+   */
   readonly wait_ms?: number;
-  /** After this time the cluster takes the lock away, even from a session that lives. Default 0: never. */
+  /**
+   * The maximum hold time, in milliseconds. The cluster then releases the lock, even if the session is alive. Default:
+   * 0 (no limit).
+   */
   readonly hold_ms?: number;
-  /** If the session ends while the lock is held, nobody else gets the lock for this time. Default 0. */
+  /**
+   * If the session ends while it holds the lock, no other owner can acquire the lock for this many milliseconds.
+   * Default: 0.
+   */
   readonly delay_ms?: number;
-  /** A note for people who look at the lock. */
+  /** A note of up to 255 characters, which `concord lock` shows with the holder. Default: none. */
   readonly note?: string;
 }
 
-/** Something that the session holds. `state` and `signal` tell when it is lost. */
-export interface Held extends AsyncDisposable {
+/** A lock or a set of semaphore permits that was acquired. `await using` releases it. */
+export interface Hold extends AsyncDisposable {
+  /** The name of the lock or semaphore. */
   readonly name: string;
-  /** lost: the cluster has taken it away, or could not be reached for so long that somebody else may have it. */
+  /**
+   * `held`: still valid. `released`: released by this client. `lost`: the cluster has ended the hold, or the session
+   * may have expired, so another owner may hold it now.
+   */
   readonly state: 'held' | 'released' | 'lost';
-  /** Aborted with a ConcordError LOCK_LOST when the state is `lost`. `signal.aborted` looks at the clock, so it is right even where no timer could run. */
+  /**
+   * Aborted with a LOCK_LOST error when `state` becomes `lost`. Reading `signal.aborted` checks the clock, so it is
+   * correct even after the process was paused or the event loop was blocked.
+   */
   readonly signal: AbortSignal;
   /**
-   * Gives it back. If this call is given up it ends in TIMEOUT or CANCELLED, and the library goes on until it is released. A second call returns the result
-   * of the first. @throws ConcordError LOCK_LOST when it was lost before, or FORBIDDEN if it was lost
-   * because the user's permission was revoked. After any other definite error it is still held.
+   * Releases the lock or permits. If the call fails with TIMEOUT or CANCELLED, the library keeps retrying the release
+   * in the background. A second call returns the result of the first.
+   * @throws ConcordError LOCK_LOST if the hold was already lost, or FORBIDDEN if it was lost because the user's
+   * permission was revoked. After any other definite error, it is still held.
    */
   release(options?: CallOptions): Promise<void>;
 }
 
-/** A lock that is held: one of these for each time it was acquired. */
-export interface Lock extends Held {
-  /** The mode in which the owner holds this lock: the same for all its handles. */
+/** An acquired lock. Each acquisition returns a separate handle, which must be released. */
+export interface Lock extends Hold {
+  /**
+   * The mode in which the owner holds the lock: `s` (shared), `u` (update) or `x` (exclusive). It is the same for all
+   * of the owner's handles of this lock.
+   */
   readonly mode: LockMode;
-  /** Greater than the token of every earlier holder that this one excludes. Changes with `convert` to and from x. */
+  /**
+   * The fencing token. It is higher than the token of every earlier holder that conflicts with this one. It changes
+   * when `convert()` changes the mode to or from `x`.
+   */
   readonly token: number;
-  /** "name:token", for the option `fence` of any call. */
+  /** The lock name and fencing token as `name:token`, for the `fence` option of other calls. */
   readonly fence: string;
-  /** Changes the mode. A stronger one may have to wait for others, at most `wait_ms` (default 30,000). @throws ConcordError DEADLOCK, LOCK_LOST */
-  convert(mode: LockMode, options?: CallOptions & { readonly wait_ms?: number }): Promise<void>;
+  /**
+   * Changes the mode of the lock without releasing it. A conversion to a stronger mode may have to wait for other
+   * holders.
+   * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
+   */
+  convert(
+    mode: LockMode,
+    options?: CallOptions & {
+      /** How long to wait for other holders, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
+      readonly wait_ms?: number;
+    },
+  ): Promise<void>;
 }
 
-/** An owner of locks. It may acquire again and convert what it holds, and excludes all other owners, those of this process too. */
+/**
+ * A lock owner, created by `cluster.lockContext()`. It can acquire its locks again (reentrancy) and convert them. It
+ * conflicts with all other owners, including those in the same process.
+ */
 export interface LockContext {
-  /** Number of the owner, unique in this client. */
+  /** The owner's id, which is unique within this client. */
   readonly owner: number;
   /**
-   * Acquires all locks or none. In a deadlock the youngest owner has to give way. An owner that tries again after a DEADLOCK keeps its age, so that it is not
-   * always the youngest. @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK, LOCK_LOST
+   * Acquires up to 64 locks atomically: all of them or none. Each item of `locks` is a name or a `[name, mode]` pair.
+   * In a deadlock, the request of the youngest owner fails with DEADLOCK. An owner that retries after that keeps its
+   * age, so that it does not starve.
+   * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
   acquire(locks: string | readonly (string | readonly [string, LockMode])[], options?: AcquireOptions): Promise<Lock[]>;
   /** The locks that the owner holds, in the order in which it acquired them. */
   readonly held: readonly Lock[];
 }
 
-/** The lock of one name. */
+/** A handle for acquiring one lock, returned by `cluster.lock()`. */
 export interface NamedLock {
-  /** Acquires the lock for a new owner, or for that of `context`. As `LockContext.acquire`. */
-  acquire(options?: AcquireOptions & { readonly context?: LockContext }): Promise<Lock>;
+  /**
+   * Acquires the lock, waiting up to `wait_ms` for other holders. Without `context`, each call is a separate owner, so
+   * two calls in one process exclude each other.
+   * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
+   */
+  acquire(
+    options?: AcquireOptions & {
+      /** The owner that acquires the lock, from `cluster.lockContext()`. Default: a new owner. */
+      readonly context?: LockContext;
+    },
+  ): Promise<Lock>;
 }
 
-/** Permits of a semaphore that are held. */
-export interface Permits extends Held {
+/** Permits that were acquired from a semaphore. */
+export interface Permits extends Hold {
+  /** The number of permits held. */
   readonly permits: number;
 }
 
-/** The semaphore of one name. */
+/** A handle for a counting semaphore, returned by `cluster.semaphore()`. */
 export interface Semaphore {
-  /** Takes `permits` (default 1) together, in the order of requests. Waits at most `wait_ms` (default 30,000). */
-  acquire(permits?: number, options?: CallOptions & { readonly wait_ms?: number }): Promise<Permits>;
+  /**
+   * Acquires a number of permits atomically. The default for `permits` is 1. Requests are granted in arrival order.
+   * @throws ConcordError NO_SUCH_SEMAPHORE, WOULD_BLOCK, LOCK_TIMEOUT or LOCK_LOST
+   */
+  acquire(
+    permits?: number,
+    options?: CallOptions & {
+      /** How long to wait for free permits, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
+      readonly wait_ms?: number;
+    },
+  ): Promise<Permits>;
 }
 
 /**
- * Something that happened to a lock without its holder. asked: somebody wants the lock, and it is taken away in `ms`. held_too_long, revoked: the cluster has
- * taken it away. lost: the session has ended, or may have.
+ * An event that affects a held lock and that its holder did not cause. Passed to the listener of
+ * `cluster.onLockNews()`.
  */
-export interface LockNews {
+export interface LockEvent {
+  /**
+   * `asked`: a revocation was requested, and takes effect in `ms` milliseconds. `revoked`: the lock was revoked.
+   * `held_too_long`: the lock's `hold_ms` expired. `lost`: the session has ended, or may have.
+   */
   readonly kind: 'held_too_long' | 'revoked' | 'asked' | 'lost';
+  /** The name of the lock. */
   readonly lock: string;
+  /** The fencing token of the affected hold. */
   readonly token: number;
+  /** The id of the affected owner, as in `LockContext.owner`. */
   readonly owner: number;
+  /**
+   * For `asked`, the time until the lock is revoked. For `revoked` and `held_too_long`, how long the lock was held. For
+   * `lost`, 0. In milliseconds.
+   */
   readonly ms: number;
 }
+
+/** @deprecated Use `LockEvent`. */
+export type LockNews = LockEvent;
+
+/** @deprecated Use `Hold`. */
+export type Held = Hold;

@@ -36,7 +36,12 @@ export class Unsure {
           reject(error);
         });
       const late = new Reminder(() =>
-        giveUp(new ConcordError('LOCK_LOST', 'granted, but nobody can be sure that the session lives: given back')),
+        giveUp(
+          new ConcordError(
+            'LOCK_LOST',
+            'the lock or permits were granted, but the client released them because it could not renew its session in time',
+          ),
+        ),
       );
       const grant: Grant = {
         sure: () =>
@@ -51,7 +56,15 @@ export class Unsure {
       };
       this.#grants.add(grant);
       this.#alarms.set(late, until_ms - this.#alarms.now());
-      ignore = onAbort(signal, () => giveUp(new ConcordError('CANCELLED', 'given back unused', { definite: true })));
+      ignore = onAbort(signal, () =>
+        giveUp(
+          new ConcordError(
+            'CANCELLED',
+            'the call was cancelled, and the client released the lock or permits that it had been granted',
+            { definite: true },
+          ),
+        ),
+      );
     });
   }
 

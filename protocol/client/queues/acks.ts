@@ -98,14 +98,18 @@ export function refusalOf(
   if (how === ACKED.stale)
     return new ConcordError(
       'STALE_RECEIPT',
-      `message ${id} of queue ${queue} was given to somebody else: that was delivery ${present}`,
+      `stale receipt: message ${id} in queue ${queue} was redelivered (current delivery: ${present})`,
       {
         details: { queue, id, delivery, present },
       },
     );
   if (how === ACKED.unknown)
-    return new ConcordError('NOT_FOUND', `there was no delivery ${delivery} of a message ${id} of queue ${queue}`, {
-      details: { queue, id, delivery },
-    });
+    return new ConcordError(
+      'NOT_FOUND',
+      `unknown receipt: queue ${queue} has no record of delivery ${delivery} of message ${id}`,
+      {
+        details: { queue, id, delivery },
+      },
+    );
   return undefined;
 }

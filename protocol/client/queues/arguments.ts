@@ -11,12 +11,12 @@ export function visibilityOf(value: number | null | undefined): number {
 
 /** @throws ConcordError INVALID */
 export function priorityOf(value: number | null | undefined): number {
-  return wholeOf('priority', value ?? PRIORITY.normal, PRIORITY.lowest, PRIORITY.highest);
+  return wholeOf('`priority`', value ?? PRIORITY.normal, PRIORITY.lowest, PRIORITY.highest);
 }
 
 /** '' for none. @throws ConcordError INVALID */
 export function dedupOf(value: unknown): string {
-  return value === '' ? '' : nameOf('a message, dedup,', value);
+  return value === '' ? '' : nameOf('`dedup`', value);
 }
 
 /** How many messages one command may be about. @throws ConcordError INVALID */
@@ -27,10 +27,10 @@ export function countOf(name: string, value: number | null | undefined): number 
 /** @throws ConcordError INVALID */
 export function wholeOf(name: string, value: number, min: number, max: number): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
-  return invalid(`${name} is a whole number of ${min} to ${max}, not ${shown(value)}`);
+  return invalid(`${name} must be an integer from ${min} to ${max}, got ${shown(value)}`);
 }
 
 /** @throws ConcordError INVALID */
 export function idOf(id: number): number {
-  return wholeOf('the id of a message', id, 1, Number.MAX_SAFE_INTEGER);
+  return wholeOf('the message id', id, 1, Number.MAX_SAFE_INTEGER);
 }

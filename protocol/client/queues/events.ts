@@ -16,21 +16,21 @@ import { valueIn } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 import { withFallback } from './fallback.js';
 import { decodeResult } from './results.js';
-import type { JobNews, JobReport } from './types.js';
+import type { JobEvent, JobStatus } from './types.js';
 
 type Heard = ResultOf<'queue.events'>;
 type Told = Heard[2][number];
-type Listener = (news: JobNews) => void;
+type Listener = (news: JobEvent) => void;
 
-interface JobStatus {
+interface JobLookup {
   /** The job is dead or gone, so waiting is pointless even if no event of it is retained. */
   readonly hasEnded: boolean;
-  readonly report: JobReport | undefined;
+  readonly report: JobStatus | undefined;
 }
 
 /** In place of a job id: the listener receives the events of all jobs. */
 const ALL_JOBS = -1;
-const ENDINGS: ReadonlySet<JobNews['kind']> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
+const ENDINGS: ReadonlySet<JobEvent['kind']> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
 /** Programs that log the `reason` of every job that did not complete get a text for these events too. */
 const REASONS = {
   removed: 'the job was removed',
@@ -69,9 +69,9 @@ export class JobEvents {
 
   /** Calls `listener` with all that happens from when this resolves on. Returns a function that removes the listener. */
   async listen(listener: Listener, id = ALL_JOBS): Promise<() => void> {
-    needFunction('a listener', listener);
+    needFunction('the listener', listener);
     // The same function may listen twice.
-    const own = (news: JobNews) => listener(news);
+    const own = (news: JobEvent) => listener(news);
     const listeners = this.#listeners.get(id) ?? new Set();
     this.#listeners.set(id, listeners.add(own));
     const stop = () => {
@@ -93,17 +93,17 @@ export class JobEvents {
   async result(
     id: number,
     given: (CallOptions & { readonly wait_ms?: number }) | undefined,
-  ): Promise<JobReport | undefined> {
+  ): Promise<JobStatus | undefined> {
     const { wait_ms, ...options } = optionsOf(given);
     const wait = waitOf(wait_ms, 0);
     const { signal } = this.#connection.check(options);
     const known = await this.#find(id, options);
     if (wait === 0 || isOver(known.report)) return known.report;
-    let settle = (_: JobReport | ConcordError | undefined) => {};
-    const settled = new Promise<JobReport | ConcordError | undefined>((resolve) => {
+    let settle = (_: JobStatus | ConcordError | undefined) => {};
+    const settled = new Promise<JobStatus | ConcordError | undefined>((resolve) => {
       settle = resolve;
     });
-    const look = (death?: JobReport) =>
+    const look = (death?: JobStatus) =>
       this.#find(id, options).then(
         ({ hasEnded, report }) => hasEnded && settle(report ?? death),
         (error: ConcordError) => settle(death ?? error),
@@ -132,7 +132,7 @@ export class JobEvents {
     }
   }
 
-  #find(id: number, options: CallOptions): Promise<JobStatus> {
+  #find(id: number, options: CallOptions): Promise<JobLookup> {
     const current = this.#connection.askAt(this.#place, 'queue.report', [id], options, ({ value }) => {
       const [hasEnded, found] = value as ResultOf<'queue.report'>;
       return { hasEnded, report: found === null ? undefined : reportOf([id, ...found]) };
@@ -207,14 +207,14 @@ export class JobEvents {
   }
 
   /** Listeners run the program's own code, so call them later. */
-  #tell(news: JobNews): void {
+  #tell(news: JobEvent): void {
     const name = `queue ${this.#place.name}: a listener`;
     for (const id of 'id' in news ? [ALL_JOBS, news.id] : this.#listeners.keys())
       for (const listener of this.#listeners.get(id) ?? []) queueMicrotask(() => callListener(name, listener, news));
   }
 }
 
-function reportOf([id, kind, ago_ms, value]: Told): JobReport {
+function reportOf([id, kind, ago_ms, value]: Told): JobStatus {
   if (kind === 'completed') return { kind, id, ago_ms, ...decodeResult(value) };
   const said = value === null ? undefined : bodyValue(value);
   if (kind === 'progress') return { kind, id, ago_ms, value: said };
@@ -222,6 +222,6 @@ function reportOf([id, kind, ago_ms, value]: Told): JobReport {
   return { kind, id, ago_ms, reason: REASONS[kind] };
 }
 
-function isOver(news: JobReport | undefined): boolean {
+function isOver(news: JobStatus | undefined): boolean {
   return news !== undefined && ENDINGS.has(news.kind);
 }

@@ -3,7 +3,7 @@ import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { Receipt } from '../session/types.js';
+import type { CallResponse } from '../session/types.js';
 
 /** For how long an answer counts, ms. */
 const KNOWN_MS = { on: 30_000, off: 1000 };
@@ -29,7 +29,7 @@ export class Keeping {
   }
 
   async #ask(): Promise<boolean> {
-    const take = ({ value }: Receipt) => (value as ResultOf<'queue.find'>)[7] > 0;
+    const take = ({ value }: CallResponse) => (value as ResultOf<'queue.find'>)[7] > 0;
     try {
       const isOn = await this.#connection.askAt(this.#place, 'queue.find', [], undefined, take);
       if (isOn) this.#until_ms = this.#connection.alarms.now() + KNOWN_MS.on;

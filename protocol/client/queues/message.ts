@@ -12,7 +12,7 @@ import { warnOfError } from '../callbacks.js';
 import { invalid, nameOf, optionsOf, promised, spanOf } from '../session/arguments.js';
 import { type Manner, SAYING } from '../session/call.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { CallOptions, Receipt } from '../session/types.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
 import { type AckAnswers, type Acks, refusalOf } from './acks.js';
 import { priorityOf, visibilityOf } from './arguments.js';
 import type { InHand, Key } from './in-hand.js';
@@ -20,7 +20,7 @@ import type { Keeping } from './keeping.js';
 import { OptionalPromise } from './optional-promise.js';
 import { QUEUE_OPTIONS } from './options.js';
 import { checkSize } from './results.js';
-import type { AckOptions, Effect, GivenBack, Message, NackOptions } from './types.js';
+import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
 import { wordsOf } from './words.js';
 
 type Operations = (typeof QUEUES)['operations'];
@@ -48,7 +48,7 @@ export class Taken<Job> implements Message<Job> {
   /** done: acknowledged. back: given back or rejected. lost: somebody else has it. undefined while the cluster has not answered. */
   ended: 'done' | 'back' | 'lost' | undefined;
   /** What became of the message, if it was given back or rejected here. */
-  outcome: GivenBack | undefined;
+  outcome: NackResult | undefined;
   /** The program has decided what becomes of the message. The library tells the cluster, whether anybody waits for the answer or not. */
   isDecided = false;
   /**
@@ -85,7 +85,7 @@ export class Taken<Job> implements Message<Job> {
       const { produce, result, ...options } = optionsOf(QUEUE_OPTIONS.ack.check(given));
       const effects = (produce ?? []).map(effectOf);
       if (result !== undefined) {
-        if (effects.length > 0) invalid('a message has a result, or others are produced for it, and not both');
+        if (effects.length > 0) invalid('ack() accepts either `result` or `produce`, not both');
         return this.#finish(checkSize('result', encodeValue(result)), options);
       }
       // The cluster may refuse what is to be produced. Then the program has to decide again.
@@ -96,7 +96,7 @@ export class Taken<Job> implements Message<Job> {
     });
   }
 
-  nack(given?: NackOptions): Promise<GivenBack> {
+  nack(given?: NackOptions): Promise<NackResult> {
     return this.#ending('nack', 'back', async () => {
       const { delay_ms, release, error, ...options } = optionsOf(QUEUE_OPTIONS.nack.check(given));
       const delay = delay_ms === undefined || delay_ms === null ? null : spanOf('delay_ms', delay_ms);
@@ -256,7 +256,7 @@ export class Taken<Job> implements Message<Job> {
   ): Promise<T> {
     const { connection, place } = this.#source;
     if (name !== 'queue.extend') this.beforeDecision();
-    const said = connection.runAt(place, name, argument, options, ({ value }: Receipt) => take(value), manner);
+    const said = connection.runAt(place, name, argument, options, ({ value }: CallResponse) => take(value), manner);
     if (manner.lasting) this.#decide();
     return said;
   }
@@ -267,7 +267,7 @@ export class Taken<Job> implements Message<Job> {
   }
 }
 
-function effectOf(effect: Effect): [string, Buffer, number, number] {
+function effectOf(effect: FollowUpMessage): [string, Buffer, number, number] {
   const { queue, body, delay_ms, priority } = QUEUE_OPTIONS.effect.check(effect);
-  return [nameOf('a queue', queue), encodeValue(body), spanOf('delay_ms', delay_ms), priorityOf(priority)];
+  return [nameOf('the queue name', queue), encodeValue(body), spanOf('delay_ms', delay_ms), priorityOf(priority)];
 }

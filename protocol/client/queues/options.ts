@@ -3,9 +3,9 @@ import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session
 import type {
   AckOptions,
   ConsumeOptions,
-  Effect,
-  LookOptions,
+  FollowUpMessage,
   NackOptions,
+  PeekOptions,
   ProduceOptions,
   QueueSettings,
   ScheduleOptions,
@@ -106,8 +106,8 @@ const SETTINGS_ALIASES = {
 };
 
 const STATE_ALIASES = { status: 'state', type: 'state', types: 'state', kind: 'state' };
-const DEAD_KEYS: KeysOf<Omit<LookOptions, 'state'>> = { n: true, after: true, ...CALL_KEYS };
-const PEEK_KEYS: KeysOf<LookOptions> = { state: true, ...DEAD_KEYS };
+const DEAD_KEYS: KeysOf<Omit<PeekOptions, 'state'>> = { n: true, after: true, ...CALL_KEYS };
+const PEEK_KEYS: KeysOf<PeekOptions> = { state: true, ...DEAD_KEYS };
 /** If `purge` ignored one of these, it would remove more than the caller intended. */
 const PURGE_ALIASES = {
   ...STATE_ALIASES,
@@ -125,7 +125,7 @@ const REDRIVE_ALIASES = {
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
 const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
-const EFFECT_KEYS: KeysOf<Effect> = { queue: true, body: true, delay_ms: true, priority: true };
+const EFFECT_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, delay_ms: true, priority: true };
 
 export const QUEUE_OPTIONS = {
   enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),

@@ -17,7 +17,7 @@ import {
 } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { numberIn, valueIn } from '../session/receipts.js';
-import type { CallOptions, Receipt } from '../session/types.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
 import { Acks } from './acks.js';
 import { countOf, dedupOf, idOf, priorityOf, visibilityOf } from './arguments.js';
 import { Enqueues } from './enqueues.js';
@@ -30,11 +30,11 @@ import { schedule, schedulesOf } from './schedules.js';
 import type {
   ConsumeOptions,
   Handler,
-  JobNews,
-  JobReport,
+  JobEvent,
+  JobStatus,
   Message,
-  Produced,
   ProduceOptions,
+  ProduceResult,
   Queue,
   Schedule,
   ScheduleOptions,
@@ -84,7 +84,7 @@ export class Queues {
   /** The group that keeps a queue. '' stands for the queue `default`. @throws ConcordError INVALID */
   placeOf(name: string): Destination {
     if (name === DEFAULT_QUEUE || name === '') return this.#default().place;
-    return placeOfQueue(nameOf('a queue', name), this.connection.links.shards);
+    return placeOfQueue(nameOf('the queue name', name), this.connection.links.shards);
   }
 
   /** Takes the first message. It is lent until this client has confirmed it. Nodes of an earlier release give it for good at once. */
@@ -92,7 +92,7 @@ export class Queues {
     place: Destination,
     argument: ArgumentOf<'queue.dequeue'>,
     options: CallOptions | undefined,
-    take: (receipt: Receipt) => T,
+    take: (receipt: CallResponse) => T,
   ): Promise<T> {
     const { alarms, settings } = this.connection;
     const began_ms = alarms.now();
@@ -151,21 +151,22 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
     body: Job,
     options?: ProduceOptions & { readonly dedup?: string },
     third?: unknown,
-  ): Promise<Produced> => {
+  ): Promise<ProduceResult> => {
     if (third !== undefined)
-      invalid('queue.produce takes (body, options): a job has no name, so put its kind into the body');
+      invalid('queue.produce() takes (body, options): jobs have no name argument, so put the job type in the body');
     const { dedup = '' } = optionsOf(QUEUE_OPTIONS.produce.check(options));
     const [produced] = await this.#produce([[body, dedup]], options);
-    if (produced === undefined) throw new ConcordError('INTERNAL', 'a message was produced, but not named');
+    if (produced === undefined)
+      throw new ConcordError('INTERNAL', 'the cluster accepted the message but returned no id');
     return produced;
   };
 
   readonly produceMany = async (
     bodies: Iterable<Job>,
     options?: ProduceOptions & { readonly dedup?: (body: Job) => string },
-  ): Promise<Produced[]> => {
+  ): Promise<ProduceResult[]> => {
     const { dedup = () => '' } = optionsOf(QUEUE_OPTIONS.produceMany.check(options));
-    needFunction('dedup of many messages', dedup);
+    needFunction('`dedup` of produceMany()', dedup);
     return await this.#produce(
       Array.from(bodies, (body) => [body, dedup(body)] as const),
       options,
@@ -175,13 +176,13 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   readonly consume = async (given?: ConsumeOptions): Promise<Message<Job>[]> => {
     const [options, wait_ms] = this.#waiting(QUEUE_OPTIONS.consume.check(given));
     const argument: ArgumentOf<'queue.consume'> = [
-      countOf('n', given?.n),
+      countOf('`n`', given?.n),
       wait_ms,
       visibilityOf(given?.visibility_ms),
       false,
     ];
     const source = this.#source();
-    const take = ({ value }: Receipt) => (value as Given[]).map((one) => new Taken<Job>(source, one));
+    const take = ({ value }: CallResponse) => (value as Given[]).map((one) => new Taken<Job>(source, one));
     return await this.#connection.runAt(source.place, 'queue.consume', argument, options, take, { prompt: true });
   };
 
@@ -200,12 +201,12 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
     await this.#connection.runAt(
       this.#place(),
       'queue.unschedule',
-      [nameOf('a schedule', name)],
+      [nameOf('the schedule name', name)],
       QUEUE_OPTIONS.unschedule.check(options),
       valueIn<boolean>,
     );
 
-  readonly listen = async (listener: (news: JobNews) => void, unused?: unknown): Promise<() => void> => {
+  readonly listen = async (listener: (news: JobEvent) => void, unused?: unknown): Promise<() => void> => {
     QUEUE_OPTIONS.listen.checkUnused(unused);
     return await this.#queues.eventsOf(this.#place()).listen(listener);
   };
@@ -213,7 +214,7 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   readonly result = async (
     id: number,
     options?: CallOptions & { readonly wait_ms?: number },
-  ): Promise<JobReport | undefined> =>
+  ): Promise<JobStatus | undefined> =>
     await this.#queues.eventsOf(this.#place()).result(idOf(id), QUEUE_OPTIONS.result.check(options));
 
   /** @throws ConcordError INVALID */
@@ -240,9 +241,9 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
   async #produce(
     messages: readonly (readonly [body: Job, dedup: string])[],
     given: ProduceOptions | undefined,
-  ): Promise<Produced[]> {
+  ): Promise<ProduceResult[]> {
     if (messages.length === 0) return [];
-    countOf('the number of messages of one call', messages.length);
+    countOf('the number of messages in one produceMany() call', messages.length);
     const { delay_ms, priority, expire_ms, every_ms, group, ...options } = optionsOf(given);
     const [delay, rank, expire] = [spanOf('delay_ms', delay_ms), priorityOf(priority), spanOf('expire_ms', expire_ms)];
     const every = spanOf('every_ms', every_ms);
@@ -253,19 +254,23 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
       dedupOf(dedup),
       expire,
     ]);
-    const take = ({ value }: Receipt) => (value as [number, boolean][]).map(([id, duplicate]) => ({ id, duplicate }));
+    const take = ({ value }: CallResponse) =>
+      (value as [number, boolean][]).map(([id, duplicate]) => ({ id, duplicate }));
     if (group === undefined || group === null)
       return await this.#connection.runAt(this.#place(), 'queue.produce', [products, every], options, take);
-    if (delay + every > 0) invalid('jobs of a group come in their order: they have neither delay_ms nor every_ms');
-    const argument: ArgumentOf<'queue.line'> = [nameOf('a group', group), products];
+    if (delay + every > 0)
+      invalid(
+        '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order',
+      );
+    const argument: ArgumentOf<'queue.line'> = [nameOf('`group`', group), products];
     return await this.#connection.runAt(this.#place(), 'queue.line', argument, options, take);
   }
 }
 
-function takeMessage<Job>({ value, node }: Receipt): { id: number; body: Job } | undefined {
+function takeMessage<Job>({ value, node }: CallResponse): { id: number; body: Job } | undefined {
   if (value === null) return undefined;
   const [id, body] = Array.isArray(value) ? (value as unknown[]) : [];
   if (typeof id !== 'number' || !Buffer.isBuffer(body))
-    throw new ConcordError('INTERNAL', `${node} answered with no message`);
+    throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a dequeue request`);
   return { id, body: bodyValue(body) as Job };
 }

@@ -18,7 +18,10 @@ const RESULT_ERROR_TYPE = 1;
 export function checkSize(what: 'result' | 'progress', bytes: Buffer): Buffer {
   if (bytes.length <= BYTES_MAX) return bytes;
   const advice = 'store the data in a file or key, and pass its name';
-  throw new ConcordError('TOO_BIG', `the ${what} has ${bytes.length} bytes, and the limit is ${BYTES_MAX}: ${advice}`);
+  throw new ConcordError(
+    'TOO_BIG',
+    `the job's ${what} has ${bytes.length} bytes, and the limit is ${BYTES_MAX}: ${advice}`,
+  );
 }
 
 /** The bytes that are stored in place of a result. */

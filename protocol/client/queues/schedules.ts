@@ -27,15 +27,16 @@ export async function schedule(
 ): Promise<void> {
   const { cron, timezone, every_ms, missed, priority, ...options } = optionsOf(given);
   const every = spanOf('every_ms', every_ms);
-  if (typeof (cron ?? '') !== 'string') invalid(`cron must be a string such as '0 3 * * *', got ${shown(cron)}`);
-  if (!cron === (every === 0)) invalid('a schedule has either `cron` or an `every_ms` above 0');
-  if (![undefined, null, 'once', 'skip'].includes(missed)) invalid(`missed is once or skip, not ${shown(missed)}`);
-  const when = cron ? nameOf('a cron expression', cron) : '';
-  const zone = timezone ? nameOf('a time zone', timezone) : '';
+  if (typeof (cron ?? '') !== 'string') invalid(`\`cron\` must be a string such as '0 3 * * *', got ${shown(cron)}`);
+  if (!cron === (every === 0)) invalid('a schedule requires exactly one of `cron` and a positive `every_ms`');
+  if (![undefined, null, 'once', 'skip'].includes(missed))
+    invalid(`\`missed\` must be "once" or "skip", got ${shown(missed)}`);
+  const when = cron ? nameOf('`cron`', cron) : '';
+  const zone = timezone ? nameOf('`timezone`', timezone) : '';
   await connection.runAt(
     place,
     'queue.schedule',
-    [nameOf('a schedule', name), encodeValue(body), priorityOf(priority), when, zone, every, missed === 'skip'],
+    [nameOf('the schedule name', name), encodeValue(body), priorityOf(priority), when, zone, every, missed === 'skip'],
     options,
     () => {},
   );

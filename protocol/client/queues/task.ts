@@ -208,7 +208,7 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
     if (now_ms >= this.#end_ms) {
       const error = new ConcordError(
         'TIMEOUT',
-        `the handler of message ${this.id} has not ended within ${this.#limit_ms} ms`,
+        `the handler of message ${this.id} did not finish within ${this.#limit_ms} ms (\`limit_ms\`)`,
       );
       this.abort(error);
       this.#tooLong?.(error);
@@ -230,7 +230,7 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
   #late(cause: unknown): ConcordError {
     const error = new ConcordError(
       'STALE_RECEIPT',
-      `message ${this.id} may have been given to somebody else: its time could not be extended`,
+      `message ${this.id} may have been redelivered to another worker: its visibility timeout could not be extended`,
     );
     error.cause = cause;
     return error;

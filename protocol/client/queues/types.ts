@@ -1,284 +1,430 @@
-/** What a program sees of work queues. */
+/** The public types of queues. */
 import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../services/queues.js';
 import type { CallOptions } from '../session/types.js';
 
-/** How messages are produced. Times in ms. */
+/** Options of `queue.produce()` and `queue.produceMany()`. */
 export interface ProduceOptions extends CallOptions {
-  /** Time before anybody gets the message. Default 0. */
+  /** The delay before the message can be delivered, in milliseconds. Default: 0. */
   readonly delay_ms?: number;
-  /** 0 to 9, 9 first. Default 4. */
+  /** The message's priority, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
-  /** A message that nobody has taken for this time is removed. Counted from the end of its delay. Default 0: never. */
+  /**
+   * Removes the message if it has not been delivered within this many milliseconds after the end of its delay. Default:
+   * 0 (no expiry).
+   */
   readonly expire_ms?: number;
   /**
-   * Jobs of the same group are done one after the other, in the order in which they were produced: the next one is given out when the one before is done or
-   * dead. Not together with `delay_ms` or `every_ms`.
+   * The message group. Jobs of one message group run one at a time, in the order in which they were produced: the next
+   * job is delivered when the previous one has completed or moved to the dead-letter queue. Cannot be combined with
+   * `delay_ms` or `every_ms`. Default: none.
    */
   readonly group?: string;
-  /** The message comes again each time after this span, until it is removed by its id. Default 0: it comes once. */
+  /**
+   * Makes the message recur at this interval, in milliseconds, until `queue.remove()` removes it by its id. Default: 0
+   * (does not recur).
+   */
   readonly every_ms?: number;
 }
 
-/** How messages are consumed. Times in ms. */
+/** Options of `queue.consume()`. */
 export interface ConsumeOptions extends CallOptions {
-  /** How many messages at most, 1 to 1000. Default 1. */
+  /** The maximum number of messages to receive, from 1 to 1,000. Default: 1. */
   readonly n?: number;
-  /** How long to wait for the first message. Default 0: not at all. */
+  /** How long to wait for the first message if none is ready, in milliseconds. Default: 0. */
   readonly wait_ms?: number;
-  /** How long nobody else gets them. Default: as the queue says, 30 s unless it was set otherwise. */
+  /**
+   * The visibility timeout: how long the messages are withheld from other consumers, in milliseconds, up to 12 hours.
+   * Default: the queue's `visibility_ms` setting (30,000 unless changed).
+   */
   readonly visibility_ms?: number;
 }
 
-/** A message that was produced. */
-export interface Produced {
+/** The result of producing one message. */
+export interface ProduceResult {
+  /** The message id. For a duplicate, this is the id of the original message. */
   readonly id: number;
-  /** A message with the same `dedup` was produced a short while ago. Nothing was added, and `id` is that of the first message. */
+  /**
+   * True if nothing was added, because a message with the same `dedup` id was produced within the queue's deduplication
+   * window.
+   */
   readonly duplicate: boolean;
 }
 
-/** A message to be produced in the same step in which another is acknowledged. */
-export interface Effect {
-  /** A queue in the same shard: `done{a}` is beside `jobs{a}`. */
+/** A message that `message.ack({ produce })` produces atomically with the acknowledgement. */
+export interface FollowUpMessage {
+  /**
+   * The destination queue. It must be in the same shard as the acknowledged message, which holds if both queue names
+   * have the same part in braces, such as `jobs{a}` and `done{a}`.
+   */
   readonly queue: string;
+  /** The body of the new message. */
   readonly body: unknown;
+  /** The delay before the new message can be delivered, in milliseconds. Default: 0. */
   readonly delay_ms?: number;
+  /** The new message's priority, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
 }
 
-/** What became of a message that was given back. */
-export interface GivenBack {
-  /** dead: it has failed as often as its queue allows, and no worker gets it until it is redriven. */
+/** The state of a message after it was returned to its queue, for example by `message.nack()`. */
+export interface NackResult {
+  /**
+   * The message's new state. `dead` means that it is in the dead-letter queue, and is not delivered again until it is
+   * redriven.
+   */
   readonly state: MessageState;
-  /** Time until somebody gets the message again, ms. */
+  /** The time until the message can be redelivered, in milliseconds. */
   readonly again_ms: number;
 }
 
-/** How a message is acknowledged. */
+/** Options of `message.ack()`. */
 export interface AckOptions extends CallOptions {
-  /** Messages that are produced in the same step. */
-  readonly produce?: readonly Effect[];
-  /** What has come of it, if the queue keeps that. Not together with `produce`. */
+  /** Messages to produce atomically with the acknowledgement. Cannot be combined with `result`. Default: none. */
+  readonly produce?: readonly FollowUpMessage[];
+  /**
+   * The job's result, of up to 64 KiB. It is stored only if the queue has a `keep_ms` setting. Cannot be combined with
+   * `produce`. Default: none.
+   */
   readonly result?: unknown;
 }
 
-/** How a message is given back. */
+/** Options of `message.nack()`. */
 export interface NackOptions extends CallOptions {
-  /** When it comes again, ms. */
+  /**
+   * The delay before the message is redelivered, in milliseconds. Default: exponential backoff, or no delay with
+   * `release`.
+   */
   readonly delay_ms?: number;
-  /** It has not failed. */
+  /** If true, the message is requeued without counting a failure. Default: false. */
   readonly release?: boolean;
-  /** Why it has failed: an Error, or anything else that says so. */
+  /**
+   * The cause of the failure: an Error or any other value. If the message moves to the dead-letter queue,
+   * `queue.dead()` returns the error's message and stack. Ignored with `release`. Default: none.
+   */
   readonly error?: unknown;
 }
 
 /**
- * A message that this program was given. Nobody else gets it until its time is up (30 s, unless the queue or `consume` says otherwise) or the session ends.
- * Then it is ready for others again, unless it was acknowledged.
+ * A message that was delivered to this client. It is withheld from other consumers until its visibility timeout expires
+ * (30 s, unless the queue or `consume()` sets another) or the session ends. If it has not been acknowledged by then, it
+ * is redelivered.
  */
 export interface Message<Job = unknown> {
+  /** The message id, as returned when the message was produced. */
   readonly id: number;
+  /** The value that was produced. */
   readonly body: Job;
-  /** How often it was given to somebody, this time included. */
+  /** The number of times that the message has been delivered, including this delivery. */
   readonly deliveries: number;
-  /** How often it has failed. */
+  /** The number of failed attempts so far. */
   readonly failures: number;
-  /** Names this delivery, to acknowledge it later or elsewhere: the word `ack` takes it. */
+  /** Identifies this delivery, so that it can be acknowledged elsewhere, for example with `concord ack`. */
   readonly receipt: string;
   /**
-   * Says that the message is done. `late`: its time was up, but nobody else had it yet; or it was acknowledged before. With `produce` these messages are
-   * produced in the same step, or nothing happens. @throws ConcordError STALE_RECEIPT when somebody else was given the message meanwhile; with `produce`
-   * NOT_FOUND when it was acknowledged before, and these messages were produced then
+   * Acknowledges the message, which removes it from the queue. With `produce`, either the acknowledgement and all
+   * follow-up messages take effect, or none does.
+   * @throws ConcordError STALE_RECEIPT if the message has been redelivered; with `produce`, NOT_FOUND if the message
+   * was already acknowledged
    */
-  ack(options?: AckOptions): Promise<{ readonly late: boolean }>;
+  ack(options?: AckOptions): Promise<{
+    /**
+     * True if the acknowledgement was late: the visibility timeout had expired but the message had not been redelivered
+     * yet, or the message was already acknowledged.
+     */
+    readonly late: boolean;
+  }>;
   /**
-   * Says that the message has failed. It comes again after `delay_ms`; by default after 1 s, and later after each further failure. If it is dead now, `dead()`
-   * shows message and stack of `error`. `release` gives it back without a failure, by default at once. @throws ConcordError STALE_RECEIPT
+   * Reports a failed attempt. The message is retried after `delay_ms`, or by default with exponential backoff: about 1
+   * s, 2 s, 4 s and so on, up to 5 minutes. After `max_deliver` failures it moves to the dead-letter queue. With
+   * `release`, the message is requeued and no failure is counted.
+   * @throws ConcordError STALE_RECEIPT if the message has been redelivered
    */
-  nack(options?: NackOptions): Promise<GivenBack>;
-  /** Keeps the message for `visibility_ms` from now on (default: as its queue says). Returns this time. @throws ConcordError STALE_RECEIPT */
+  nack(options?: NackOptions): Promise<NackResult>;
+  /**
+   * Restarts the visibility timeout, so that it expires `visibility_ms` milliseconds from now. The default is the
+   * queue's `visibility_ms` setting. Resolves with the new timeout in milliseconds.
+   * @throws ConcordError STALE_RECEIPT if the message has been redelivered
+   */
   extend(visibility_ms?: number, options?: CallOptions): Promise<number>;
-  /** Says that no further attempt will help: the message goes to the dead letters, with the reason. @throws ConcordError STALE_RECEIPT */
+  /**
+   * Moves the message to the dead-letter queue without retrying it. `queue.dead()` returns the first 255 characters of
+   * `reason`.
+   * @throws ConcordError STALE_RECEIPT if the message has been redelivered
+   */
   reject(reason?: string, options?: CallOptions): Promise<void>;
 }
 
-/** A message that a worker has in hand, for as long as the handler runs or up to `limit_ms`. `extend` moves this limit, never to an earlier time. */
+/**
+ * The message that a `queue.work()` handler is processing. It stays with the worker for as long as the handler runs, or
+ * until the worker's `limit_ms` expires. `extend()` postpones that limit, by default to `limit_ms` from now, and never
+ * shortens it.
+ */
 export interface Task<Job = unknown> extends Message<Job> {
   /**
-   * Aborted if the job was removed or purged (within about 2 s), if another worker may have it, or if the handler has
-   * run out of time.
+   * Aborted if the job was removed or purged (within about 2 s), if it may have been redelivered to another worker, if
+   * `limit_ms` or `drain_ms` has expired, or if the client is closed.
    */
   readonly signal: AbortSignal;
   /**
-   * Reports the job's progress to listeners: a percentage, or any other value of up to 64 KiB. It need not be awaited:
-   * reports arrive in order and before the job's end, and an ignored failure is a process warning. If more than 8
-   * reports wait to be sent, only the latest is sent. Does nothing if the queue keeps no events or the job has ended.
-   * @throws ConcordError STALE_RECEIPT, INVALID, TOO_BIG
+   * Reports the job's progress to listeners: a percentage, or any other value of up to 64 KiB. The call need not be
+   * awaited: reports arrive in order and before the job's end, and an ignored failure becomes a process warning. If
+   * more than 8 reports are waiting to be sent, only the latest is sent. It does nothing if the queue has no `keep_ms`
+   * setting or the job has ended.
+   * @throws ConcordError STALE_RECEIPT, INVALID or TOO_BIG
    */
   progress(value: unknown, options?: CallOptions): Promise<void>;
 }
 
-/** How a worker has done so far. */
+/** A worker's counters since it started. */
 export interface WorkProgress {
-  /** Messages in hand. */
+  /** The number of handlers that are currently running. */
   readonly running: number;
+  /** The number of jobs that the worker has completed. */
   readonly done: number;
-  /** Attempts that failed, or whose handler gave the message back. */
+  /** The number of attempts that failed, including those whose handler called `nack()` or `reject()`. */
   readonly failed: number;
 }
 
-/** A failure, after which the worker goes on. */
+/** A failure that is passed to a worker's `onFailure` callback. The worker continues after it. */
 export interface WorkFailure<Job = unknown> {
-  /** What the handler threw, or why no message could be taken. */
+  /** The value that the handler threw, or the error of a request to the cluster. */
   readonly error: unknown;
-  /** Missing when no message could be taken. The worker tries again. */
+  /** The affected job. Absent if the worker failed to fetch messages, which it then retries with backoff. */
   readonly task?: Task<Job>;
-  /** What became of the message. Missing when the handler had acknowledged it, or when the cluster has not answered yet. */
-  readonly outcome?: GivenBack;
+  /**
+   * The message's state after the failure. Absent if the handler had acknowledged the message, or if the cluster has
+   * not confirmed the failure.
+   */
+  readonly outcome?: NackResult;
   /** True if the job has completed and is not retried, but its result was not stored. `error` is the reason. */
   readonly completed?: true;
 }
 
-/** How a worker works. Times in ms. */
+/** Options of `queue.work()`. */
 export interface WorkOptions<Job = unknown> {
-  /** How many messages it may have in hand at once. Default 1. */
+  /** The maximum number of handlers that this worker runs concurrently, from 1 to 1,000. Default: 1. */
   readonly concurrency?: number;
-  /** When aborted, the worker takes no more messages, finishes those in hand, and ends. SIGTERM and SIGINT have the same effect. */
+  /**
+   * Starts a graceful shutdown when aborted: the worker fetches no more messages, lets running handlers finish for up
+   * to `drain_ms`, and stops. Default: none.
+   */
   readonly signal?: AbortSignal;
-  /** false leaves SIGTERM and SIGINT to the program: it has to end the worker by `signal`, or by `cluster.close()`. Default true. */
+  /**
+   * If true, SIGTERM and SIGINT start a graceful shutdown of the worker. If false, the application must stop the worker
+   * with `signal` or `cluster.close()`. Default: true.
+   */
   readonly signals?: boolean;
   /**
-   * Time that a handler has for a message, at least 1,000. Then `task.signal` is aborted, the message has failed whatever the handler does, and the worker
-   * goes on. Default: no limit.
+   * The job timeout, in milliseconds, from 1,000 to 12 hours. When it expires, `task.signal` is aborted, the attempt
+   * counts as failed whatever the handler does, and the worker continues with other jobs. Default: 0 (no limit).
    */
   readonly limit_ms?: number;
-  /** @deprecated It has no effect: a message stays with a worker for as long as its process lives, even if the process computes. */
+  /**
+   * @deprecated Has no effect: a message stays with its worker while the worker's process is alive, even if the event
+   * loop is blocked. Use `limit_ms` for a job timeout.
+   */
   readonly visibility_ms?: number;
-  /** Time that handlers have after the worker was told to end. Then their messages are given back, without a failure. Default 25,000. */
+  /**
+   * How long running handlers can continue after a graceful shutdown has started, in milliseconds. Their messages are
+   * then requeued without counting a failure. Default: 25,000.
+   */
   readonly drain_ms?: number;
-  /** Called after each message. */
+  /** Called with the worker's counters after each attempt has ended. Default: none. */
   readonly onProgress?: (progress: WorkProgress) => void;
-  /** Called after each failure. Default: a warning of the process. */
+  /** Called after each failure. Default: emits a process warning. */
   readonly onFailure?: (failure: WorkFailure<Job>) => void;
 }
 
 /**
- * The function of a worker that is called with each message. When it returns the message is acknowledged, unless the handler uses `task.signal` and that was
- * aborted. When it throws the message has failed, and comes again later.
+ * The function that a worker calls for each job. If it returns or resolves, the message is acknowledged, and the return
+ * value is the job's result. If it throws or rejects, the attempt has failed and the job is retried with backoff. If
+ * the handler has accessed `task.signal` and that signal was aborted, returning does not acknowledge the message.
+ * Delivery is at least once, so a handler must be idempotent.
  */
 export type Handler<Job = unknown> = (job: Job, task: Task<Job>) => unknown;
 
-/** What is in a queue. */
+/** The number of messages in a queue by state, and other statistics. */
 export interface QueueCounts {
+  /** The number of messages that can be delivered now. */
   readonly ready: number;
-  /** Jobs that wait for a delay or a retry. */
+  /** The number of messages that are waiting for a delay or a retry. */
   readonly delayed: number;
-  /** Jobs that wait for an earlier job of their message group. Until all nodes run 0.3.0, they count as delayed. */
+  /**
+   * The number of messages that are waiting for an earlier message of their message group. Until all nodes run 0.3.0,
+   * these count as `delayed`.
+   */
   readonly blocked: number;
-  /** Those that workers have. */
+  /** The number of messages in flight: delivered, but not yet acknowledged. */
   readonly taken: number;
+  /** The number of messages in the dead-letter queue. */
   readonly dead: number;
-  /** For how long the oldest that is ready has waited, ms. */
+  /** How long the oldest ready message has been waiting, in milliseconds. */
   readonly oldest_ms: number;
-  /** Clients that have messages, or wait for some. */
+  /** The number of clients that have messages of this queue in flight or are waiting for messages. */
   readonly workers: number;
 }
 
-/** What is set for a queue. Times in ms. */
+/** The settings of a queue. They are stored in the cluster and apply to all clients. */
 export interface QueueSettings {
-  /** How many messages all workers together may have at once; 0: no limit. */
+  /** The maximum number of messages in flight, over all workers. Default: 0 (no limit). */
   readonly concurrency: number;
-  /** Failures after which a message is dead; 0: never. */
+  /**
+   * The number of failures after which a message moves to the dead-letter queue, up to 255. With 0, messages are
+   * retried without limit. Default: 5.
+   */
   readonly max_deliver: number;
-  /** Time for which `consume` has a message when it does not say. */
+  /**
+   * The visibility timeout for `consume()` calls that do not set their own, in milliseconds, up to 12 hours. Default:
+   * 30,000.
+   */
   readonly visibility_ms: number;
-  /** For how long a `dedup` id counts. */
+  /** How long the queue remembers a `dedup` id, in milliseconds. Default: 300,000 (5 minutes). */
   readonly dedup_window_ms: number;
-  /** Nobody is given anything. */
+  /** If true, no messages are delivered. Producers can still add messages. Default: false. */
   readonly paused: boolean;
-  /** For how long the queue keeps what becomes of its jobs, and their results; 0, as at first: not at all. */
+  /** The retention period of job results and events, in milliseconds. Default: 0 (not retained). */
   readonly keep_ms: number;
-  /** Maximum number of deliveries in any one second, over all workers. Default: 0 (no limit). */
+  /**
+   * The rate limit: the maximum number of deliveries in any one second, over all workers, up to 100,000. Default: 0 (no
+   * limit).
+   */
   readonly rate: number;
 }
 
-/** A message that stands in its queue. */
+/** A message as `queue.peek()` returns it, without delivering it. */
 export interface QueuedMessage<Job = unknown> {
+  /** The message id. */
   readonly id: number;
+  /**
+   * `ready`: can be delivered now. `delayed`: waiting for a delay or a retry. `blocked`: waiting for an earlier message
+   * of its message group. `taken`: in flight. `dead`: in the dead-letter queue.
+   */
   readonly state: MessageState;
+  /** The value that was produced. */
   readonly body: Job;
+  /** The number of times that the message has been delivered. */
   readonly deliveries: number;
+  /** The number of failed attempts so far. */
   readonly failures: number;
+  /** The message's priority, from 0 to 9. Higher priorities are delivered first. */
   readonly priority: number;
-  /** Time until a delayed message is ready, or until the worker of a taken one has failed, ms; else 0. */
+  /**
+   * The time until a delayed message becomes ready, or until the visibility timeout of a message in flight expires, in
+   * milliseconds. 0 in other states.
+   */
   readonly until_ms: number;
-  /** Why it is dead: the message of the last error, or what `reject` was told. '' when nobody has said so. */
+  /**
+   * Why the message is in the dead-letter queue: the message of its last error, or the reason passed to `reject()`, up
+   * to 255 characters. `''` if there is none.
+   */
   readonly reason: string;
 }
 
-/** A message that no worker gets until it is redriven. */
+/** A message in the dead-letter queue. It is not delivered again until it is redriven. */
 export interface DeadLetter<Job = unknown> extends QueuedMessage<Job> {
-  /** The stack of the last error, its first 2,000 characters; '' when there is none. */
+  /** The stack trace of the last error, up to 2,000 characters. `''` if there is none. */
   readonly stack: string;
 }
 
-/** Which messages are shown. */
-export interface LookOptions extends CallOptions {
-  /** Only those in this state. Default: all. */
+/** Options of `queue.peek()` and `queue.dead()`. */
+export interface PeekOptions extends CallOptions {
+  /** Returns only messages in this state: `ready`, `delayed`, `blocked`, `taken` or `dead`. Default: all states. */
   readonly state?: MessageState;
-  /** How many at most. Default 20. */
+  /** The maximum number of messages to return. Default: 20. */
   readonly n?: number;
-  /** Those behind this one, in the order in which they are given out. */
+  /**
+   * Returns only messages that follow this one in delivery order. Pass the last message of a page to get the next page.
+   * Default: start at the first message.
+   */
   readonly after?: Pick<QueuedMessage, 'id' | 'priority'>;
 }
 
-/** A queue as people care for it. Nothing of this takes a message or puts one in. */
-export interface QueueUpkeep<Job = unknown> {
+/** The methods of a queue that inspect and administer it. None of them consumes or produces a message. */
+export interface QueueAdmin<Job = unknown> {
+  /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
   counts(options?: CallOptions): Promise<QueueCounts>;
-  /** Looks at messages, in the order in which they are given out, and leaves them where they are. */
-  peek(options?: LookOptions): Promise<QueuedMessage<Job>[]>;
-  /** Messages that have failed too often or were rejected, and why. */
-  dead(options?: Omit<LookOptions, 'state'>): Promise<DeadLetter<Job>[]>;
-  /** Has dead messages tried again, `n` of them or all, as if they had never failed. Returns how many. @throws ConcordError QUEUE_FULL */
-  redrive(options?: CallOptions & { readonly n?: number }): Promise<number>;
+  /** Returns messages in delivery order, without delivering or changing them. */
+  peek(options?: PeekOptions): Promise<QueuedMessage<Job>[]>;
+  /** Returns messages of the dead-letter queue, each with the reason and stack trace of its last failure. */
+  dead(options?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]>;
   /**
-   * Removes the messages that `counts` reports in this state, and frees their deduplication ids. Default: all that are
-   * not taken. Returns the number removed.
+   * Moves messages from the dead-letter queue back to the queue, and resets their failure counts. Resolves with the
+   * number of messages moved.
+   * @throws ConcordError QUEUE_FULL
    */
-  purge(options?: CallOptions & { readonly state?: MessageState }): Promise<number>;
+  redrive(
+    options?: CallOptions & {
+      /** The maximum number of messages to move. Default: all. */
+      readonly n?: number;
+    },
+  ): Promise<number>;
+  /** Removes messages in bulk and frees their deduplication ids. Resolves with the number of messages removed. */
+  purge(
+    options?: CallOptions & {
+      /**
+       * Removes the messages that `counts()` reports in this state: `ready`, `delayed`, `blocked`, `taken` or `dead`.
+       * Default: all states except `taken`.
+       */
+      readonly state?: MessageState;
+    },
+  ): Promise<number>;
   /**
-   * Removes one message, frees its deduplication id and aborts the signal of its handler. Returns the state that it had.
-   * @throws ConcordError NOT_FOUND
+   * Removes one message and frees its deduplication id. If a handler is processing the message, its `task.signal` is
+   * aborted. Resolves with the state that the message had.
+   * @throws ConcordError NOT_FOUND if the queue has no message with this id
    */
   remove(id: number, options?: CallOptions): Promise<MessageState>;
-  /** From now on nobody is given anything. Who has a message may finish it. */
+  /**
+   * Stops deliveries from the queue, for all clients. Messages in flight can still be completed, and producers can
+   * still add messages.
+   */
   pause(options?: CallOptions): Promise<void>;
+  /** Resumes deliveries from a paused queue. */
   resume(options?: CallOptions): Promise<void>;
-  /** What is set for the queue, after the change if there is one: `settings({ concurrency: 3 })`. */
+  /**
+   * Changes the settings in `change`, such as `{ concurrency: 3 }`, and resolves with all settings of the queue.
+   * Without `change`, it only reads them.
+   */
   settings(change?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings>;
 }
 
-/** When something is produced again and again, by `cron` or by `every_ms`. */
+/** Options of `queue.schedule()`. Exactly one of `cron` and `every_ms` is required. */
 export interface ScheduleOptions extends CallOptions {
-  /** `0 3 * * *` for every night at three, `@daily`, or with seconds in front: `30 0 3 * * *`. */
+  /**
+   * A cron expression, such as `0 3 * * *` (every day at 03:00), `@daily`, or `30 0 3 * * *` with a leading seconds
+   * field. Default: none.
+   */
   readonly cron?: string;
   /** The time zone of `cron`: an IANA name such as `Europe/Berlin`, or an offset such as `+02:00`. Default: UTC. */
   readonly timezone?: string;
-  /** The time between one and the next, ms. */
+  /** The interval between runs, in milliseconds. Default: none. */
   readonly every_ms?: number;
-  /** What becomes of what was missed by more than a minute, because the cluster stood still: it is done once, whatever their number (the default), or skipped. */
+  /**
+   * What happens to runs that are more than a minute overdue, for example after the cluster was down. `once`: one job
+   * replaces all of them. `skip`: no job is produced for them. Default: `once`.
+   */
   readonly missed?: 'once' | 'skip';
-  /** 0 to 9, 9 first. Default 4. */
+  /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
 }
 
-/** A schedule as its queue has it. */
+/** A schedule as `queue.schedules()` returns it. It has either `cron` and `timezone`, or `every_ms`. */
 export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof CallOptions> {
+  /** The schedule's name, which is unique within its queue. */
   readonly name: string;
+  /** The body of each job that the schedule produces. */
   readonly body: Job;
+  /**
+   * What happens to runs that are more than a minute overdue. `once`: one job replaces all of them. `skip`: no job is
+   * produced for them.
+   */
   readonly missed: 'once' | 'skip';
+  /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. */
   readonly priority: number;
-  /** Time until it comes next, ms; null for a moment after it was made, or has come. */
+  /**
+   * The time until the next run, in milliseconds. For a cron schedule, it is null for a moment after the schedule is
+   * set or has run.
+   */
   readonly next_ms: number | null;
   /**
    * Present if the schedule cannot run, for example because the leader does not know its time zone, or if it may run at
@@ -287,75 +433,202 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
   readonly problem?: string;
 }
 
-/** What has become of a job, and so long ago. */
-export type JobReport = { readonly id: number; readonly ago_ms: number } & (
-  | { readonly kind: 'progress'; readonly value: unknown }
+/**
+ * The status of one job, as an event. `queue.result()` returns the latest one. A queue records events only if it has a
+ * `keep_ms` setting.
+ */
+export type JobStatus = {
+  /** The job's message id. */
+  readonly id: number;
+  /** The age of the event, in milliseconds. */
+  readonly ago_ms: number;
+} & (
   | {
+      /** The handler called `task.progress()`. */
+      readonly kind: 'progress';
+      /** The value that the handler passed to `task.progress()`. */
+      readonly value: unknown;
+    }
+  | {
+      /** The job was acknowledged or dequeued. */
       readonly kind: 'completed';
       /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
       readonly value: unknown;
-      /** Present only if the handler returned a value that could not be stored, such as one over 64 KiB: the reason. */
+      /**
+       * Why the handler's return value could not be stored, for example because it exceeds 64 KiB. Absent otherwise.
+       */
       readonly resultError?: string;
     }
-  /** It comes again. */
-  | { readonly kind: 'failed'; readonly reason: string }
-  | { readonly kind: 'dead'; readonly reason: string }
-  /** The job has ended without a result: by `remove`, by `purge` or deletion of its queue, or by `expire_ms`. */
-  | { readonly kind: 'removed' | 'purged' | 'expired'; readonly reason: string }
-  /** The job will be delivered again: it was redriven, or its worker returned it without a failure. */
-  | { readonly kind: 'redriven' | 'released'; readonly reason: string }
+  | {
+      /** An attempt failed, and the job will be retried. */
+      readonly kind: 'failed';
+      /** The message of the attempt's error, or `''` if there is none. */
+      readonly reason: string;
+    }
+  | {
+      /** The job moved to the dead-letter queue. */
+      readonly kind: 'dead';
+      /** The message of the last error, or the reason passed to `reject()`. `''` if there is none. */
+      readonly reason: string;
+    }
+  | {
+      /**
+       * The job has ended without a result: by `remove()`, by `purge()` or deletion of its queue, or by `expire_ms`.
+       */
+      readonly kind: 'removed' | 'purged' | 'expired';
+      /** A fixed description of the event, such as `the job was removed`. */
+      readonly reason: string;
+    }
+  | {
+      /** The job will be delivered again: it was redriven from the dead-letter queue, or released without a failure. */
+      readonly kind: 'redriven' | 'released';
+      /** A fixed description of the event, such as `the job was redriven`. */
+      readonly reason: string;
+    }
 );
 
-/** What a listener hears: of each job, in order, once. */
-export type JobNews =
-  | JobReport
-  /** So many events were forgotten before this program could hear them. */
-  | { readonly kind: 'missed'; readonly count: number }
-  /** Nothing more comes: the client was closed, or the queue keeps no events any more. */
-  | { readonly kind: 'over'; readonly error: ConcordError };
+/**
+ * An event that is passed to the listener of `queue.listen()`: a `JobStatus`, or a notice about the subscription
+ * itself. The listener receives each event once and in order.
+ */
+export type JobEvent =
+  | JobStatus
+  | {
+      /** The queue discarded events before this client could read them. */
+      readonly kind: 'missed';
+      /** The number of events that were discarded. */
+      readonly count: number;
+    }
+  | {
+      /**
+       * The subscription has ended, for example because the client was closed or the queue no longer retains events. No
+       * events follow.
+       */
+      readonly kind: 'over';
+      /** Why the subscription ended. */
+      readonly error: ConcordError;
+    };
 
-/** A queue of values, here called jobs: whatever MessagePack holds. Buffers are bytes. */
-export interface Queue<Job = unknown> extends QueueUpkeep<Job> {
-  /** Appends a value. Resolves with the message's id once durable on a majority. */
+/**
+ * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies. Bodies follow the rules
+ * of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
+ */
+export interface Queue<Job = unknown> extends QueueAdmin<Job> {
+  /**
+   * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls without options
+   * that are made in the same tick are sent as one batch.
+   * @throws ConcordError QUEUE_FULL or TOO_BIG
+   */
   enqueue(value: Job, options?: CallOptions): Promise<number>;
   /**
-   * Takes the first message. Returns undefined when there is none within `wait_ms` (default 0: at once). Values from clients in other languages may hold BigInt,
-   * Date and Map. A body that JavaScript cannot hold exactly is a Buffer of its MessagePack bytes.
+   * Removes and returns the next ready message, which needs no acknowledgement. Resolves with undefined if there is
+   * none within `wait_ms`. Bodies from clients in other languages can contain `BigInt`, `Date` and `Map`. A body that
+   * JavaScript cannot represent exactly is returned as a `Buffer` of its MessagePack bytes.
    */
-  dequeue(options?: CallOptions & { readonly wait_ms?: number }): Promise<{ id: number; body: Job } | undefined>;
-  /** The number of messages that are ready: a linearizable read. */
+  dequeue(
+    options?: CallOptions & {
+      /** How long to wait for a message if none is ready, in milliseconds. Default: 0. */
+      readonly wait_ms?: number;
+    },
+  ): Promise<
+    | {
+        /** The id of the dequeued message. */
+        id: number;
+        /** The body of the dequeued message. */
+        body: Job;
+      }
+    | undefined
+  >;
+  /** Returns the number of ready messages. The read is linearizable. */
   size(options?: CallOptions): Promise<number>;
-  /** As `enqueue`, with more options. A message with `dedup` is added once, however often it is produced within 5 minutes. */
-  produce(body: Job, options?: ProduceOptions & { readonly dedup?: string }): Promise<Produced>;
-  /** Produces up to 1000 messages: all of them, or none. */
+  /**
+   * Adds a message, with an optional delay, priority, expiry, message group or deduplication id. Resolves once the
+   * message is durable on a majority of replicas.
+   * @throws ConcordError QUEUE_FULL or TOO_BIG
+   */
+  produce(
+    body: Job,
+    options?: ProduceOptions & {
+      /**
+       * A deduplication id, of up to 255 characters. Within the queue's `dedup_window_ms` (5 minutes unless changed),
+       * only the first message with this id is added. Default: none.
+       */
+      readonly dedup?: string;
+    },
+  ): Promise<ProduceResult>;
+  /**
+   * Adds up to 1,000 messages, of 1 MB in total, atomically: all of them or none. Resolves with one result per body.
+   * @throws ConcordError QUEUE_FULL or TOO_BIG
+   */
   produceMany(
     bodies: Iterable<Job>,
-    options?: ProduceOptions & { readonly dedup?: (body: Job) => string },
-  ): Promise<Produced[]>;
-  /** Takes up to `n` messages, which the program has to acknowledge. Returns none when none comes within `wait_ms`. */
+    options?: ProduceOptions & {
+      /** Returns the deduplication id of a body, or `''` for none. Default: no deduplication. */
+      readonly dedup?: (body: Job) => string;
+    },
+  ): Promise<ProduceResult[]>;
+  /**
+   * Receives up to `n` messages. The caller must settle each with `ack()`, `nack()` or `reject()` before its visibility
+   * timeout expires. Resolves with an empty array if no message is ready within `wait_ms`.
+   */
   consume(options?: ConsumeOptions): Promise<Message<Job>[]>;
   /**
-   * Calls `handler` with each message, until SIGTERM, SIGINT or `signal` ends this. Resolves when all messages in hand are finished. A message is acknowledged
-   * when the handler returns. It comes again later when the handler throws, or when this process dies.
-   * @throws ConcordError if the cluster refuses for good to give messages; after any other failure the worker goes on
+   * Starts a worker, which calls `handler` for each job. A job is acknowledged when the handler returns, and is retried
+   * if the handler throws or the process dies. The worker runs until SIGTERM, SIGINT, `signal` or `cluster.close()`
+   * stops it. Resolves with the worker's counters once it has shut down.
+   * @throws ConcordError if fetching messages fails permanently, for example with FORBIDDEN; after any other failure
+   * the worker continues
    */
   work(handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress>;
   /**
-   * Produces `body` again and again, whether this program runs or not. There is one schedule of that name: to say another time or body changes it, and to say
-   * the same again, at each start of a program for instance, changes nothing. @throws ConcordError INVALID when `cron` or `timezone` makes no sense
+   * Creates or updates a schedule, which produces `body` periodically even while no client is connected. Setting the
+   * same schedule again changes nothing, so an application can set its schedules at each start.
+   * @throws ConcordError INVALID if `cron` or `timezone` is invalid
    */
   schedule(name: string, body: Job, options: ScheduleOptions): Promise<void>;
+  /** Returns all schedules of the queue, ordered by name. */
   schedules(options?: CallOptions): Promise<Schedule<Job>[]>;
-  /** Removes a schedule. Returns false when there was none of that name. */
+  /** Removes a schedule. Resolves with false if the queue has no schedule with this name. */
   unschedule(name: string, options?: CallOptions): Promise<boolean>;
   /**
-   * Calls `listener` with what becomes of all jobs from when this resolves on, also after lost connections. Resolves with a function that removes the
-   * listener. @throws ConcordError INVALID when the queue keeps no events: `settings({ keep_ms })`
+   * Subscribes to the events of all jobs in the queue. `listener` receives every event from the time that the promise
+   * resolves, also across reconnects. Resolves with a function that removes the listener.
+   * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
-  listen(listener: (news: JobNews) => void): Promise<() => void>;
+  listen(listener: (event: JobEvent) => void): Promise<() => void>;
   /**
-   * Returns the last retained event of a job, or undefined. With `wait_ms`, waits until the job has ended: `completed`,
-   * `dead`, `removed`, `purged` or `expired`.
+   * Returns the latest retained event of a job, or undefined if there is none.
+   * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
-  result(id: number, options?: CallOptions & { readonly wait_ms?: number }): Promise<JobReport | undefined>;
+  result(
+    id: number,
+    options?: CallOptions & {
+      /**
+       * How long to wait for the job to end (`completed`, `dead`, `removed`, `purged` or `expired`), in milliseconds.
+       * If the job has not ended by then, the call returns its latest event. Default: 0.
+       */
+      readonly wait_ms?: number;
+    },
+  ): Promise<JobStatus | undefined>;
 }
+
+/** @deprecated Use `JobEvent`. */
+export type JobNews = JobEvent;
+
+/** @deprecated Use `JobStatus`. */
+export type JobReport = JobStatus;
+
+/** @deprecated Use `NackResult`. */
+export type GivenBack = NackResult;
+
+/** @deprecated Use `QueueAdmin`. */
+export type QueueUpkeep<Job = unknown> = QueueAdmin<Job>;
+
+/** @deprecated Use `PeekOptions`. */
+export type LookOptions = PeekOptions;
+
+/** @deprecated Use `FollowUpMessage`. */
+export type Effect = FollowUpMessage;
+
+/** @deprecated Use `ProduceResult`. */
+export type Produced = ProduceResult;

@@ -8,11 +8,11 @@ import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUE_DEFAULTS, QUEUES } f
 import { invalid, optionsOf, shown, spanOf } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
-import type { CallOptions, Receipt } from '../session/types.js';
+import type { CallOptions, CallResponse } from '../session/types.js';
 import { idOf, wholeOf } from './arguments.js';
 import { withFallback } from './fallback.js';
 import { QUEUE_OPTIONS } from './options.js';
-import type { DeadLetter, LookOptions, QueueCounts, QueuedMessage, QueueSettings, QueueUpkeep } from './types.js';
+import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
 
 type Listed = ResultOf<'queue.list'>[number];
 type Found = ResultOf<'queue.find'>;
@@ -26,7 +26,7 @@ const { messages_per_command_max, rate_max } = QUEUES.limits;
 const PAGE = messages_per_command_max.value;
 const U32_MAX = 2 ** 32 - 1;
 
-export class Upkeep<Job> implements QueueUpkeep<Job> {
+export class Upkeep<Job> implements QueueAdmin<Job> {
   readonly #connection: Pick<ClusterConnection, 'runAt' | 'askAt'>;
   readonly #place: () => Destination;
 
@@ -43,10 +43,10 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
     return { ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers };
   };
 
-  readonly peek = async (given?: LookOptions): Promise<QueuedMessage<Job>[]> =>
+  readonly peek = async (given?: PeekOptions): Promise<QueuedMessage<Job>[]> =>
     (await this.#look(QUEUE_OPTIONS.peek.check(given))).map(messageOf<Job>);
 
-  readonly dead = async (given?: Omit<LookOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
+  readonly dead = async (given?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
     const options = optionsOf(QUEUE_OPTIONS.dead.check(given));
     const rows = await this.#look({ ...options, state: 'dead' });
     const stacks = await stacksOf(
@@ -58,7 +58,7 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
 
   readonly redrive = async (given?: CallOptions & { readonly n?: number }): Promise<number> => {
     const { n, ...options } = optionsOf(QUEUE_OPTIONS.redrive.check(given));
-    const most = n === undefined || n === null ? Number.POSITIVE_INFINITY : wholeOf('n', n, 1, U32_MAX);
+    const most = n === undefined || n === null ? Number.POSITIVE_INFINITY : wholeOf('`n`', n, 1, U32_MAX);
     for (let count = 0; ; ) {
       const some = most === Number.POSITIVE_INFINITY ? 0 : most - count;
       const [moved, left] = await this.#run('queue.redrive', [some], options, valueIn<Moved>);
@@ -95,7 +95,7 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
     const argument = argumentOf(others);
     if (keep_ms !== undefined && keep_ms !== null) await this.#newer('queue.keep', spanOf('keep_ms', keep_ms), options);
     if (rate !== undefined && rate !== null)
-      await this.#newer('queue.rate', wholeOf('rate', rate, 0, rate_max.value), options);
+      await this.#newer('queue.rate', wholeOf('`rate`', rate, 0, rate_max.value), options);
     if (argument.some((value) => value !== null)) await this.#run('queue.set', argument, options, () => {});
     const [, , , , , , settings, kept_ms, limit] = await this.#find(options);
     return settingsOf(settings, kept_ms, limit);
@@ -131,7 +131,7 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: Receipt) => T,
+    take: (receipt: CallResponse) => T,
   ): Promise<T> {
     return this.#connection.runAt(this.#place(), name, argument, options, take);
   }
@@ -156,9 +156,9 @@ export class Upkeep<Job> implements QueueUpkeep<Job> {
   }
 
   /** Large messages come one by one: an answer may hold fewer than there are. */
-  async #look(given: LookOptions | undefined): Promise<Looked[]> {
+  async #look(given: PeekOptions | undefined): Promise<Looked[]> {
     const { state, n, after, ...options } = optionsOf(given);
-    const most = wholeOf('n', n ?? SHOWN, 1, U32_MAX);
+    const most = wholeOf('`n`', n ?? SHOWN, 1, U32_MAX);
     const rows: Looked[] = [];
     let [priority, id] = after === undefined || after === null ? [PRIORITY.highest, 0] : [after.priority, after.id];
     for (;;) {
@@ -240,12 +240,12 @@ function argumentOf(change: Partial<QueueSettings>): ArgumentOf<'queue.set'> {
   const given = <T, U>(value: T | null | undefined, check: (value: T) => U) =>
     value === undefined || value === null ? null : check(value);
   return [
-    given(concurrency, (value) => wholeOf('concurrency', value, 0, U32_MAX) || QUEUE_DEFAULTS.concurrency),
-    given(max_deliver, (value) => wholeOf('max_deliver', value, 0, U32_MAX)),
+    given(concurrency, (value) => wholeOf('`concurrency`', value, 0, U32_MAX) || QUEUE_DEFAULTS.concurrency),
+    given(max_deliver, (value) => wholeOf('`max_deliver`', value, 0, U32_MAX)),
     given(visibility_ms, (value) => spanOf('visibility_ms', value, U32_MAX)),
     given(dedup_window_ms, (value) => spanOf('dedup_window_ms', value, U32_MAX)),
     given(paused, (value) =>
-      typeof value === 'boolean' ? value : invalid(`paused is true or false, not ${shown(value)}`),
+      typeof value === 'boolean' ? value : invalid(`\`paused\` must be a boolean, got ${shown(value)}`),
     ),
   ];
 }
@@ -253,5 +253,5 @@ function argumentOf(change: Partial<QueueSettings>): ArgumentOf<'queue.set'> {
 /** @throws ConcordError INVALID */
 function stateOf(state: MessageState | null | undefined): MessageState | '' {
   if (state === undefined || state === null || MESSAGE_STATES.includes(state)) return state ?? '';
-  return invalid(`state is one of ${MESSAGE_STATES.join(', ')}, not ${shown(state)}`);
+  return invalid(`\`state\` must be one of ${MESSAGE_STATES.join(', ')}, got ${shown(state)}`);
 }

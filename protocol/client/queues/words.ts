@@ -19,6 +19,6 @@ function partsOf(error: unknown): { readonly message: string; readonly stack: st
       stack: typeof stack === 'string' ? stack : '',
     };
   } catch {
-    return { message: 'an error that cannot be told', stack: '' };
+    return { message: 'the thrown value cannot be converted to a string', stack: '' };
   }
 }

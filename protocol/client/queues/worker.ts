@@ -7,7 +7,7 @@ import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import { invalid, needFunction, shown, spanOf, termsOf, timeWithWait } from '../session/arguments.js';
 import type { Manner } from '../session/call.js';
-import type { Receipt } from '../session/types.js';
+import type { CallResponse } from '../session/types.js';
 import { Acks } from './acks.js';
 import { countOf } from './arguments.js';
 import type { Given, Source } from './message.js';
@@ -65,19 +65,19 @@ export class Worker<Job> {
 
   /** @throws ConcordError INVALID */
   constructor(source: Source, handler: Handler<Job>, options: Partial<WorkOptions<Job>>) {
-    needFunction('what handles a message', handler);
+    needFunction('the job handler', handler);
     for (const name of ['onProgress', 'onFailure'] as const)
-      if (options[name] !== undefined && options[name] !== null) needFunction(name, options[name]);
+      if (options[name] !== undefined && options[name] !== null) needFunction(`\`${name}\``, options[name]);
     this.#source = source;
     this.#handler = handler;
-    this.#concurrency = countOf('concurrency', options.concurrency);
+    this.#concurrency = countOf('`concurrency`', options.concurrency);
     this.#limit_ms = spanOf('limit_ms', options.limit_ms, QUEUES.limits.visibility_ms_max.value);
     if (this.#limit_ms > 0 && this.#limit_ms < LIMIT_MS_MIN)
-      invalid(`limit_ms is at least ${LIMIT_MS_MIN}, not ${shown(options.limit_ms)}`);
+      invalid(`\`limit_ms\` must be 0 (no limit) or at least ${LIMIT_MS_MIN}, got ${shown(options.limit_ms)}`);
     this.#acks = new Acks(source.inHand, source.place, false, { timeout_ms: PATIENCE_MS });
     this.#drain_ms = spanOf('drain_ms', options.drain_ms ?? DRAIN_MS);
     if (typeof (options.signals ?? true) !== 'boolean')
-      invalid(`signals is true or false, not ${shown(options.signals)}`);
+      invalid(`\`signals\` must be a boolean, got ${shown(options.signals)}`);
     this.#hearsSignals = options.signals ?? true;
     this.#onProgress = options.onProgress ?? undefined;
     this.#onFailure = options.onFailure ?? ((failure) => warn(source.place.name, failure));
@@ -166,7 +166,7 @@ export class Worker<Job> {
     try {
       const options = { timeout_ms: timeWithWait(undefined, settings.timeout_ms, WAIT_MS), signal: this.#stop.signal };
       const argument: [number, number, number, boolean] = [most, WAIT_MS, visibilityFor(this.#limit_ms), false];
-      const take = ({ value }: Receipt) => {
+      const take = ({ value }: CallResponse) => {
         const now_ms = alarms.now();
         const taskOf = (given: Given) => new TaskInHand<Job>(this.#source, this.#acks, given, this.#limit_ms, now_ms);
         return (value as Given[]).map(taskOf);
@@ -314,19 +314,21 @@ export class Worker<Job> {
 }
 
 function noMoreTime(): ConcordError {
-  return new ConcordError('CANCELLED', 'the worker was told to end, and has no more time', { definite: true });
+  return new ConcordError('CANCELLED', 'the worker shut down before the job finished (see `drain_ms`)', {
+    definite: true,
+  });
 }
 
 /** For programs without `onFailure`: otherwise nobody would see a job that always fails. */
 function warn(queue: string, { error, task, outcome, completed }: WorkFailure): void {
-  const what = task === undefined ? 'no message could be taken' : `message ${task.id} failed`;
+  const what = task === undefined ? 'fetching messages failed' : `message ${task.id} failed`;
   if (completed) warnOfError(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
-  else warnOfError(`queue ${queue}: ${what}, ${nextOf(task, outcome)}`, error);
+  else warnOfError(`queue ${queue}: ${what} ${nextOf(task, outcome)}`, error);
 }
 
 function nextOf(task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {
-  if (outcome?.state === 'dead') return 'it is now in the dead-letter queue (see dead() and redrive())';
-  if (outcome !== undefined) return `it comes again in ${Math.ceil(outcome.again_ms / 1000)} s`;
-  if (task instanceof TaskInHand && task.isRemoved) return 'it was removed and is not retried';
-  return task instanceof TaskInHand && task.ended === 'done' ? 'it was acknowledged before' : 'it is tried again';
+  if (outcome?.state === 'dead') return 'and is now in the dead-letter queue (see dead() and redrive())';
+  if (outcome !== undefined) return `and will be retried in ${Math.ceil(outcome.again_ms / 1000)} s`;
+  if (task instanceof TaskInHand && task.isRemoved) return 'and will not be retried, because it was removed';
+  return task instanceof TaskInHand && task.ended === 'done' ? 'after it had been acknowledged' : 'and will be retried';
 }

@@ -4,11 +4,11 @@
  */
 
 import { ConcordError } from '../../errors.js';
-import { FENCE_RULE, readFence } from '../../fence.js';
+import { readFence } from '../../fence.js';
 import { LIMITS } from '../../limits.js';
 import { redactSecrets } from '../../secret-text.js';
 import { Hops } from './hops.js';
-import type { CallOptions, Receipt } from './types.js';
+import type { CallOptions, CallResponse } from './types.js';
 
 /** Longest time that a program may allow, ms: 24 days, as for timers. */
 const TIME_MS_MAX = 2 ** 31 - 1;
@@ -21,7 +21,7 @@ export interface Terms {
   readonly node: string;
   /** '' for none. */
   readonly fence: string;
-  readonly onReceipt: ((receipt: Receipt) => void) | undefined;
+  readonly onReceipt: ((receipt: CallResponse) => void) | undefined;
   /** Notes what is asked for the call. */
   readonly hops?: Hops | undefined;
 }
@@ -44,7 +44,7 @@ export function shown(value: unknown): string {
 /** The options of a call; an empty object when it has none. @throws ConcordError INVALID */
 export function optionsOf<T extends object>(given: T | null | undefined): Partial<T> {
   if (given === undefined || given === null) return {};
-  return typeof given === 'object' ? given : invalid(`options are an object, not ${shown(given)}`);
+  return typeof given === 'object' ? given : invalid(`options must be an object, got ${shown(given)}`);
 }
 
 /** The options that all calls have, checked. @throws ConcordError INVALID */
@@ -53,14 +53,14 @@ export function termsOf(options: CallOptions, standard_ms: number): Terms {
   const timeout_ms = timeoutOf(options.timeout_ms, standard_ms);
   const signal = signalOf(options.signal);
   if (node !== undefined && node !== null && typeof node !== 'string')
-    invalid(`node is the id of a node, not ${shown(node)}`);
+    invalid(`\`node\` must be a node id such as "n1", got ${shown(node)}`);
   // '' and null are wrong too: a program that means to send a fence is not to go on without one.
   if (fence !== undefined && (typeof fence !== 'string' || readFence(fence) === undefined))
-    invalid(`${FENCE_RULE}, not ${shown(fence)}`);
+    invalid(`\`fence\` must be a lock name and its fencing token, such as "deploy:4711", got ${shown(fence)}`);
   if (onReceipt !== undefined && onReceipt !== null && typeof onReceipt !== 'function')
-    invalid(`onReceipt is a function, not ${shown(onReceipt)}`);
+    invalid(`\`onReceipt\` must be a function, got ${shown(onReceipt)}`);
   if (trace !== undefined && trace !== null && !(trace instanceof Hops))
-    invalid(`trace is what cluster.trace() has returned, not ${shown(trace)}`);
+    invalid(`\`trace\` must be the result of cluster.trace(), got ${shown(trace)}`);
   const hops = trace ?? undefined;
   return { timeout_ms, signal, node: node ?? '', fence: fence ?? '', onReceipt: onReceipt ?? undefined, hops };
 }
@@ -69,21 +69,21 @@ export function termsOf(options: CallOptions, standard_ms: number): Terms {
 export function timeoutOf(value: number | null | undefined, standard_ms: number): number {
   const ms = value ?? standard_ms;
   if (typeof ms === 'number' && ms > 0 && ms <= TIME_MS_MAX) return ms;
-  return invalid(`timeout_ms has to be above 0 and at most ${TIME_MS_MAX}, not ${shown(value)}`);
+  return invalid(`\`timeout_ms\` must be greater than 0 and at most ${TIME_MS_MAX}, got ${shown(value)}`);
 }
 
 /** The option `wait_ms`, in whole milliseconds as messages carry it. @throws ConcordError INVALID */
 export function waitOf(value: number | null | undefined, standard_ms: number): number {
   const ms = value ?? standard_ms;
   if (typeof ms === 'number' && ms >= 0 && ms <= TIME_MS_MAX) return Math.ceil(ms);
-  return invalid(`wait_ms has to be 0 to ${TIME_MS_MAX}, not ${shown(value)}`);
+  return invalid(`\`wait_ms\` must be a number from 0 to ${TIME_MS_MAX}, got ${shown(value)}`);
 }
 
 /** The time that option `name` gives, in whole milliseconds as messages carry it; 0 when it is not given. @throws ConcordError INVALID */
 export function spanOf(name: string, value: number | null | undefined, max = Number.MAX_SAFE_INTEGER): number {
   const ms = value ?? 0;
   if (typeof ms === 'number' && ms >= 0 && ms <= max) return Math.ceil(ms);
-  return invalid(`${name} is a time in ms, 0 to ${max}, not ${shown(value)}`);
+  return invalid(`\`${name}\` must be a number of milliseconds from 0 to ${max}, got ${shown(value)}`);
 }
 
 /** The time for a call that may also wait for other clients for `wait_ms`. @throws ConcordError INVALID */
@@ -101,24 +101,24 @@ function signalOf(signal: AbortSignal | null | undefined): AbortSignal | undefin
   )
     return signal;
   const isController = typeof signal === 'object' && 'signal' in signal;
-  return invalid(`signal is an AbortSignal, not ${shown(signal)}${isController ? ': pass its .signal' : ''}`);
+  return invalid(`\`signal\` must be an AbortSignal, got ${shown(signal)}${isController ? ': pass its .signal' : ''}`);
 }
 
-/** Checks a name. `what`: what has it, "a lock" for instance. @throws ConcordError INVALID */
+/** Checks a name. `what` is the subject of the error, such as "the lock name". @throws ConcordError INVALID */
 export function nameOf(what: string, name: unknown): string {
   const { name_length_max } = LIMITS;
-  if (typeof name !== 'string') return invalid(`the name of ${what} is text, not ${shown(name)}`);
-  if (name === '') invalid(`the name of ${what} is empty`);
+  if (typeof name !== 'string') return invalid(`${what} must be a string, got ${shown(name)}`);
+  if (name === '') invalid(`${what} must not be empty`);
   if (name.length > name_length_max)
-    invalid(`a name has at most ${name_length_max} characters, and that of ${what} ${name.length}`);
-  if (/\p{Surrogate}/u.test(name)) invalid(`the name of ${what} holds half a surrogate pair: it cannot be carried`);
+    invalid(`${what} has ${name.length} characters; the maximum is ${name_length_max}`);
+  if (/\p{Surrogate}/u.test(name)) invalid(`${what} contains an unpaired surrogate, which cannot be encoded as UTF-8`);
   return name;
 }
 
 /** @throws ConcordError INVALID */
 export function versionOf(version: unknown): number {
   if (typeof version === 'number' && Number.isSafeInteger(version) && version >= 0) return version;
-  return invalid(`a version is a whole number, not ${shown(version)}`);
+  return invalid(`the version must be a non-negative integer, got ${shown(version)}`);
 }
 
 /** The condition that `ifVersion` stands for, as messages carry it. @throws ConcordError INVALID */
@@ -133,7 +133,7 @@ export function ownName(prefix: string, clientId: string): string {
 
 /** @throws ConcordError INVALID */
 export function needFunction(what: string, value: unknown): void {
-  if (typeof value !== 'function') invalid(`${what} is a function, not ${shown(value)}`);
+  if (typeof value !== 'function') invalid(`${what} must be a function, got ${shown(value)}`);
 }
 
 /** The promise that `run` returns. When `run` throws, the promise is rejected instead. */

@@ -183,7 +183,7 @@ export class Ask implements Alarm, Request {
   ring(): void {
     const { node } = this.#question;
     const ms = Math.round(this.#questions.alarms.now() - this.#started_ms);
-    const what = `no answer${node === '' ? '' : ` from ${node}`} within ${ms} ms`;
+    const what = `no response${node === '' ? '' : ` from ${node}`} within ${ms} ms`;
     const subject = subjectOfQuestion(this.#question.message(0, 0));
     if (!this.#never)
       this.#giveUp(new ConcordError('TIMEOUT', toldOf({ subject, never: false, returns: false }, what)));
@@ -203,7 +203,9 @@ export class Ask implements Alarm, Request {
         this.#refused(failureError(answer), link);
         return;
       case 'pending':
-        this.#giveUp(new ConcordError('INTERNAL', `${link.node} answered a question with PENDING`));
+        this.#giveUp(
+          new ConcordError('INTERNAL', `node ${link.node} responded with PENDING to a request that cannot wait`),
+        );
         return;
       default:
         answer satisfies never;
@@ -251,7 +253,7 @@ export class Ask implements Alarm, Request {
     const { alarms } = this.#questions;
     const lost = this.#isBound() ? this.#whyLost() : '';
     if (lost !== '') {
-      this.#giveUp(new ConcordError('TIMEOUT', `${lost}; this may have taken effect`));
+      this.#giveUp(new ConcordError('TIMEOUT', `${lost}; the call may have taken effect`));
       return;
     }
     const link = this.#choose();
@@ -288,10 +290,10 @@ export class Ask implements Alarm, Request {
   /** Why nobody can tell any more what became of the question; '' while the process that was asked can. */
   #whyLost(): string {
     const node = this.#link?.node ?? '';
-    if (this.#link?.up && this.#link.life !== this.#life) return `${node} ended before it answered`;
-    if (this.#link?.failure?.isDeserted) return `lost the connection to ${node}, and nobody listens there any more`;
+    if (this.#link?.up && this.#link.life !== this.#life) return `node ${node} restarted before it responded`;
+    if (this.#link?.failure?.isDeserted) return `lost the connection to ${node}, which no longer accepts connections`;
     const isForgotten = this.#questions.alarms.now() - this.#doubtSince_ms >= AGAIN_MS_MAX;
-    return isForgotten ? `no answer from ${node} within ${AGAIN_MS_MAX / 1000} s` : '';
+    return isForgotten ? `no response from ${node} within ${AGAIN_MS_MAX / 1000} s` : '';
   }
 
   #choose(): Link | undefined {

@@ -10,7 +10,11 @@ import { BYTES_HEAD_MAX, putBytes } from '../../put.js';
 export function bodyOf(name: OperationName, form: 'command' | 'read', given: unknown): Buffer {
   const argument = Array.isArray(given) ? given.map(asBuffer) : given;
   const operation: { form: string; argument: Field<unknown> } | undefined = OPERATIONS[name];
-  if (operation?.form !== form) throw new ConcordError('INVALID', `${name} is no ${form}`);
+  if (operation?.form !== form)
+    throw new ConcordError(
+      'INVALID',
+      `operation ${name} is not a ${form}: call it with cluster.${form === 'read' ? 'command' : 'read'}()`,
+    );
   if (isBytes(argument)) checkLength(name, argument[0].length);
   try {
     operation.argument.check(argument);
@@ -27,7 +31,7 @@ function checkLength(name: OperationName, length: number): void {
   if (length <= LIMITS.body_bytes_max) return;
   throw new ConcordError(
     'TOO_BIG',
-    `${name}: ${length} bytes in one command, which carries at most ${LIMITS.body_bytes_max}`,
+    `${name}: the request has ${length} bytes; the maximum is ${LIMITS.body_bytes_max}`,
   );
 }
 

@@ -9,7 +9,7 @@ import type { Answer, Link, Request } from '../links/link.js';
 import { onAbort } from './abort.js';
 import { rejecter } from './failing.js';
 import type { Hops } from './hops.js';
-import type { Receipt } from './types.js';
+import type { CallResponse } from './types.js';
 
 /**
  * waiting: has no number, and was never sent. numbered: was sent at least once, and is not answered. pending: waits in a line of the cluster, and its
@@ -31,7 +31,7 @@ export interface Keeper {
 /** How a command is run, where it matters. */
 export interface Manner {
   /** Gets a result that comes too late: the caller has given up, or was told that none came in time. */
-  readonly late?: ((receipt: Receipt) => void) | undefined;
+  readonly late?: ((receipt: CallResponse) => void) | undefined;
   /** The command is run whatever its caller does: to give up only ends the wait for its answer. It goes to the leader. */
   readonly steadfast?: boolean | undefined;
   /** The confirmation is on its way before the caller gets what the command was given. */
@@ -55,9 +55,9 @@ export interface Task extends Manner {
   /** "lock:token"; '' for a command without a fence. */
   readonly fence: string;
   /** Gets the receipt just before the caller does. If this throws, the call fails with the error, and the result counts as not taken. */
-  readonly onReceipt?: ((receipt: Receipt) => void) | undefined;
+  readonly onReceipt?: ((receipt: CallResponse) => void) | undefined;
   /** What the caller gets of the receipt. */
-  readonly take: (receipt: Receipt) => unknown;
+  readonly take: (receipt: CallResponse) => unknown;
   /** Notes what is asked for the command. */
   readonly hops?: Hops | undefined;
 }
@@ -117,9 +117,9 @@ export class Call implements Alarm, Request {
 
   readonly #keeper: Keeper;
   #bodyAt: Task['bodyAt'];
-  #onReceipt: ((receipt: Receipt) => void) | undefined;
-  #take: ((receipt: Receipt) => unknown) | undefined;
-  #late: ((receipt: Receipt) => void) | undefined;
+  #onReceipt: ((receipt: CallResponse) => void) | undefined;
+  #take: ((receipt: CallResponse) => unknown) | undefined;
+  #late: ((receipt: CallResponse) => void) | undefined;
   /** It was first meant for an earlier session. */
   #renewed = false;
   #resolve: ((value: unknown) => void) | undefined;
@@ -204,7 +204,7 @@ export class Call implements Alarm, Request {
   }
 
   /** Gives the caller the result, or `late` if the caller was told something else before. Returns false when the caller has not taken it. */
-  resolve(receipt: Receipt): boolean {
+  resolve(receipt: CallResponse): boolean {
     if (this.settled) {
       this.#comeLate(receipt);
       return false;
@@ -227,7 +227,7 @@ export class Call implements Alarm, Request {
   }
 
   /** What the caller would get of a receipt. Only where `take` changes nothing. */
-  look(receipt: Receipt): unknown {
+  look(receipt: CallResponse): unknown {
     return this.#take?.(receipt);
   }
 
@@ -277,7 +277,7 @@ export class Call implements Alarm, Request {
     this.fence = '';
   }
 
-  #comeLate(receipt: Receipt): void {
+  #comeLate(receipt: CallResponse): void {
     try {
       this.#late?.(receipt);
     } catch {

@@ -21,7 +21,7 @@ import { Lane } from './lane.js';
 import { type Kind, question } from './question.js';
 import { same, telling } from './receipts.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
-import type { CallOptions, Receipt } from './types.js';
+import type { CallOptions, CallResponse } from './types.js';
 
 /** How long `close` waits for answers to what was asked, ms: a group that has lost its leader has the next one by then. */
 export const ANSWERS_MS = 3000;
@@ -130,7 +130,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: Receipt) => T,
+    take: (receipt: CallResponse) => T,
     manner?: Manner,
   ): Promise<T> {
     return this.runAt(AT_COORDINATION, name, argument, options, take, manner);
@@ -142,7 +142,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: Receipt) => T,
+    take: (receipt: CallResponse) => T,
     manner?: Manner,
     form: 'command' | 'read' = 'command',
   ): Promise<T> {
@@ -174,7 +174,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: Receipt) => T,
+    take: (receipt: CallResponse) => T,
   ): Promise<T> {
     // A group promises to refuse older tokens from now on, and only an entry of the log can promise that.
     if (options?.fence !== undefined) return this.runAt(place, name, argument, options, take, undefined, 'read');
@@ -198,7 +198,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   /** Puts a question to one node at a time. `take` makes the caller's result of a receipt. */
-  ask<T>(terms: Terms, kind: Kind, message: Question['message'], take: (receipt: Receipt) => T): Promise<T> {
+  ask<T>(terms: Terms, kind: Kind, message: Question['message'], take: (receipt: CallResponse) => T): Promise<T> {
     return question(this.questions, terms, kind, this.settings.follow, message).then(telling(terms, take));
   }
 
@@ -212,7 +212,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     if (options === undefined || options === null) return this.#standard;
     const terms = termsOf(options, this.settings.timeout_ms);
     if (terms.node !== '' && !this.links.knows(terms.node))
-      throw new ConcordError('UNKNOWN_NODE', `there is no node ${terms.node}`);
+      throw new ConcordError('UNKNOWN_NODE', `unknown node ${terms.node}`);
     return terms;
   }
 
@@ -336,6 +336,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     const { nodes, timeout_ms } = this.settings;
     const { text, details } = this.links.reasons;
     const whom = text === '' ? nodes.join(', ') : 'any node';
-    return new ConcordError('UNREACHABLE', `no answer from ${whom} within ${timeout_ms} ms${text}`, { details });
+    return new ConcordError('UNREACHABLE', `no response from ${whom} within ${timeout_ms} ms${text}`, { details });
   }
 }

@@ -10,10 +10,10 @@ export function endingOf(call: Call, why: GivenUp, ms: number, obstacle: Obstacl
   const details = call.verdict === undefined ? lentTo(call) : { refused: call.verdict.code };
   if (why !== 'DEADLINE') return new ConcordError(why, toldOf(call, WHY[why]), { definite, details });
   const within = `within ${Math.round(ms)} ms`;
-  const missing = call.unsure === undefined ? 'no answer' : 'a message came, but nobody could be sure of the session';
+  const missing = call.unsure === undefined ? 'no response' : 'a message arrived, but the session could not be renewed';
   if (!definite) return new ConcordError('TIMEOUT', toldOf(call, `${missing} ${within}`), { details });
-  if (obstacle === undefined) return new ConcordError('DEADLINE', toldOf(call, `not started ${within}`));
-  const message = `${obstacle.message}; it was tried for ${Math.round(ms)} ms`;
+  if (obstacle === undefined) return new ConcordError('DEADLINE', toldOf(call, `the call was not started ${within}`));
+  const message = `${obstacle.message}; retried for ${Math.round(ms)} ms`;
   return new ConcordError(obstacle.code, toldOf(call, message), { details: obstacle.details });
 }
 
@@ -38,11 +38,11 @@ export function givenUp(why: keyof typeof WHY, definite: boolean): ConcordError 
 }
 
 const WHY = {
-  CANCELLED: 'the call was given up by its caller',
-  CLOSED: 'the client was closed before an answer came',
+  CANCELLED: 'the call was cancelled',
+  CLOSED: 'the client was closed before the response arrived',
 } as const;
 
 function effectOf(definite: boolean, returns: boolean): string {
   if (definite) return 'it did not take effect';
-  return returns ? 'whatever it is given goes back' : 'it may have taken effect';
+  return returns ? 'any message, lock or permit that arrives later is released' : 'it may have taken effect';
 }

@@ -18,7 +18,7 @@ import { Pipeline } from './pipeline.js';
 import { readReply } from './reply.js';
 import type { Session } from './session.js';
 import { failureError, isPermanent, leavesNumber, treatmentOf } from './treatment.js';
-import type { Receipt } from './types.js';
+import type { CallResponse } from './types.js';
 
 /** Commands that are pending in one lane. */
 const PENDING_MAX = 16_384;
@@ -68,9 +68,13 @@ export class Lane implements Keeper {
     this.#announce(task.name);
     const mayRefuse = task.steadfast !== true;
     if (mayRefuse && signal?.aborted === true)
-      return Promise.reject(new ConcordError('CANCELLED', 'given up before it was sent', { definite: true }));
+      return Promise.reject(
+        new ConcordError('CANCELLED', 'the call was cancelled before it was sent', { definite: true }),
+      );
     if (mayRefuse && (this.#pipeline.waiting.full(task.body.length) || this.#pipeline.pending.size >= PENDING_MAX))
-      return Promise.reject(new ConcordError('OVERLOADED', `too many commands of this client wait for ${this.group}`));
+      return Promise.reject(
+        new ConcordError('OVERLOADED', `this client has too many pending commands for Raft group ${this.group}`),
+      );
     const call = this.#add(task, timeout_ms, { node, internal: false });
     const promise = call.promise(signal);
     this.#go(task.hops);
@@ -343,7 +347,7 @@ export class Lane implements Keeper {
    * Gives the caller what is lent, if nobody else can have it. Messages that a program acknowledges are confirmed first: while no confirmation can be sent,
    * they count as not received, and are asked for again. Messages of a dequeue are the caller's for good, so the session has to be sure.
    */
-  #lent(call: Call, receipt: Receipt): void {
+  #lent(call: Call, receipt: CallResponse): void {
     if (call.prompt) {
       if (this.#pipeline.isOpen) this.#handOver(call, receipt);
       else this.#pipeline.rewind(call);
@@ -361,7 +365,7 @@ export class Lane implements Keeper {
   }
 
   /** Gives the caller the message. If the caller does not take it, it goes back. */
-  #handOver(call: Call, receipt: Receipt): void {
+  #handOver(call: Call, receipt: CallResponse): void {
     this.#unsure.delete(call);
     const { stage } = call;
     // The program may close the client when it gets the message: this call is done then.

@@ -4,7 +4,7 @@ import type { NodeStateDelta } from '../../node-state.js';
 import type { Answer, Link, News } from '../links/link.js';
 import { invalid, shown } from './arguments.js';
 import type { ClusterConnection, Service } from './connection.js';
-import type { Observation } from './types.js';
+import type { NodeEvent } from './types.js';
 
 /** Greatest number of listeners of one client. */
 const LISTENERS_MAX = 1024;
@@ -16,11 +16,11 @@ const INTERVAL_MS_MAX = 2 ** 32 - 1;
 export function intervalOf(ms: number | null | undefined): number {
   const asked_ms = ms ?? INTERVAL_MS;
   if (typeof asked_ms === 'number' && asked_ms <= INTERVAL_MS_MAX) return Math.max(1, Math.floor(asked_ms));
-  return invalid(`interval_ms has to be at most ${INTERVAL_MS_MAX}, not ${shown(ms)}`);
+  return invalid(`\`interval_ms\` must be a number of at most ${INTERVAL_MS_MAX}, got ${shown(ms)}`);
 }
 
 interface Listener {
-  readonly tell: (news: Observation) => void;
+  readonly tell: (news: NodeEvent) => void;
   readonly interval_ms: number;
   /** The listener has been told what was known before it came. */
   started: boolean;
@@ -48,8 +48,9 @@ export class Observers implements Service {
   }
 
   /** Adds a listener, which is soon told what is known already. Returns a function that removes it. */
-  add(tell: (news: Observation) => void, interval_ms: number): () => void {
-    if (this.#listeners.size >= LISTENERS_MAX) throw new RangeError(`more than ${LISTENERS_MAX} listeners`);
+  add(tell: (news: NodeEvent) => void, interval_ms: number): () => void {
+    if (this.#listeners.size >= LISTENERS_MAX)
+      throw new RangeError(`cannot add an observe listener: the maximum is ${LISTENERS_MAX} per client`);
     const listener: Listener = { tell, interval_ms, started: false };
     this.#listeners.add(listener);
     this.#subscribe();
@@ -84,7 +85,7 @@ export class Observers implements Service {
     if (news.kind !== 'status') return;
     const { state, whole } = news;
     if (!isDelta(state)) {
-      link.drop('its status is no map');
+      link.drop('the node sent a malformed status update');
       return;
     }
     const known = this.#known(link);
@@ -140,12 +141,12 @@ export class Observers implements Service {
     }
   }
 
-  #tell(news: Observation): void {
+  #tell(news: NodeEvent): void {
     for (const listener of this.#listeners) if (listener.started) this.#tellOne(listener, news);
   }
 
   /** A listener may throw. The error is thrown later, and not while a frame is being read. */
-  #tellOne(listener: Listener, news: Observation): void {
+  #tellOne(listener: Listener, news: NodeEvent): void {
     try {
       listener.tell(news);
     } catch (error) {

@@ -143,7 +143,7 @@ export class Pipeline {
     this.withdraw(call);
     call.node = '';
     if (this.#session.follow || call.own) this.rewind(call);
-    else this.#refuse(call, new ConcordError('UNREACHABLE', `no answer from ${node} within ${BARRIER_MS} ms`));
+    else this.#refuse(call, new ConcordError('UNREACHABLE', `no response from ${node} within ${BARRIER_MS} ms`));
     this.pump();
   }
 

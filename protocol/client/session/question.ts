@@ -7,7 +7,7 @@ import type { Terms } from './arguments.js';
 import { Ask, type Question, type Questions } from './ask.js';
 import { rejecter } from './failing.js';
 import { readReply } from './reply.js';
-import type { Receipt } from './types.js';
+import type { CallResponse } from './types.js';
 import { WAITING_CALLS_MAX } from './waiting.js';
 
 /** What kind of question it is, and which of the two kinds of answers fits. */
@@ -20,14 +20,21 @@ export function question(
   kind: Kind,
   follow: boolean,
   message: Question['message'],
-): Promise<Receipt> {
+): Promise<CallResponse> {
   if (signal?.aborted === true)
-    return Promise.reject(new ConcordError('CANCELLED', 'given up before it was sent', { definite: true }));
+    return Promise.reject(
+      new ConcordError('CANCELLED', 'the call was cancelled before it was sent', { definite: true }),
+    );
   if (questions.underWay.size >= WAITING_CALLS_MAX)
-    return Promise.reject(new ConcordError('OVERLOADED', `this client asks ${WAITING_CALLS_MAX} questions already`));
+    return Promise.reject(
+      new ConcordError(
+        'OVERLOADED',
+        `this client has reached its limit of ${WAITING_CALLS_MAX} reads and node requests in flight`,
+      ),
+    );
   const started_ms = questions.alarms.now();
   let abort = () => {};
-  const asked = new Promise<Receipt>((resolve) => {
+  const asked = new Promise<CallResponse>((resolve) => {
     const reject = rejecter(resolve);
     const ask = new Ask(
       questions,
@@ -42,7 +49,10 @@ export function question(
         answered: (answer, link) => {
           if (answer.kind === kind.answers)
             receiptOf(answer, link, questions.alarms.now() - started_ms, resolve, reject);
-          else reject(new ConcordError('INTERNAL', `${link.node} answered with ${answer.kind}`));
+          else
+            reject(
+              new ConcordError('INTERNAL', `node ${link.node} sent an unexpected response of kind ${answer.kind}`),
+            );
         },
         failed: reject,
         hops,
@@ -60,7 +70,7 @@ function receiptOf(
   answer: MessageOf<'reply'> | MessageOf<'answer'>,
   { node }: Link,
   ms: number,
-  resolve: (receipt: Receipt) => void,
+  resolve: (receipt: CallResponse) => void,
   reject: (error: ConcordError) => void,
 ): void {
   if (answer.kind === 'answer') {

@@ -13,6 +13,6 @@ export function readReply(reply: { readonly ok: boolean; readonly result: Buffer
     // INTERNAL leaves the effect of a command open, unless an operator has skipped its entry.
     return errorOf(code, message, details, Object(details).skipped === true || undefined);
   } catch (error) {
-    return new ConcordError('INTERNAL', `${node} sent a result that cannot be read: ${(error as Error).message}`);
+    return new ConcordError('INTERNAL', `cannot decode the response from node ${node}: ${(error as Error).message}`);
   }
 }

@@ -198,7 +198,9 @@ export class Session {
     const session = answer.kind === 'reply' ? readReply(answer, node) : undefined;
     if (typeof session !== 'number') {
       this.#refused(
-        session instanceof ConcordError ? session : new ConcordError('INTERNAL', `${node} named no session`),
+        session instanceof ConcordError
+          ? session
+          : new ConcordError('INTERNAL', `node ${node} opened a session but returned no session id`),
       );
       return;
     }

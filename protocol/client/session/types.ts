@@ -1,92 +1,165 @@
-/** What a program sees of its calls, its session and the members. */
+/** The public types of calls, sessions and node events. */
 import type { NodeStateDelta } from '../../node-state.js';
 import type { WaitKind } from '../../waits.js';
 
-/** What every call takes. */
+/** Options that every request to the cluster accepts. */
 export interface CallOptions {
-  /** Time allowed, ms. After it the call ends in DEADLINE (it did not happen) or TIMEOUT (it may have). */
+  /**
+   * The call's timeout, in milliseconds. When it expires, the call fails with TIMEOUT if it may have taken effect.
+   * Otherwise it fails with DEADLINE, or with the cause of the delay, such as NO_LEADER or UNREACHABLE. The `wait_ms`
+   * of a call is in addition to this time. Default: the `timeout_ms` of `connect()` (5,000).
+   */
   readonly timeout_ms?: number;
-  /** Gives the call up. It ends in CANCELLED, which is indefinite once the call was sent. */
+  /**
+   * Cancels the call when aborted. The call fails with CANCELLED. If the request was already sent, it may still take
+   * effect. Default: none.
+   */
   readonly signal?: AbortSignal;
-  /** The node to ask. It answers reads and admin words itself; a command goes to it first. */
+  /**
+   * The id of the node to send the call to. That node serves reads and admin requests itself. A command goes to it
+   * first, and is then redirected to the leader. Default: the client chooses.
+   */
   readonly node?: string;
   /**
-   * "lock:token". The group that serves the call remembers the greatest token of each lock, and refuses calls with a smaller one (FENCED). A fenced read goes
-   * through the log, as a command does. Admin words take no fence: no group serves them.
+   * A fencing token as `lock:token`, normally `lock.fence`. The Raft group that serves the call remembers the highest
+   * token of each lock, and rejects a call with a lower token with FENCED. A fenced read goes through the Raft log,
+   * like a command. Admin requests cannot be fenced. Default: none.
    */
   readonly fence?: string;
-  /** Called with the receipt just before the call returns: it tells which node answered, and at which index. Not called for errors. */
-  readonly onReceipt?: (receipt: Receipt) => void;
-  /** What `cluster.trace()` has returned: it will tell where the time of the call went. */
+  /**
+   * Called just before the call resolves, with the response and its metadata, such as the responding node and the log
+   * index. Not called if the call fails. Default: none.
+   */
+  readonly onReceipt?: (receipt: CallResponse) => void;
+  /** A trace from `cluster.trace()`, which records where the call spends its time. Default: none. */
   readonly trace?: Trace;
 }
 
-/** Tells where the time of the calls went that had it among their options. */
+/** Records where the calls that have it as their `trace` option spend their time. Created by `cluster.trace()`. */
 export interface Trace {
   /**
-   * Tells of the time from `cluster.trace()` to this call. To be asked once the calls have returned, or failed: nodes remember for a second what they did.
-   * Never rejects.
+   * Returns a breakdown of the time from `cluster.trace()` until now. Call it right after the traced calls have
+   * finished or failed, because nodes keep their timings for only about a second. It never rejects.
    */
   report(): Promise<TraceReport>;
 }
 
-/** Where the time of a call went. */
+/** The latency breakdown of the traced calls. */
 export interface TraceReport {
-  /** In one sentence: `11 ms, 8 of them waiting for the disk of n2`. */
+  /** A one-sentence summary, such as `11 ms, 8 of them waiting for the disk of n2`. */
   readonly text: string;
+  /** The spans of the trace, ordered by start time. */
   readonly spans: readonly TraceSpan[];
 }
 
-/** A part of the time. */
+/** One interval of a trace. */
 export interface TraceSpan {
-  /** A node, or `client`. */
+  /** Where the time was spent: a node id, `client`, or the Raft group if `what` is `leader`. */
   readonly where: string;
+  /**
+   * What the time was spent on. `way`: the network. `disk`: a disk write. `work`: processing. `line`: waiting in a wait
+   * queue, for example for a lock. `leader`: waiting for an election. `refused`: an attempt that a node rejected or did
+   * not finish. `member`: time at a node that reported no details.
+   */
   readonly what: WaitKind;
-  /** The node at the other end, or whoever had what the call wanted; null for nobody. */
+  /**
+   * The other party: the node at the other end of a `way` span, the client that ended the wait of a `line` span, or the
+   * error code of a `refused` span. null if there is none.
+   */
   readonly who: string | null;
-  /** Since the call, microseconds. */
+  /** The start of the span, in microseconds since the start of the trace. */
   readonly at_us: number;
+  /** The duration of the span, in microseconds. */
   readonly us: number;
-  /** The call waited for it. These spans follow each other without gaps, from the call to its end; all others went on beside them. */
+  /**
+   * True if the span is on the call's critical path. Such spans follow each other without gaps; all other spans ran
+   * concurrently with them.
+   */
   readonly waited: boolean;
 }
 
-/** A value and where it came from. */
-export interface Receipt<T = unknown> {
+/** The result of a request, with metadata about the response. */
+export interface CallResponse<T = unknown> {
+  /** The decoded result of the request. */
   readonly value: T;
-  /** The node that answered. */
+  /** The id of the node that responded. */
   readonly node: string;
-  /** The group that served it; '' for admin words. */
+  /** The Raft group that served the request, or `''` if no Raft group did, as for admin requests. */
   readonly group: string;
+  /** The Raft term in which the request was served, or 0 for an admin request. */
   readonly term: number;
-  /** Index of the entry of the command, or the applied index at which a read was answered. */
+  /**
+   * The Raft log index of a command's entry, or the applied index at which a read was served. 0 for an admin request.
+   */
   readonly index: number;
-  /** From call to answer, ms. */
+  /** The time from the call to its response, in milliseconds. */
   readonly ms: number;
 }
 
-/** Options of a call that names an operation of the catalogue. */
+/** Options of `cluster.command()` and `cluster.read()`. */
 export interface OperationOptions extends CallOptions {
-  /** The queue that the operation is about. Default `default`. */
+  /** The queue that the operation applies to. Default: `'default'`. */
   readonly queue?: string;
-  /** The key that the operation is about. */
+  /** The cache key that the operation applies to. It takes precedence over `queue`. Default: none. */
   readonly key?: string;
-  /** The shard, for a read about all its queues or keys. */
+  /**
+   * The Raft group to read from, for a read that covers all queues or keys of a shard. Only `read()` uses it. Default:
+   * the Raft group that the operation, `queue` or `key` implies.
+   */
   readonly group?: string;
 }
 
-/** The session of a client. */
+/** A client's session. The cluster ties locks and in-flight messages to it. */
 export interface SessionInfo {
-  /** Index of the entry that opened it; 0 before there is one. */
+  /** The session id, which is the Raft log index of the entry that opened the session. 0 if there is no session yet. */
   readonly id: number;
+  /**
+   * `none`: no session has been opened. `opening`: the client is opening one. `open`: the session is valid.
+   * `suspended`: the client could not renew the session in time, so it may have expired. `ended`: the session has
+   * expired or was closed.
+   */
   readonly state: 'none' | 'opening' | 'open' | 'suspended' | 'ended';
 }
 
-/** News about a node, for whoever watches the cluster. */
-export type Observation =
-  | { readonly kind: 'up'; readonly node: string; readonly address: string }
-  | { readonly kind: 'down'; readonly node: string; readonly address: string; readonly reason: string }
-  /** The node is no member any more. */
-  | { readonly kind: 'gone'; readonly node: string }
-  /** What has changed in the state of the node; all of its state when `whole`. */
-  | { readonly kind: 'status'; readonly node: string; readonly whole: boolean; readonly state: NodeStateDelta };
+/** An event about one node, passed to the listener of `cluster.observe()`. */
+export type NodeEvent =
+  | {
+      /** The client has connected to the node. */
+      readonly kind: 'up';
+      /** The id of the node. */
+      readonly node: string;
+      /** The node's address, as `host:port`. */
+      readonly address: string;
+    }
+  | {
+      /** The client has no connection to the node, or the node refuses to report its state to this user. */
+      readonly kind: 'down';
+      /** The id of the node. */
+      readonly node: string;
+      /** The node's address, as `host:port`. */
+      readonly address: string;
+      /** Why the node is unavailable to this client. */
+      readonly reason: string;
+    }
+  | {
+      /** The node is no longer a cluster member. */
+      readonly kind: 'gone';
+      /** The id of the node. */
+      readonly node: string;
+    }
+  | {
+      /** The node has sent a state update. */
+      readonly kind: 'status';
+      /** The id of the node. */
+      readonly node: string;
+      /** True if `state` is the node's complete state, and false if it contains only changes. */
+      readonly whole: boolean;
+      /** The fields of the node's state that have changed, or all fields if `whole` is true. */
+      readonly state: NodeStateDelta;
+    };
+
+/** @deprecated Use `CallResponse`. */
+export type Receipt<T = unknown> = CallResponse<T>;
+
+/** @deprecated Use `NodeEvent`. */
+export type Observation = NodeEvent;

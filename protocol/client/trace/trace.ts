@@ -157,7 +157,7 @@ function sentenceOf(waits: readonly Wait[]): string {
   for (const wait of waits) sums.set(waitText(wait), (sums.get(waitText(wait)) ?? 0) + wait.to - wait.from);
   const all = [...sums.values()].reduce((sum, ms) => sum + ms, 0);
   const [first] = [...sums].sort(([, a], [, b]) => b - a);
-  if (first === undefined) return 'nothing was asked of any node';
+  if (first === undefined) return 'no request was sent to any node';
   const [text, ms] = first;
   const unit = all >= 1000 ? 's' : 'ms';
   const spelled = (one: number) => {

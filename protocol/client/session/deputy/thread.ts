@@ -44,6 +44,6 @@ function begin(): Worker | null {
 
 function warn({ message }: Error): void {
   const what =
-    'no thread keeps the session while this program computes: whoever does so for longer than its TTL loses it';
+    'the keepalive thread is unavailable, so blocking the event loop for longer than `ttl_ms` expires the session';
   emitWarning(`${what} (${message})`, { type: 'ConcordWarning' });
 }
