@@ -1,0 +1,78 @@
+/** protocol/client/docs/api.md matches the library's declarations. UPDATE=1 writes the page. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import * as library from '../../protocol/client/index.js';
+import { PRIORITY, QUEUE_DEFAULTS } from '../../protocol/services/queues.js';
+import { projectRoot } from '../mutations/source.js';
+import { parseDoc, publicExports, renderApiPage } from './api-page.js';
+import type { Declaration } from './declarations.js';
+
+/** Every declaration and member at any depth, with its path, such as `Queue.dequeue.wait_ms`. */
+function withPaths(declarations: readonly Declaration[], prefix = ''): (Declaration & { readonly path: string })[] {
+  return declarations.flatMap((one) => [
+    { ...one, path: prefix + one.name },
+    ...withPaths(one.members, `${prefix}${one.name}.`),
+  ]);
+}
+
+describe('protocol/client/docs/api.md', () => {
+  let all: ReturnType<typeof withPaths>;
+
+  before(() => {
+    all = withPaths(publicExports());
+  });
+
+  it('matches the declarations and their doc comments', () => {
+    const file = join(projectRoot(), 'protocol/client/docs/api.md');
+    const page = renderApiPage(publicExports());
+    if (process.env['UPDATE'] === '1') writeFileSync(file, page);
+    expect(readFileSync(file, 'utf8')).to.equal(page);
+  });
+
+  it('covers runtime exports, re-exported types, methods and inline options', () => {
+    expect(all.map(({ path }) => path)).to.include.members([
+      ...Object.keys(library),
+      'startTestCluster',
+      'LockMode',
+      'NodeState.bytes.log',
+      'ConcordError.hint',
+      'JobStatus.resultError',
+      'Queue.dequeue.wait_ms',
+    ]);
+  });
+
+  it('has a doc comment for every export and public member', () => {
+    expect(all.filter(({ doc }) => doc === '').map(({ path }) => path)).to.deep.equal([]);
+  });
+
+  it('states the default of every optional option', () => {
+    const inline = all
+      .filter(({ signature }) => /^\w+[(<].*options\?: [^)]*\{/.test(signature))
+      .flatMap(({ members, path }) => withPaths(members, `${path}.`));
+    const options = [...all.filter(({ path }) => /^\w+Options\./.test(path)), ...inline];
+    const lacking = options.filter(({ signature, doc }) => {
+      const { defaultValue, deprecated } = parseDoc(doc);
+      return /^\w+\?:/.test(signature) && defaultValue === '' && deprecated === '';
+    });
+    expect(inline).to.not.deep.equal([]);
+    expect(lacking.map(({ path }) => path)).to.deep.equal([]);
+  });
+
+  it('states the defaults that the shared constants define', () => {
+    const defaults = {
+      'AcquireOptions.wait_ms': library.WAIT_MS,
+      'Lock.convert.wait_ms': library.WAIT_MS,
+      'Semaphore.acquire.wait_ms': library.WAIT_MS,
+      'ProduceOptions.priority': PRIORITY.normal,
+      'ScheduleOptions.priority': PRIORITY.normal,
+      'QueueSettings.max_deliver': QUEUE_DEFAULTS.max_deliver,
+      'QueueSettings.visibility_ms': QUEUE_DEFAULTS.visibility_ms,
+      'QueueSettings.dedup_window_ms': QUEUE_DEFAULTS.dedup_window_ms,
+    };
+    for (const [name, value] of Object.entries(defaults)) {
+      const { defaultValue } = parseDoc(all.find(({ path }) => path === name)?.doc ?? '');
+      expect(Number.parseInt(defaultValue.replaceAll(',', ''), 10), name).to.equal(value);
+    }
+  });
+});

@@ -1,0 +1,81 @@
+/**
+ * Reads the exports of a module from the `.d.ts` files that the compiler emits. TypeScript 7 has no stable JavaScript
+ * API, but its output is regular: each declaration and member starts a line, and is indented by four spaces per level.
+ */
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+
+/** A top-level declaration, or a member of one at any depth. */
+export interface Declaration {
+  readonly name: string;
+  /** The declaration on one line, without comments. */
+  readonly signature: string;
+  /** The doc comment on one line, including its tags; '' if there is none. */
+  readonly doc: string;
+  /** The members of an interface or class, or the fields of the object types that the signature contains. */
+  readonly members: readonly Declaration[];
+}
+
+export interface Export extends Declaration {
+  /** The `.d.ts` file that contains the declaration. */
+  readonly file: string;
+}
+
+const INDENT = '    ';
+const TOP_LEVEL_NAME = /^export (?:declare )?(?:interface|type|class|function|const) (\w+)/;
+const MEMBER_NAME = /^(?:readonly |get |static )*([\w$]+|\[[\w.]+\])[?:(< ]/;
+const RE_EXPORT = /^export (?:type )?(?:\*|\{(.*)\}) from '(.*)\.js';$/;
+
+/** All exports of a `.d.ts` file, including those that it re-exports. @throws Error for syntax that it cannot read */
+export function readExports(file: string): Export[] {
+  return splitBlocks(readFileSync(file, 'utf8').split('\n')).flatMap((block) => {
+    const [head = ''] = block.lines;
+    if (!head.startsWith('export ') || head === 'export {};') return [];
+    const [, list, from] = RE_EXPORT.exec(head) ?? [];
+    if (from === undefined) return [{ ...parseBlock(block, TOP_LEVEL_NAME), file }];
+    const all = readExports(join(dirname(file), `${from}.d.ts`));
+    if (list === undefined) return all;
+    return list.split(',').map((item) => {
+      const found = all.find(({ name }) => name === item.trim().replace(/^type /, ''));
+      if (found === undefined) throw new Error(`${file}: cannot resolve the export ${item.trim()}`);
+      return found;
+    });
+  });
+}
+
+/** A line that is not indented, the lines that continue it, and the doc comment before it. */
+interface Block {
+  readonly doc: string;
+  readonly lines: string[];
+}
+
+function splitBlocks(lines: readonly string[]): Block[] {
+  const blocks: Block[] = [];
+  let comment: string[] = [];
+  for (const line of lines) {
+    if (line.startsWith('/*')) comment = [line];
+    else if (line.startsWith(' *')) comment.push(line);
+    else if (/^[ }]/.test(line)) blocks.at(-1)?.lines.push(line);
+    else if (line !== '') {
+      const doc = comment.map((one) => one.replace(/\*\/$/, '').replace(/^(\/\*\*| \*)/, '')).join(' ');
+      blocks.push({ doc: collapse(doc), lines: [line] });
+      comment = [];
+    }
+  }
+  return blocks;
+}
+
+function parseBlock({ doc, lines }: Block, namePattern: RegExp): Declaration {
+  const [head = ''] = lines;
+  const [, name] = namePattern.exec(head) ?? [];
+  if (name === undefined) throw new Error(`cannot parse the declaration ${head}`);
+  const nested = lines.filter((line) => line.startsWith(INDENT)).map((line) => line.slice(INDENT.length));
+  const signature = collapse(lines.join(' ').replace(/\/\*\*.*?\*\//g, ''))
+    .replace(/^export (declare )?|readonly (?=\w+\??:)|;(?= \}|$)/g, '')
+    .replaceAll('"', "'");
+  return { name, signature, doc, members: splitBlocks(nested).map((block) => parseBlock(block, MEMBER_NAME)) };
+}
+
+function collapse(text: string): string {
+  return text.replace(/\s+/g, ' ').trim();
+}
