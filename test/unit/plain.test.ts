@@ -163,7 +163,7 @@ describe('a reply as text', () => {
     const reply = failed('x', new ConcordError('NO_LEADER', 'c has no leader.'), null);
     expect(renderText(reply, null)).to.match(/^error NO_LEADER: c has no leader\. Retry shortly/);
     const asked = failed('sise', new ConcordError('UNKNOWN_WORD', 'did you mean size?'), null);
-    expect(renderText(asked, null)).to.match(/^error UNKNOWN_WORD: did you mean size\? Type/);
+    expect(renderText(asked, null)).to.match(/^error UNKNOWN_WORD: did you mean size\? Run/);
   });
 
   it('never lets a value move the cursor', () => {
