@@ -66,25 +66,25 @@ export const DEFAULTS: ShellOptions = {
 export function addOptions(command: Command): Command {
   return command
     .addOption(
-      new Option('--connect <host:port,...>', 'a cluster by its addresses or its name, not the local one').argParser(
+      new Option('--connect <host:port,...>', 'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, the node installed on this machine, or the local cluster)').argParser(
         addresses,
       ),
     )
-    .option('--secret-file <file>', 'the secret by which --connect lets you in, if not in CONCORD_SECRET')
-    .option('--cluster <name>', 'refuse any cluster of another name')
-    .option('--client-id <name>', 'the name of this client, as `sessions` shows it')
-    .option('--temp', 'a local cluster of its own: new folder, free ports, gone at exit')
-    .option('--config <file>', 'the local cluster that is described there')
-    .option('--data <folder>', 'where the local cluster keeps its data, in place of its usual folder')
-    .option('--faults', 'local nodes that can be broken, as those of --temp: partition, slow, lose, fill')
-    .option('--faults-hold-writes', 'and that hold their writes back until a sync: kill is a power cut')
-    .option('--plain', 'lines instead of the screen')
-    .option('--json', 'one JSON object for each command')
-    .option('--readonly', 'refuse what changes anything')
-    .option('--ascii', 'a screen of ASCII only')
-    .option('--no-follow', 'answer redirects and elections as they come')
-    .option('--stop-on-error', 'end at the first command that fails')
-    .addOption(new Option('--timeout <time>', 'time allowed for a command: 200ms, 5s, 2m').argParser(duration));
+    .option('--secret-file <file>', 'read the login secret from this file (default: CONCORD_SECRET)')
+    .option('--cluster <name>', 'connect only if the cluster has this name')
+    .option('--client-id <name>', 'set the client name that `sessions` and `locks` show')
+    .option('--temp', 'start a temporary cluster on free ports, and delete it on exit')
+    .option('--config <file>', 'use the local cluster that this configuration file describes')
+    .option('--data <folder>', "store the local cluster's data in this directory")
+    .option('--faults', 'enable fault injection on local nodes (always enabled with --temp)')
+    .option('--faults-hold-writes', 'enable fault injection and buffer writes until fsync, so that `kill` simulates a power failure')
+    .option('--plain', 'use line mode instead of the full-screen interface')
+    .option('--json', 'print one JSON object per command')
+    .option('--readonly', 'reject commands that change anything')
+    .option('--ascii', 'draw the screen with ASCII characters only')
+    .option('--no-follow', 'fail with NOT_LEADER or NO_LEADER instead of following redirects and waiting for elections')
+    .option('--stop-on-error', 'exit after the first command that fails')
+    .addOption(new Option('--timeout <time>', 'set the timeout for each command, such as 200ms or 2m (default: 5s)').argParser(duration));
 }
 
 /** The faults that nodes are to take; undefined when the options ask for none. */
@@ -141,12 +141,12 @@ function addresses(text: string): string[] {
   if (NAME.test(text)) return [text];
   const list = text.split(',');
   const wrong = list.find((address) => !isAddress(address));
-  if (wrong !== undefined) throw new InvalidArgumentError(`${JSON.stringify(wrong)} is no host:port.`);
+  if (wrong !== undefined) throw new InvalidArgumentError(`Expected host:port, got ${JSON.stringify(wrong)}.`);
   return list;
 }
 
 function duration(text: string): number {
   const ms = waitOf(text);
-  if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a time like 200ms, 5s, 2m or 1h.');
+  if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration such as 200ms, 5s, 2m or 1h.');
   return ms;
 }

@@ -133,7 +133,7 @@ describe('concord run', function () {
   it('names every mistake and runs nothing', async () => {
     const batch = file('bad.yaml', 'version: 1\ntemp: true\nsteps:\n  - enqueu(5)\n  - run: size\n    expet: 5\n');
     const told = [
-      `${batch}:4:5: there is no word "enqueu"; did you mean enqueue?`,
+      `${batch}:4:5: unknown command "enqueu"; did you mean enqueue?`,
       `${batch}:6:5: expet means nothing here; did you mean expect?`,
       '2 mistakes; nothing was run\n',
     ].join('\n');
@@ -143,7 +143,7 @@ describe('concord run', function () {
     const [end = {}] = objects(out);
     expect(code).to.equal(2);
     expect((end['error'] as { details: { mistakes: unknown } }).details.mistakes).to.deep.equal([
-      { line: 4, column: 5, message: 'there is no word "enqueu"; did you mean enqueue?' },
+      { line: 4, column: 5, message: 'unknown command "enqueu"; did you mean enqueue?' },
       { line: 6, column: 5, message: 'expet means nothing here; did you mean expect?' },
     ]);
   });

@@ -50,7 +50,7 @@ describe('the screen in a terminal', () => {
     terminal.keys(bytes.slice(0, 1));
     terminal.keys(`${bytes.slice(1)}${BACKSPACE}`);
     await terminal.shows('› secoé');
-    await terminal.shows('there is no word helloabc');
+    await terminal.shows('unknown command helloabc');
     terminal.keys(`\u0015${'enqueue(1)\r'.repeat(40)}`);
     await terminal.until('all lines run', () => done().filter((line) => line === 'run enqueue(1)').length === 40);
     await terminal.until('an empty line', (each) => /› *│?$/m.test(each.text()) && !each.text().includes('› secoé'));

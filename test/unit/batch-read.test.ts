@@ -62,7 +62,7 @@ steps:
     const { clients, notes } = read(text);
     const { commit, code, v } = Object.fromEntries(clients[0]?.variables ?? []);
     expect([commit, code, v]).to.deep.equal(['72225e2', '0150', 3.1]);
-    expect(notes).to.deep.equal(['b.yaml:2:40: 3.10 is stored as the number 3.1; in quotes, "3.10", it stays text']);
+    expect(notes).to.deep.equal(['b.yaml:2:40: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"']);
     expect(clients[0]?.steps[0], 'where a number is wanted').to.have.nested.property('repeat.times', 1000);
     const json = read('{"version": 1, "vars": {"n": [1e3, 1e21]}, "steps": ["size"]}', 'b.json');
     expect(json.clients[0]?.variables.get('n'), 'in JSON a number is one').to.deep.equal([1000, 1e21]);
@@ -103,7 +103,7 @@ steps:
     const batch = read(text, 'b.json');
     expect(batch).to.deep.include({ name: 'j', target: { kind: 'temp', nodes: 5 } });
     expect(mistakes(text.replace('"size"', '"sise"'), 'b.json')).to.deep.equal([
-      '9:12 there is no word "sise"; did you mean size?',
+      '9:12 unknown command "sise"; did you mean size?',
     ]);
   });
 
@@ -118,7 +118,7 @@ steps:
     expect(client?.steps[0]).to.deep.include({ place: { line: 3, column: 3 } });
     expect(mistakes('size\n  log x\nenqueu 5\n', 'b.txt')).to.deep.equal([
       '2:7 n is a whole number of 1 to 500, not "x"',
-      '3:1 there is no word "enqueu"; did you mean enqueue?',
+      '3:1 unknown command "enqueu"; did you mean enqueue?',
     ]);
     expect(() => read('size\n', 'b.txt', { x: 1 })).to.throw(ConcordError, 'has no variables');
   });
@@ -187,7 +187,7 @@ steps:
     const uses = [`- kill \${x}`, `- log \${y} --timeout \${z} @\${x}`, `- dequeue --wait \${z}`, `- enqueue(a-\${x})`];
     expect(mistakes(steps(...capture, ...uses))).to.be.empty;
     expect(mistakes(steps(...capture, `- kil \${x}`))).to.deep.equal([
-      '5:5 there is no word "kil"; did you mean kill?',
+      '5:5 unknown command "kil"; did you mean kill?',
     ]);
     expect(mistakes(steps(...capture, `- enqueue(\${x}) \${x}`))).to.have.length(1);
   });
@@ -244,13 +244,13 @@ describe('the mistakes of a batch file', () => {
       '3:17 timeout means nothing here: write --timeout 5s behind the command',
     ],
     ['a key twice', 'version: 1\nversion: 1\n', '2:1 Map keys must be unique'],
-    ['an unknown word', steps('- size', '- enqueu(5)'), '4:5 there is no word "enqueu"; did you mean enqueue?'],
+    ['an unknown word', steps('- size', '- enqueu(5)'), '4:5 unknown command "enqueu"; did you mean enqueue?'],
     ['a wrong argument', steps('- run: log 3x'), '3:14 n is a whole number of 1 to 500, not "3x"'],
     ['the same in quotes', steps('- run: "log 3x"'), '3:15 n is a whole number of 1 to 500, not "3x"'],
     [
       'an unknown flag',
       steps('- run: size --timeot 5s'),
-      '3:15 there is no flag --timeot here; did you mean --timeout?',
+      '3:15 unknown flag --timeot; did you mean --timeout?',
     ],
     ['what destroys', steps('- session 4 kill'), '3:5 session destroys something here: add --yes'],
     ['an exit', steps('- exit'), '3:5 a batch ends with its last step: exit means nothing here'],
@@ -273,7 +273,7 @@ describe('the mistakes of a batch file', () => {
     ['nobody who vanishes', steps('- vanish: nobody'), '3:13 there is no client nobody; there are main'],
     ['two steps in one', steps('- {run: size, sleep: 1s}'), '3:5 a step is one of run and sleep, not both'],
     ['an empty do', steps('- do: []'), '3:9 there are no steps'],
-    ['a mistake inside do', steps('- do:', '    - do: [sise]'), '4:14 there is no word "sise"; did you mean size?'],
+    ['a mistake inside do', steps('- do:', '    - do: [sise]'), '4:14 unknown command "sise"; did you mean size?'],
     ['an unknown variable', steps(`- enqueue(\${jobz})`), `3:13 \${jobz} is neither in vars nor captured before`],
     [
       'a mistyped one',
@@ -420,7 +420,7 @@ describe('the mistakes of a batch file', () => {
     [
       'a number that would be rounded',
       steps('- {run: size, expect: {above: 9007199254740993}}'),
-      '3:33 9007199254740993 would be rounded to 9007199254740992: put it in quotes',
+      '3:33 9007199254740993 would be rounded to 9007199254740992: quote it to store it as a string',
     ],
     [
       'a version in quotes',
@@ -487,7 +487,7 @@ describe('the mistakes of a batch file', () => {
     expect(mistakes(text)).to.have.length(BATCH_LIMITS.mistakes_max);
     expect(() => read(text)).to.throw(
       ConcordError,
-      `b.yaml:3:5: there is no word "sise"; did you mean size? (and ${many - 1} more)`,
+      `b.yaml:3:5: unknown command "sise"; did you mean size? (and ${many - 1} more)`,
     );
   });
 });

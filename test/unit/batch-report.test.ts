@@ -79,7 +79,7 @@ describe('the text of a batch', () => {
   it('says with its place what else there is to say of an answer', async () => {
     const { ended, batch } = await play('enqueue 3.10\n', { file: 'b.txt', cluster: cluster() });
     expect(ended.flatMap((one) => notesOn(one, batch))).to.deep.equal([
-      'b.txt:1:1: 3.10 is stored as the number 3.1; in quotes, "3.10", it stays text',
+      'b.txt:1:1: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
     ]);
   });
 

@@ -136,7 +136,7 @@ describe('a command line', () => {
     expect(message('ack')).to.match(/^receipt is missing: ack receipt\.\.\./);
     expect(message('redrive jobs al')).to.equal('n is a whole number from 1 on or all, not "al"');
     // Nobody is asked whether something without a name may be destroyed.
-    expect(message('queue jobs remove --yes')).to.equal('remove needs the id of a message, as `peek` shows it');
+    expect(message('queue jobs remove --yes')).to.equal('remove needs a message ID, as listed by `peek`');
   });
 
   it('names two sides, with or without spaces around the bar', () => {

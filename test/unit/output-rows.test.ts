@@ -132,9 +132,9 @@ describe('the answer to a command on the screen', () => {
   it('is a sentence where a queue was changed', () => {
     const said = (command: string) => shown(command, QUEUE, 100)[0]?.replace(/ +n1 2\.0ms$/, '');
     expect(said('queue jobs set concurrency=3 visibility=2m')).to.equal(
-      '  ✓ jobs has concurrency=3 and visibility=2m from now on',
+      '  ✓ set concurrency=3 and visibility=2m on queue jobs',
     );
-    expect(said('queue jobs remove 17')).to.equal('  ✓ message 17 of jobs is gone');
-    expect(said('queue jobs delete')).to.equal('  ✓ jobs is gone, with its messages and settings');
+    expect(said('queue jobs remove 17')).to.equal('  ✓ deleted message 17 from queue jobs');
+    expect(said('queue jobs delete')).to.equal('  ✓ deleted queue jobs with its messages and settings');
   });
 });

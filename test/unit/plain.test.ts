@@ -272,7 +272,7 @@ describe('line mode', () => {
   it('says aside what a number was taken for that comes back in other letters', async () => {
     const { out, notes } = await run(queueCluster(), ['enqueue 3.10', 'enqueue 72225e2', 'dequeue', 'dequeue']);
     expect(out.split('\n').slice(2)).to.deep.equal(['3.1', '"72225e2"', '']);
-    expect(notes).to.equal('3.10 is stored as the number 3.1; in quotes, "3.10", it stays text\n');
+    expect(notes).to.equal('3.10 is stored as the number 3.1; to store a string, quote it: "3.10"\n');
   });
 
   it('cuts long cells where people look at what is there, and never the only copy', async () => {

@@ -4,25 +4,25 @@ import { sentenceOf } from '../../tui/session/sentences.js';
 import { reply } from '../terminal/screen-world.js';
 
 const lock = { lock: 'deploy', mode: 'x', token: 8, session: 7 };
-const RM_TOLD = 'img/logo.png is gone; for 24 hours `versions img/logo.png` tells what `revert` brings back';
+const RM_TOLD = 'deleted img/logo.png; for 24 hours, `revert` can restore a version listed by `versions img/logo.png`';
 
 describe('the answer to a command', () => {
   for (const [line, result, told] of [
-    ['enqueue 5', { queue: 'default', id: 12 }, 'in the queue default, as message 12'],
+    ['enqueue 5', { queue: 'default', id: 12 }, 'added message 12 to queue default'],
     [
       'produce jobs 5 --dedup a',
       { queue: 'jobs', id: 3, duplicate: true },
-      'jobs has it already, as message 3: nothing was added',
+      'duplicate of message 3 in queue jobs: nothing was added',
     ],
-    ['acquire deploy', lock, 'deploy is yours until `release deploy`, or until you leave'],
+    ['acquire deploy', lock, 'deploy is yours until `release deploy`, or until you exit'],
     ['try deploy --hold 1m', lock, 'deploy is yours for 1m 00s, or until `release deploy`'],
     // What is told to type can be typed, whatever the name is.
-    ['acquire "a lock"', lock, 'a lock is yours until `release "a lock"`, or until you leave'],
-    ['queue "a queue" pause', { queue: 'a queue' }, 'a queue gives nobody anything until `queue "a queue" resume`'],
-    ['acquire a b', [lock, lock], 'you hold a and b until you release them, or until you leave'],
+    ['acquire "a lock"', lock, 'a lock is yours until `release "a lock"`, or until you exit'],
+    ['queue "a queue" pause', { queue: 'a queue' }, 'a paused queue queue: no messages are delivered until `queue "a queue" resume`'],
+    ['acquire a b', [lock, lock], 'you hold a and b until you release them, or until you exit'],
     ['release deploy', { lock: 'deploy', held: 0 }, 'deploy is free'],
     ['release deploy', { lock: 'deploy', held: 1 }, 'you still hold deploy: 1 more to release'],
-    ['write city Oslo', { key: 'city', version: 2 }, 'written on n1; a copy anywhere else is stale now'],
+    ['write city Oslo', { key: 'city', version: 2 }, 'written on n1; other cached copies are invalidated'],
     [
       'put logo.png img/logo.png',
       { path: 'img/logo.png', size: 12_300, on: ['n1', 'n2'], missing: ['n3'] },
@@ -30,11 +30,11 @@ describe('the answer to a command', () => {
     ],
     ['get img/logo.png', { size: 12_300, from: 'n2', to: 'logo.png' }, '12.3 kB in logo.png, from n2'],
     ['rm img/logo.png', { path: 'img/logo.png', version: 7 }, RM_TOLD],
-    ['evict never', { key: 'never', state: 'I' }, 'n1 has no copy of never'],
-    ['kill n1', { node: 'n1', state: 'killed', pid: null }, 'n1 is gone as after a crash: `start n1` brings it back'],
+    ['evict never', { key: 'never', state: 'I' }, 'evicted never from the cache of n1'],
+    ['kill n1', { node: 'n1', state: 'killed', pid: null }, 'killed n1: `start n1` restarts it'],
     ['transfer n2 --all', [{}, {}], 'n2 leads 2 groups more'],
-    ['heal', { faults: [] }, 'no fault is on'],
-    ['use auto', { node: 'auto' }, 'commands go to whoever leads'],
+    ['heal', { faults: [] }, 'no active faults'],
+    ['use auto', { node: 'auto' }, 'commands now go to the current leader'],
   ] as const) {
     it(`of \`${line}\` says "${told}"`, () => {
       expect(sentenceOf(reply(line, result))).to.equal(told);
@@ -43,7 +43,7 @@ describe('the answer to a command', () => {
 
   it('says what was not there', () => {
     const none = { found: false } as const;
-    expect(sentenceOf(reply('dequeue', null, none))).to.equal('the queue default is empty');
+    expect(sentenceOf(reply('dequeue', null, none))).to.equal('queue default is empty');
     expect(sentenceOf(reply('read city', null, none))).to.equal('there is no city');
   });
 

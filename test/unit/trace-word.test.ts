@@ -111,7 +111,7 @@ describe('slowest', () => {
       [3, 'n1'],
     ]);
     expect(rows[0]?.waits).to.equal('the disk of n2 200ms');
-    expect(notes).to.deep.equal(['without n3: away, or of an earlier release']);
+    expect(notes).to.deep.equal(['no data from n3: unreachable, or running an earlier release']);
   });
 
   it('asks one node where it is told to', async () => {

@@ -43,7 +43,7 @@ describe('the words of the cache', () => {
     const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
     const said = async (line: string) => sentenceOf(await reply(context, line));
     expect(await said('del seta')).to.equal('there was no seta');
-    expect(await said('del seat')).to.equal('seat is gone, on all nodes');
+    expect(await said('del seat')).to.equal('deleted key seat');
     expect(deleted).to.deep.equal(['seat']);
   });
 
@@ -57,7 +57,7 @@ describe('the words of the cache', () => {
     const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
     const first = await reply(context, 'keys user: --n 2');
     expect(first.result).to.deep.equal([{ key: 'user:1' }, { key: 'user:2' }]);
-    expect(first.notes).to.deep.equal(['there are more: `keys user: --after user:2` goes on']);
+    expect(first.notes).to.deep.equal(['more keys exist: continue with `keys user: --after user:2`']);
     const rest = await reply(context, 'keys user: --after user:2');
     expect([rest.result, rest.notes]).to.deep.equal([[{ key: 'user:30' }], undefined]);
   });

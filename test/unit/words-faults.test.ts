@@ -101,7 +101,7 @@ describe('the words about faults', () => {
     inForce = { n1: [], n2: null, n3: 'down' };
     expect(await refusal('fill n2')).to.equal('FAULTS_OFF: n2 was started without --faults');
     expect(await refusal('partition n1 | n2')).to.equal('FAULTS_OFF: n2 was started without --faults');
-    expect(await refusal('partition n1 | n3 --one-way')).to.equal('UNREACHABLE: n3 is down and takes no orders');
+    expect(await refusal('partition n1 | n3 --one-way')).to.equal('UNREACHABLE: cannot inject or list faults on n3: the node is down');
     expect(await refusal('slow n9 5ms')).to.match(/^UNKNOWN_NODE: there is no node n9/);
     expect(await refusal('faults n2')).to.match(/^FAULTS_OFF: n2/);
     expect(await refusal('faults n3')).to.match(/^UNREACHABLE: n3/);
@@ -117,7 +117,7 @@ describe('the words about faults', () => {
     expect(await orders('heal n3')).to.deep.equal(['n1', 'n2'].map((id) => [id, 'heal', { peers: ['n3'] }]));
     const keeper = new FakeKeeper();
     keeper.become('n3', { state: 'paused' });
-    const message = 'no answer from n3: what was broken there still is; the others are healed';
+    const message = 'no response from n3, so the faults there are still active; the other nodes are healed';
     for (const line of ['heal', 'heal n3'])
       expect((await run(line, keeper)).error).to.include({ code: 'UNREACHABLE', message });
     expect((await run('heal n1', keeper)).ok).to.equal(true);

@@ -54,7 +54,7 @@ describe('the words that look after files', () => {
     });
     const { notes, unwell } = await reply(contextOf(cluster), 'verify');
     expect({ notes, unwell }).to.deep.equal({
-      notes: ['n3 could not be asked: what is there was not looked at'],
+      notes: ['n3 could not be reached: the files there were not checked'],
       unwell: true,
     });
   });

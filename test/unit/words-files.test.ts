@@ -151,7 +151,7 @@ describe('the words about files', () => {
     const notes = async (...before: FileVersion[]) =>
       (await terminal(hello, undefined, [version(3, 0), ...before]).run(`put ${at('empty')} "shop backup"`)).notes;
     expect(await notes(version(2, 1200))).to.deep.equal([
-      'version 2 of "shop backup", 1.2 kB, was replaced by an empty file: `revert "shop backup" 2` brings it back',
+      'version 2 of "shop backup", 1.2 kB, was replaced by an empty file: `revert "shop backup" 2` restores it',
     ]);
     expect((await notes(version(2, 0), version(1, 5)))?.[0], 'the next night').to.include('revert "shop backup" 1');
     expect(await notes()).to.equal(undefined);

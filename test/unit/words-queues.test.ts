@@ -64,7 +64,7 @@ describe('the words of work queues', () => {
       const progress = (text: string) => resolve(void told.push(text));
       void reply({ ...context({ 'queue.dequeue': never }), progress }, 'dequeue --wait 5s');
     });
-    expect(told).to.deep.equal(['waits for a value']);
+    expect(told).to.deep.equal(['waiting for a message']);
   });
 
   it('queue jobs delete takes away messages, settings and the ids by which producers called them', async () => {
@@ -251,7 +251,7 @@ describe('the words of work queues', () => {
     expect(text).to.match(
       /\nnightly +2h +0 3 \* \* \* +UTC +- +once +4 +{"clean":true} +-\npulse +- +- +- +60s +skip +9 +1/,
     );
-    expect(await said('unschedule jobs pulse')).to.equal('jobs is given pulse no more');
+    expect(await said('unschedule jobs pulse')).to.equal('deleted schedule pulse from queue jobs');
     expect(await said('unschedule jobs plus')).to.equal('jobs has no schedule plus');
   });
 

@@ -87,7 +87,7 @@ function possible(
   const open = flags.find((flag) => before.at(-1)?.text === `--${flag.name}` && flag.kind !== 'switch');
   if (open !== undefined) return ofArgument(open, names);
   if (flags.some((flag) => before.at(-2)?.text === `--${flag.name}` && tokensOf(flag.kind) === 2)) return [];
-  if (prefix.startsWith('@')) return names.nodes.map((id) => ({ text: `@${id}`, help: 'ask this node' }));
+  if (prefix.startsWith('@')) return names.nodes.map((id) => ({ text: `@${id}`, help: 'send the command to this node' }));
   const left = flags.filter((flag) => !used.includes(`--${flag.name}`)).map(flagCandidate);
   if (prefix.startsWith('-')) return left;
   const position = positionals(before, flags);
@@ -139,7 +139,7 @@ function ofKind(kind: Argument['kind'], names: Names): readonly Candidate[] {
     case 'group':
       return names.groups.map((text) => ({ text, help: 'a group' }));
     case 'lock':
-      return plain(names.locks).map((text) => ({ text, help: 'held by this terminal' }));
+      return plain(names.locks).map((text) => ({ text, help: 'a lock that this session holds' }));
     case 'mode':
     case 'modes':
       return Object.entries(MODES).map(([text, help]) => ({ text, help }));
@@ -149,7 +149,7 @@ function ofKind(kind: Argument['kind'], names: Names): readonly Candidate[] {
         ...plain(names.queues)
           .filter((text) => text !== 'default')
           .map((text) => ({ text, help: 'a queue' })),
-        { text: 'default', help: 'the queue of enqueue and dequeue' },
+        { text: 'default', help: 'the queue that enqueue and dequeue use' },
       ];
     case 'key':
       return plain(names.keys).map((text) => ({ text, help: 'a key' }));
@@ -157,13 +157,13 @@ function ofKind(kind: Argument['kind'], names: Names): readonly Candidate[] {
       return plain(names.files).map((text) => ({ text, help: 'a file' }));
     case 'receipt':
     case 'receipts':
-      return (names.receipts ?? []).map((text) => ({ text, help: 'a message that you have' }));
+      return (names.receipts ?? []).map((text) => ({ text, help: 'the receipt of a message that you consumed' }));
     case 'metric':
       return Object.entries(METRICS).map(([text, { help }]) => ({ text, help }));
     case 'sides':
-      return [...names.nodes.map((text) => ({ text, help: 'a node' })), { text: '|', help: 'and on the other side' }];
+      return [...names.nodes.map((text) => ({ text, help: 'a node' })), { text: '|', help: 'separates the two sides of the partition' }];
     case 'percent':
-      return ['1%', '10%', '30%'].map((text) => ({ text, help: 'a part of all' }));
+      return ['1%', '10%', '30%'].map((text) => ({ text, help: 'a percentage' }));
     case 'duration':
     case 'span':
     case 'wait':
@@ -181,7 +181,7 @@ function plain(names: readonly string[] = []): readonly string[] {
 function allWords(aliasesToo: boolean): Candidate[] {
   return entries().flatMap(([name, word]) => [
     { text: name, help: word.help },
-    ...(aliasesToo ? (word.aliases ?? []) : []).map((text) => ({ text, help: `${word.help}, as ${name}` })),
+    ...(aliasesToo ? (word.aliases ?? []) : []).map((text) => ({ text, help: `${word.help} (alias of ${name})` })),
   ]);
 }
 

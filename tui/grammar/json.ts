@@ -35,14 +35,14 @@ export function readJson(line: string, at: number, depth = 0): Read {
 export function readString(line: string, at: number): Read {
   let end = at + 1;
   while (line[end] !== '"') {
-    if (end >= line.length) throw usageError('this quote is not closed', at);
+    if (end >= line.length) throw usageError('missing closing quote', at);
     end += line[end] === '\\' ? 2 : 1;
   }
   end++;
   try {
     return { value: JSON.parse(line.slice(at, end)), end };
   } catch {
-    throw usageError('this text has a character or an escape that JSON does not allow', at);
+    throw usageError('this string contains a character or escape sequence that is not valid in JSON', at);
   }
 }
 
@@ -96,9 +96,9 @@ function readKey(line: string, at: number): { name: string; end: number } {
   } else {
     name = match(NAME, line, at);
     end = at + name.length;
-    if (name === '') throw usageError('a key is expected here', at);
+    if (name === '') throw usageError('expected an object key', at);
   }
-  if (name === '__proto__') throw usageError('the key __proto__ cannot be carried', at);
+  if (name === '__proto__') throw usageError('__proto__ is not allowed as an object key', at);
   return { name, end };
 }
 
@@ -111,26 +111,26 @@ function readPlain(line: string, at: number): Read {
   const value = readLiteral(text);
   if (value !== undefined) return { value, end };
   if (text === '')
-    throw usageError(at >= line.length ? 'the line ends inside brackets' : 'a value is expected here', at);
-  throw usageError(`inside brackets ${quoteShort(text)} needs quotes`, at);
+    throw usageError(at >= line.length ? 'missing closing bracket' : 'expected a value', at);
+  throw usageError(`a string inside brackets must be quoted: write ${quoteShort(text)} with its quotes`, at);
 }
 
 /** @throws ConcordError USAGE */
 function unrounded(text: string, number: number, at: number): number {
-  if (!Number.isFinite(number)) throw usageError('this number is too large', at);
+  if (!Number.isFinite(number)) throw usageError('this number is too large: quote it to store it as a string', at);
   // Of a fraction the last digits are not meant: programs write more of them than there are.
   if (Number.isInteger(number) && !Number.isSafeInteger(number) && !isWhole(text, number))
-    throw usageError(`${quoteShort(text)} would be rounded to ${number}: put it in quotes`, at);
+    throw usageError(`${quoteShort(text)} would be rounded to ${number}: quote it to store it as a string`, at);
   return number;
 }
 
 function unexpected(line: string, at: number, open: number, wanted: string): Error {
-  if (at >= line.length) return usageError('this bracket is not closed', open);
-  return usageError(`${wanted} is expected here`, at);
+  if (at >= line.length) return usageError('missing closing bracket', open);
+  return usageError(`expected ${wanted}`, at);
 }
 
 function deeper(depth: number, at: number): number {
-  if (depth === LIMITS.depth_max) throw usageError(`brackets nest deeper than ${LIMITS.depth_max}`, at);
+  if (depth === LIMITS.depth_max) throw usageError(`brackets are nested too deeply (maximum: ${LIMITS.depth_max} levels)`, at);
   return depth + 1;
 }
 

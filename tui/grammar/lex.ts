@@ -70,17 +70,17 @@ function fill(line: string, out: Draft): void {
   let at = skipSpace(line, 0);
   if (at === line.length) return;
   out.word = bare(WORD, line, at);
-  if (out.word === null) throw usageError('a word is expected here', at);
+  if (out.word === null) throw usageError('expected a command name', at);
   at = out.word.end;
   if (line[at] === '(') {
     out.call = true;
     at = fillCall(line, at, out);
-    if (at < line.length && !/\s/.test(line[at] ?? '')) throw usageError('a space is expected here', at);
+    if (at < line.length && !/\s/.test(line[at] ?? '')) throw usageError('expected a space after the closing parenthesis', at);
   }
   const rest = out.call ? out.after : out.inside;
   for (at = skipSpace(line, at); at < line.length; at = skipSpace(line, at)) {
     const token = readToken(line, at, PLAIN);
-    if (token === null) throw usageError('a value is expected here', at);
+    if (token === null) throw usageError('expected a value', at);
     rest.push(token);
     at = token.end;
   }
@@ -95,19 +95,19 @@ function fillCall(line: string, open: number, out: Draft): number {
     return at + 1;
   }
   for (;;) {
-    if (at >= line.length) throw usageError('this parenthesis is not closed', open);
+    if (at >= line.length) throw usageError('missing closing parenthesis', open);
     const token = readToken(line, at, IN_CALL);
-    if (token === null) throw usageError('a value is expected here', at);
+    if (token === null) throw usageError('expected a value', at);
     out.inside.push(token);
     out.state = 'comma';
     at = skipSpace(line, token.end);
-    if (at >= line.length) throw usageError('this parenthesis is not closed', open);
+    if (at >= line.length) throw usageError('missing closing parenthesis', open);
     if (line[at] === ')') {
       out.state = 'closed';
       return at + 1;
     }
     if (line[at] !== ',')
-      throw usageError('"," or ")" is expected here; text with spaces or parentheses needs quotes', at);
+      throw usageError('expected "," or ")"; quote a string that contains spaces or parentheses', at);
     out.state = 'item';
     at = skipSpace(line, at + 1);
   }
@@ -119,7 +119,7 @@ function readToken(line: string, at: number, pattern: RegExp): Token | null {
   if (first !== '"' && first !== '{' && first !== '[') return bare(pattern, line, at);
   const { value, end } = first === '"' ? readString(line, at) : readJson(line, at);
   if (bare(pattern, line, end) !== null)
-    throw usageError('a space is expected after the closing quote or bracket', end);
+    throw usageError('expected a space after the closing quote or bracket', end);
   return { text: line.slice(at, end), start: at, end, form: first === '"' ? 'string' : 'brackets', value };
 }
 

@@ -9,9 +9,9 @@ const LOCKS_MAX = LOCKS.limits.locks_per_request_max.value;
 
 /** The modes of a lock, each with a few words about it. */
 export const MODES: Readonly<Record<LockMode, string>> = {
-  x: 'exclusive: nobody else',
-  u: 'update: beside readers, may become x',
-  s: 'shared: with others in s, and one in u',
+  x: 'exclusive: allows no other holder',
+  u: 'update: allows shared holders, and can be converted to x',
+  s: 'shared: allows other shared holders and one update holder',
 };
 
 /** The names in all of `tokens`. @throws ConcordError USAGE at what is wrong */
@@ -19,11 +19,11 @@ export function readLocks(tokens: readonly Token[]): readonly string[] {
   const names: string[] = [];
   for (const { text, start, form, value } of tokens) {
     const name = form === 'string' ? String(value) : text;
-    if (form === 'brackets' || name === '') throw usageError('the name of a lock is expected here', start);
+    if (form === 'brackets' || name === '') throw usageError('expected a lock name', start);
     if (name.length > LIMITS.name_length_max)
-      throw usageError(`a name has at most ${LIMITS.name_length_max} characters`, start);
-    if (names.includes(name)) throw usageError(`${name} is named twice`, start);
-    if (names.length === LOCKS_MAX) throw usageError(`at most ${LOCKS_MAX} locks are asked for at once`, start);
+      throw usageError(`the lock name is too long (maximum: ${LIMITS.name_length_max} characters)`, start);
+    if (names.includes(name)) throw usageError(`lock ${name} is listed twice`, start);
+    if (names.length === LOCKS_MAX) throw usageError(`too many locks in one request (maximum: ${LOCKS_MAX})`, start);
     names.push(name);
   }
   return names;
@@ -44,5 +44,5 @@ function modeOf(text: string, token: Token): LockMode {
   const modes = Object.keys(MODES) as LockMode[];
   const mode = modes.find((one) => one === text);
   if (mode !== undefined) return mode;
-  throw usageError(`a mode is s, u or x, not ${quoteShort(token.text)}`, token.start);
+  throw usageError(`the lock mode must be s, u or x, got ${quoteShort(token.text)}`, token.start);
 }

@@ -20,9 +20,9 @@ import { flagsOf, type ParsedCommand, type WordName, wordName, wordOf } from './
  */
 export function parse(line: string): ParsedCommand {
   if (line.length > LINE_BYTES_MAX || Buffer.byteLength(line) > LINE_BYTES_MAX)
-    throw usageError(`a line holds at most ${LINE_BYTES_MAX} bytes`, 0);
+    throw usageError(`the command line is too long (maximum: ${LINE_BYTES_MAX} bytes)`, 0);
   const lexed = lex(line);
-  if (isBlank(line) || lexed.word === null) throw lexed.problem ?? usageError('nothing was asked', 0);
+  if (isBlank(line) || lexed.word === null) throw lexed.problem ?? usageError('the line contains no command', 0);
   const name = wordName(lexed.word.text);
   if (name === undefined) throw unknownWord(lexed.word.text, lexed.word.start, meantWord(lexed.word.text));
   if (lexed.problem !== null) throw lexed.problem;
@@ -55,9 +55,9 @@ function parseBehind(name: WordName, word: Word, lexed: Lexed, line: string): Pa
     i += readFlag(token, tokens.slice(i + 1), word, flags, []);
     rest = without(rest, token, tokens[i]);
   }
-  if (isBlank(rest)) throw usageError(`the command is missing: ${use}`, line.length, { usage: use });
+  if (isBlank(rest)) throw usageError(`missing the command to run; usage: ${use}`, line.length, { usage: use });
   const command = parse(rest);
-  if (command.ahead !== undefined) throw usageError(`${name} is said once: ${use}`, 0, { usage: use });
+  if (command.ahead !== undefined) throw usageError(`${name} cannot be nested; usage: ${use}`, 0, { usage: use });
   return { ...command, line, ahead: { word: name, flags } };
 }
 
@@ -89,7 +89,7 @@ interface Parts {
 /** Tells values, flags and the node apart. */
 function divide(lexed: Lexed, word: Word, use: string): Parts {
   const misplaced = lexed.call ? lexed.inside.find(isFlag) : undefined;
-  if (misplaced !== undefined) throw usageError('flags stand after the parentheses', misplaced.start, { usage: use });
+  if (misplaced !== undefined) throw usageError('flags must come after the closing parenthesis', misplaced.start, { usage: use });
   const tokens = lexed.call ? lexed.after : lexed.inside;
   const dashes = lexed.call ? -1 : tokens.findIndex((token) => token.form === 'bare' && token.text === '--');
   const open = dashes === -1 ? tokens : tokens.slice(0, dashes);
@@ -111,7 +111,7 @@ function divide(lexed: Lexed, word: Word, use: string): Parts {
   if (isNode) values.pop();
   const [extra] = lexed.call ? values : [];
   if (extra !== undefined)
-    throw usageError('only flags and @node stand after the parentheses', extra.start, { usage: use });
+    throw usageError('only flags and @node can follow the closing parenthesis', extra.start, { usage: use });
   if (lexed.call) return { values: lexed.inside, flags, node, bodies };
   return { values: dashes === -1 ? values : values.concat(tokens.slice(dashes + 1)), flags, node, bodies };
 }
@@ -149,17 +149,17 @@ function readFlag(
   const [name = '', ...rest] = token.text.slice(2).split('=');
   const flag = known.find((one) => one.name === name);
   if (flag === undefined) {
-    if (name === 'fence') throw usageError('no group serves this word: --fence cannot guard it', token.start);
-    if (name === 'raw') throw usageError('this word answers with more than a value: --json has all of it', token.start);
+    if (name === 'fence') throw usageError('this command does not support --fence', token.start);
+    if (name === 'raw') throw usageError('this command does not support --raw, because its result is not a plain value: use --json', token.start);
     const suggestion = nearest(
       name,
       known.map((one) => one.name),
     );
-    throw usageError(`there is no flag --${name} here`, token.start, {
+    throw usageError(`unknown flag --${name}`, token.start, {
       suggestion: suggestion === undefined ? undefined : `--${suggestion}`,
     });
   }
-  if (Object.hasOwn(flags, name)) throw usageError(`--${name} is given twice`, token.start);
+  if (Object.hasOwn(flags, name)) throw usageError(`--${name} is specified twice`, token.start);
   if (flag.kind === 'switch') {
     if (rest.length > 0) throw usageError(`--${name} takes no value`, token.start);
     flags[name] = true;
@@ -169,7 +169,7 @@ function readFlag(
   const [next, second] = behind;
   if (flag.kind === 'message') {
     if (inline || next === undefined || second === undefined || isFlag(next))
-      throw usageError(`--${name} needs a queue and a value: --${name} done 5`, token.end);
+      throw usageError(`--${name} needs a queue and a value, as in --${name} done 5`, token.end);
     flags[name] = readMessage(next, second);
     bodies.push(second);
     return tokensOf(flag.kind);
@@ -205,7 +205,7 @@ function readArguments(parts: Parts, word: Word, use: string, end: number): Reco
         throw usageError(`${token.text} needs ${needs}`, end, { usage: use });
     } else if (argument.default !== undefined) out[argument.name] = argument.default;
     else if (argument.optional !== true)
-      throw usageError(`${argument.shown?.replace('...', '') ?? argument.name} is missing: ${use}`, end, {
+      throw usageError(`missing argument <${argument.shown?.replace('...', '') ?? argument.name}>; usage: ${use}`, end, {
         usage: use,
       });
   }
@@ -213,8 +213,8 @@ function readArguments(parts: Parts, word: Word, use: string, end: number): Reco
   if (extra === undefined) return out;
   const torn = values.find(({ form, text }) => form === 'bare' && TYPOGRAPHIC.test(text));
   if (torn !== undefined)
-    throw usageError('typographic quotes hold no text together: type plain ones, "', torn.start, { usage: use });
-  throw usageError(word.tooMany ?? `too much: ${use}`, extra.start, { usage: use });
+    throw usageError('typographic quotes do not delimit a string: use straight quotes (")', torn.start, { usage: use });
+  throw usageError(word.tooMany ?? `too many arguments; usage: ${use}`, extra.start, { usage: use });
 }
 
 /** What takes all tokens that are left. */

@@ -16,18 +16,18 @@ export function readSides(tokens: readonly Token[], end: number): Sides {
   let bar = false;
   for (const { text, start } of tokens.flatMap(pieces)) {
     if (text === '|') {
-      if (bar) throw usageError('one | divides the two sides: this is the second', start);
-      if (left.length === 0) throw usageError('a node is expected before the |', start);
+      if (bar) throw usageError('a partition has two sides: use only one |', start);
+      if (left.length === 0) throw usageError('expected a node ID before the |', start);
       bar = true;
     } else {
       if (text.length > LIMITS.id_length_max)
-        throw usageError(`a name has at most ${LIMITS.id_length_max} characters`, start);
-      if (left.includes(text) || right.includes(text)) throw usageError(`${text} is named twice`, start);
+        throw usageError(`the node ID is too long (maximum: ${LIMITS.id_length_max} characters)`, start);
+      if (left.includes(text) || right.includes(text)) throw usageError(`node ${text} is listed twice`, start);
       (bar ? right : left).push(text);
     }
   }
-  if (!bar) throw usageError('a | is expected between the two sides, as in n1 | n2 n3', end);
-  if (right.length === 0) throw usageError('a node is expected after the |', end);
+  if (!bar) throw usageError('expected a | between the two sides of the partition, as in n1 | n2 n3', end);
+  if (right.length === 0) throw usageError('expected a node ID after the |', end);
   return { left, right };
 }
 
@@ -38,7 +38,7 @@ interface Piece {
 
 /** A bar needs no spaces around it. */
 function pieces(token: Token): Piece[] {
-  if (token.form === 'brackets') throw usageError('the id of a node or a | is expected here', token.start);
+  if (token.form === 'brackets') throw usageError('expected a node ID or a |', token.start);
   if (token.form === 'string') return [{ text: String(token.value), start: token.start }];
   return [...token.text.matchAll(/\||[^|]+/g)].map((match) => ({ text: match[0], start: token.start + match.index }));
 }

@@ -18,8 +18,8 @@ export function usageError(message: string, position: number, facts: UsageFacts 
 export function unknownWord(word: string, position: number, suggestion: string | undefined): ConcordError {
   const isQuoted = word.startsWith('"');
   const what = isQuoted
-    ? 'a line has no quotes around it, as spreadsheets put them'
-    : `there is no word ${quoteShort(word)}`;
+    ? 'the command line is enclosed in quotes, as in a spreadsheet export: remove them'
+    : `unknown command ${quoteShort(word)}`;
   return new ConcordError('UNKNOWN_WORD', withSuggestion(what, suggestion), {
     details: details(position, { suggestion }),
   });

@@ -50,9 +50,9 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
     case 'texts':
       return [token.text];
     case 'message':
-      throw usageError(`${wanted.name} is a queue and a value`, token.start);
+      throw usageError(`${wanted.name} must be a queue followed by a value`, token.start);
     case 'command':
-      throw usageError(`${wanted.name} is all that is left of the line`, token.start);
+      throw usageError(`${wanted.name} must be the rest of the command line`, token.start);
     case 'priority':
       return readInteger(token, wanted, PRIORITY.lowest, PRIORITY.highest);
     case 'mode':
@@ -96,7 +96,7 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
 function readDelivery(token: Token): Delivery {
   const delivery = readReceipt(token.form === 'brackets' ? '' : token.text);
   if (delivery !== undefined) return delivery;
-  throw usageError(`a receipt is what consume tells, like s7.jobs.1042.1, not ${quoteShort(token.text)}`, token.start);
+  throw usageError(`expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteShort(token.text)}`, token.start);
 }
 
 /** A queue and a value for it. @throws ConcordError USAGE */
@@ -120,29 +120,29 @@ function readAny(token: Token): unknown {
 /** What has to be said of a value that may not be what was meant: `3.10` comes back as 3.1, and “a” with quotes that an editor has put there. */
 export function valueNotes({ form, text }: Pick<Token, 'form' | 'text'>): string[] {
   if (form === 'bare' && TYPOGRAPHIC.test(text))
-    return [`${text} has typographic quotes, which are part of it: plain ones are "`];
+    return [`the typographic quotes in ${text} are stored as part of the value: use straight quotes (") to delimit a string`];
   const number = form === 'bare' ? valueNumber(text) : undefined;
   if (number === undefined || String(number) === text) return [];
-  return [`${text} is stored as the number ${number}; in quotes, "${text}", it stays text`];
+  return [`${text} is stored as the number ${number}; to store a string, quote it: "${text}"`];
 }
 
 /** Quotes as text programs make them of plain ones. */
 export const TYPOGRAPHIC = /^[“”„]/;
 
 function readHex(digits: string, start: number): Buffer {
-  if (!/^(?:[0-9a-fA-F]{2})*$/.test(digits)) throw usageError('hex: takes pairs of the digits 0-9 and a-f', start);
+  if (!/^(?:[0-9a-fA-F]{2})*$/.test(digits)) throw usageError('hex: must be followed by pairs of hexadecimal digits, as in hex:00ff', start);
   return Buffer.from(digits, 'hex');
 }
 
 function readText(token: Token, name: string): string {
-  if (token.form === 'brackets') throw usageError(`${name} is a name here: put it in quotes`, token.start);
+  if (token.form === 'brackets') throw usageError(`${name} must be a string: quote it if it starts with a bracket`, token.start);
   const text = token.form === 'string' ? String(token.value) : token.text;
-  if (text === '') throw usageError(`${name} is empty`, token.start);
+  if (text === '') throw usageError(`${name} must not be empty`, token.start);
   return text;
 }
 
 function within(text: string, max: number, token: Token): string {
-  if (text.length > max) throw usageError(`a name has at most ${max} characters`, token.start);
+  if (text.length > max) throw usageError(`this argument is too long (maximum: ${max} characters)`, token.start);
   return text;
 }
 
@@ -156,33 +156,33 @@ function readFilePath(token: Token, name: string): string {
 function readNewcomer(token: Token, name: string): string {
   const text = readText(token, name);
   if (NAME.test(text) || isAddress(text)) return text;
-  throw usageError(`a name has ${NAME_RULE}; an address is host:port`, token.start);
+  throw usageError(`expected a host:port address or a node ID (${NAME_RULE})`, token.start);
 }
 
 function readFenceToken(token: Token, name: string): Fence {
   const fence = readFence(readText(token, name));
-  if (fence === undefined) throw usageError(`${FENCE_RULE}, not ${quoteShort(token.text)}`, token.start);
+  if (fence === undefined) throw usageError(`${FENCE_RULE}, got ${quoteShort(token.text)}`, token.start);
   return fence;
 }
 
 function readInteger(token: Token, wanted: Argument | Flag, min: number, max: number): number {
   const number = token.form === 'bare' ? numberIn(token.text) : undefined;
   if (number === undefined || !Number.isInteger(number) || number < min || number > max)
-    throw usageError(`${wanted.name} is ${numberRule(wanted, min, max)}, not ${quoteShort(token.text)}`, token.start);
+    throw usageError(`${wanted.name} must be ${numberRule(wanted, min, max)}, got ${quoteShort(token.text)}`, token.start);
   return number;
 }
 
 function numberRule(wanted: Argument | Flag, min: number, max: number): string {
-  const range = max === Number.MAX_SAFE_INTEGER ? `from ${min} on` : `of ${min} to ${max}`;
+  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
   const also = 'also' in wanted ? (wanted.also ?? []) : [];
-  return [`a whole number ${range}`, ...also].join(' or ');
+  return [`an integer ${range}`, ...also].join(' or ');
 }
 
 function readDuration(token: Token, name: string, max_ms: number): number {
   const duration_ms = token.form === 'bare' ? durationOf(token.text) : undefined;
   if (duration_ms === undefined)
-    throw usageError(`${name} is a time like 200ms, 5s, 2m, 1h or 30d, not ${quoteShort(token.text)}`, token.start);
-  if (duration_ms > max_ms) throw usageError(`${name} is at most ${Math.floor(max_ms / DAY_MS)}d`, token.start);
+    throw usageError(`${name} must be a duration such as 200ms, 5s, 2m, 1h or 30d, got ${quoteShort(token.text)}`, token.start);
+  if (duration_ms > max_ms) throw usageError(`${name} must be at most ${Math.floor(max_ms / DAY_MS)}d`, token.start);
   return duration_ms;
 }
 
@@ -201,14 +201,14 @@ export function waitOf(text: string): number | undefined {
 function readPercent(token: Token, name: string): number {
   const percent = token.form === 'bare' && /^\d+(?:\.\d+)?%$/.test(token.text) ? Number(token.text.slice(0, -1)) : -1;
   if (percent < 0 || percent > 100)
-    throw usageError(`${name} is a part of 0% to 100%, not ${quoteShort(token.text)}`, token.start);
+    throw usageError(`${name} must be a percentage from 0% to 100%, got ${quoteShort(token.text)}`, token.start);
   return percent;
 }
 
 function readChoice(token: Token, choices: object): string {
   const names = Object.keys(choices);
   if (token.form === 'bare' && names.includes(token.text)) return token.text;
-  throw usageError(`${names.join(' or ')} is expected here, not ${quoteShort(token.text)}`, token.start, {
+  throw usageError(`expected ${names.join(' or ')}, got ${quoteShort(token.text)}`, token.start, {
     suggestion: nearest(token.text, names),
   });
 }

@@ -4,11 +4,11 @@ import type { Flag, ParsedArguments, ParsedFlags, Word } from './word.js';
 
 /** Flags that all words take; but `fence` only words that a group serves, and `raw` only words that answer with values. */
 export const GLOBAL_FLAGS = [
-  { name: 'json', kind: 'switch', help: 'answer with one JSON object' },
-  { name: 'raw', kind: 'switch', help: 'the value and nothing else, for scripts' },
-  { name: 'timeout', kind: 'wait', help: 'time allowed for the answer, 5s when not said' },
-  { name: 'fence', kind: 'fence', help: 'only while no newer token of that lock was seen' },
-  { name: 'yes', kind: 'switch', help: 'yes, destroy it' },
+  { name: 'json', kind: 'switch', help: 'print the reply as one JSON object' },
+  { name: 'raw', kind: 'switch', help: 'print only the value, for scripts' },
+  { name: 'timeout', kind: 'wait', help: 'how long to wait for the reply (default: 5s)' },
+  { name: 'fence', kind: 'fence', help: 'fail if a newer token of the lock has been seen' },
+  { name: 'yes', kind: 'switch', help: 'confirm a destructive command without a prompt' },
 ] as const satisfies readonly Flag[];
 
 /** The name of a word: of `exit`, `quit` and `-1` it is `exit`. */

@@ -56,7 +56,7 @@ export async function runProgram(
 ): Promise<number> {
   let code = 0;
   const program = new Command('concord')
-    .description('A terminal for a cluster of Concord. Without a word: the screen, or lines from standard input.')
+    .description('Run a command on a Concord cluster. Without a command, open the interactive screen, or read commands from standard input.')
     .enablePositionalOptions()
     .helpCommand(false)
     .configureHelp({ subcommandTerm: (command) => command.name() })
@@ -65,10 +65,10 @@ export async function runProgram(
       writeOut: (text) => void standardOutput().raw(text),
       writeErr: (text) => complain(redactSecrets(text)),
     })
-    .argument('[word...]', 'a command; or one of the subcommands below')
+    .argument('[word...]', 'the command to run, with its arguments')
     .addHelpText('after', `\n${help('exit').split('\n\n')[1]}`)
     .option('--version', 'print the version')
-    .option('--raw', 'values alone, as they are, of words that answer with some');
+    .option('--raw', 'print only the value, for commands that return one');
   addOptions(program);
 
   const act =
@@ -105,11 +105,11 @@ export async function runProgram(
     });
   }
   add(
-    new WordCommand('exec', 'run commands, each one shell word, or one spread over several', () => EXEC_HELP),
+    new WordCommand('exec', 'run several commands, each given as one quoted argument', () => EXEC_HELP),
     (given, options) => actions.run(linesIn(given), options),
   );
   add(
-    addOptions(new Command('up').description('start the local cluster and leave it running')),
+    addOptions(new Command('up').description('start the local cluster in the background')),
     (_, options) => actions.up(options),
     false,
   );
@@ -118,15 +118,15 @@ export async function runProgram(
     (_, options) => actions.down(options),
     false,
   );
-  add(addOptions(new Command('invite').description('let another machine join, within an hour')), (_, options) =>
+  add(addOptions(new Command('invite').description('create a one-hour invitation for another machine to join')), (_, options) =>
     actions.invite(options),
   );
   const certs = addOptions(
-    new Command('certs').description('write certificate and key of a new cluster, for containers; or renew them'),
-  ).argument('<folder>', 'where they shall be');
+    new Command('certs').description('create the TLS certificate of a new cluster, or rotate it'),
+  ).argument('<folder>', 'the directory to write the certificate and key to');
   add(certs, ([folder = '.'], options) => actions.certs(folder, options), false);
-  const renew = addOptions(new Command('renew').description('give all members a new certificate'))
-    .option('--yes', 'programs have secrets for it: show it, and forget the old one')
+  const renew = addOptions(new Command('renew').description('rotate the TLS certificate of all nodes'))
+    .option('--yes', 'finish the rotation once clients have their new secrets: serve the new certificate and stop trusting the old one')
     .option('--force', 'with --yes: finish even if some users have no secret for the new certificate')
     .copyInheritedSettings(program);
   certs.addCommand(
@@ -140,17 +140,17 @@ export async function runProgram(
   );
   add(
     addOptions(
-      new Command('doctor').description('what is wrong with cluster and machine, and how to mend it'),
-    ).addHelpText('after', '\nExit codes: 0 all is well, 1 something should be looked at, 3 something does not work.'),
+      new Command('doctor').description('diagnose the cluster and this machine, and suggest fixes'),
+    ).addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.'),
     (_, options) => actions.doctor(options),
   );
-  add(addOptions(new Command('dashboard').description('charts, nodes and logs of all nodes, live')), (_, options) =>
+  add(addOptions(new Command('dashboard').description('show live charts and logs of all nodes')), (_, options) =>
     actions.dashboard(options),
   );
   add(
-    addOptions(new Command('replay').description('show a recording: of `save`, or of a drill')).argument(
+    addOptions(new Command('replay').description('play back a recording made by `save` or by a drill')).argument(
       '<file>',
-      'the recording',
+      'the recording file',
     ),
     ([file = ''], options) => actions.replay(file, options),
     false,
@@ -187,7 +187,7 @@ export async function runProgram(
   );
   program.addCommand(
     new Command('completion')
-      .description('print what lets a shell complete these words: source <(concord completion bash)')
+      .description('print a completion script for bash, zsh or fish')
       .addArgument(new Argument('<shell>').choices(SHELLS))
       .copyInheritedSettings(program)
       .action(async (shell: Shell) => {
@@ -228,7 +228,7 @@ async function optionsOf(usual: boolean, ...commands: readonly Command[]): Promi
   );
   const options: ShellOptions = { ...DEFAULTS, ...Object.fromEntries(given) };
   if (options.connect.length > 0 && (options.config !== null || options.data !== null))
-    commands[0]?.error('error: --config and --data are about the local cluster, --connect names another one');
+    commands[0]?.error('error: --config and --data apply to the local cluster and cannot be combined with --connect');
   try {
     return await withAddresses(options, usual);
   } catch (error) {

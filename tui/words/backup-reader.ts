@@ -118,7 +118,7 @@ export class BackupReader {
       return;
     }
     const next = hasCoordination
-      ? 'A backup needs c: start the nodes that are down, or use `concord-node recover` if they are lost'
+      ? 'A backup needs the coordination group c: start the nodes that are down, or use `concord-node recover` if they are lost'
       : 'Start the nodes that are down, or pass --allow-missing-shards to back up the other shards';
     const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${next}`;
     throw new ConcordError('NO_LEADER', message, { details: { groups } });
@@ -168,7 +168,7 @@ export class BackupReader {
       })) as Buffer | null;
       if (data === null) continue;
       if (createHash('sha256').update(data).digest().equals(hash)) return data;
-      throw new ConcordError('NO_COPY', `the chunk ${hash.toString('hex')} came damaged: back up once more`);
+      throw new ConcordError('NO_COPY', `file chunk ${hash.toString('hex')} arrived corrupt: run the backup again`);
     }
     return null;
   }

@@ -47,7 +47,7 @@ function takeInput(call: Call): Readable {
   if (input !== null && !('isTTY' in input && input.isTTY)) return input;
   throw new ConcordError(
     'USAGE',
-    'standard input has no backup: name a file, or pipe one into `concord backup --verify -`',
+    'cannot read a backup from standard input here: name a file, or pipe one into `concord backup --verify -`',
   );
 }
 

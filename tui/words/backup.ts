@@ -42,18 +42,18 @@ export const BACKUP_WORDS = {
   backup: row({
     section: 'cluster',
     arguments: [
-      { name: 'file', kind: 'path', help: 'a new file of this machine, or a folder; - for standard output or input' },
+      { name: 'file', kind: 'path', help: 'a local file or directory; - for standard output (with --verify: standard input)' },
     ],
     flags: [
       { name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a backup' },
       { name: 'allow-missing-shards', kind: 'switch', help: 'leave out unavailable shards; they are restored empty' },
-      { name: 'verify', kind: 'switch', help: 'restore the file into a temporary directory, and show its contents' },
+      { name: 'verify', kind: 'switch', help: 'check an existing backup: restore it into a temporary directory and summarize its contents' },
     ],
     effect: 'changes',
     returns:
       '{file, bytes, groups, chunks, missing, missing_shards}; with --verify {file, date, bytes, shards, queues, messages, keys, files, users, missing_shards, missing_chunks}',
-    help: 'write everything that the cluster holds into a file',
-    text: 'The cluster works on meanwhile. `concord-node setup --from file` begins a new cluster with it. The key of the cluster is not in it. Only its owner can read the file (mode 0600). missing: chunks of files that no node could supply. With -, the reply goes to standard error. --verify needs no cluster.',
+    help: 'back up all cluster data to a file, or verify a backup',
+    text: 'The cluster keeps serving requests during the backup. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply.',
     examples: ['backup monday.backup', 'backup --verify monday.backup'],
     shown: 'record',
     ownsOutput: ({ arguments: { file }, flags }) => flags.verify !== true && isStandardOutput(file),
@@ -70,9 +70,9 @@ export const BACKUP_WORDS = {
     },
     said(result: Written | Verified) {
       const { file, bytes, missing_shards } = result;
-      if ('date' in result) return `${file} restores, ${size(bytes)}, from ${result.date ?? 'an unknown date'}`;
+      if ('date' in result) return `${file} can be restored: ${size(bytes)}, taken at ${result.date ?? 'an unknown time'}`;
       const lacks = missing_shards.length > 0 ? 'shards' : result.missing > 0 ? 'chunks' : '';
-      return `${lacks === '' ? 'all of it' : `everything except the missing ${lacks}`} is in ${file}, ${size(bytes)}`;
+      return `backed up ${lacks === '' ? 'all data' : `everything except the missing ${lacks}`} to ${file} (${size(bytes)})`;
     },
   }),
 } as const;

@@ -10,20 +10,20 @@ import { type Asked, askMembers, type Question } from '../session/survey.js';
 import { PARTIAL_HELP, withSilentNodes } from './partial.js';
 import { row } from './row.js';
 
-const key = { name: 'key', kind: 'key', help: 'the name of a value' } as const;
-const value = { name: 'value', kind: 'value', help: 'what it shall be' } as const;
+const key = { name: 'key', kind: 'key', help: 'the key' } as const;
+const value = { name: 'value', kind: 'value', help: 'the value to store' } as const;
 const ifVersion = {
   name: 'if-version',
   kind: 'version',
-  help: 'only if it has this version; 0: only if there is none',
+  help: 'apply only if the key has this version; 0: only if the key does not exist',
 } as const;
 
 /** The states of a copy, by the letters that stand for them. */
 const LETTERS = {
-  M: { help: 'newest value, not in the log yet: in the memory of two nodes', effect: 'reads' },
-  E: { help: 'the only copy', effect: 'reads' },
-  S: { help: 'others may have it too', effect: 'reads' },
-  I: { help: 'somebody else wrote it: the next read fetches it', effect: 'reads' },
+  M: { help: 'modified: the newest value is in the memory of two nodes, not yet in the Raft log', effect: 'reads' },
+  E: { help: 'exclusive: this is the only cached copy', effect: 'reads' },
+  S: { help: 'shared: other nodes may also have a cached copy', effect: 'reads' },
+  I: { help: 'invalid: the key was written elsewhere, so the next read fetches it', effect: 'reads' },
 } as const;
 type Letter = keyof typeof LETTERS;
 
@@ -41,12 +41,12 @@ export const CACHE_WORDS = {
   read: row({
     section: 'cache',
     arguments: [key],
-    flags: [{ name: 'full', kind: 'switch', help: 'with its version, and how the node had it' }],
+    flags: [{ name: 'full', kind: 'switch', help: 'also return the version, the cache state and the source of the value' }],
     fenced: true,
     effect: 'reads',
     returns: 'the value; with --full {value, version, state, source}',
-    help: 'the value of a key, from the cache of a node',
-    text: 'A node that has a copy answers at once: a hit. Else it fetches one and keeps it. A key that is not there answers null, and in JSON "found": false.',
+    help: 'get the value of a key',
+    text: 'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.',
     examples: ['read city', 'read city @n2', 'read city --full'],
     shown: 'value',
     async run({ arguments: { key }, flags }, call) {
@@ -57,7 +57,7 @@ export const CACHE_WORDS = {
       return answer(flags.full ? { value, version, state, source } : value);
     },
     values: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
-    nothing: ({ arguments: { key } }) => `there is no ${key}`,
+    nothing: ({ arguments: { key } }) => `key ${key} does not exist`,
   }),
   write: row({
     section: 'cache',
@@ -67,15 +67,15 @@ export const CACHE_WORDS = {
       {
         name: 'durability',
         kind: 'durability',
-        help: 'memory: of two nodes, in the log after cache_flush_ms; quorum: in the log at once',
+        help: 'memory: reply when two nodes have the value in memory, and persist it after cache_flush_ms; quorum: reply when a majority has it on disk (default: memory; always quorum with --fence)',
       },
-      { name: 'expire', kind: 'span', help: 'it goes by itself after so long' },
+      { name: 'expire', kind: 'span', help: 'delete the key after this time (default: never)' },
     ],
     fenced: true,
     effect: 'changes',
     returns: '{key, version, state, durability}',
-    help: 'give a key a value',
-    text: 'The copies of all other nodes are stale from then on, and no node answers with one.',
+    help: 'set the value of a key',
+    text: 'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.',
     examples: [
       'write city Oslo',
       'write(city, "Oslo") @n2',
@@ -101,15 +101,15 @@ export const CACHE_WORDS = {
     section: 'cache',
     arguments: [
       key,
-      { name: 'old', kind: 'value', help: 'what it has to be; null: not there' },
-      { name: 'new', kind: 'value', help: 'what it shall be' },
+      { name: 'old', kind: 'value', help: 'the expected current value; null if the key must not exist' },
+      { name: 'new', kind: 'value', help: 'the value to store' },
     ],
     flags: [],
     fenced: true,
     effect: 'changes',
     returns: '{key, version}',
-    help: 'give a key a value if it has the one that you think',
-    text: 'CONFLICT tells what it is instead; nothing was done then.',
+    help: 'compare and swap: set a key if it has the expected value',
+    text: 'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.',
     examples: ['cas seat 11 12', 'cas seat null 11'],
     shown: 'record',
     async run({ arguments: { key, old, new: next } }, call) {
@@ -128,8 +128,8 @@ export const CACHE_WORDS = {
     fenced: true,
     effect: 'changes',
     returns: '{key, version}',
-    help: 'take a key away',
-    text: 'Where there is none nothing is done, and JSON has "found": false.',
+    help: 'delete a key',
+    text: 'If the key does not exist, nothing changes and the JSON reply has "found": false.',
     examples: ['del city', 'del city --if-version 3'],
     shown: 'record',
     async run({ arguments: { key }, flags }, call) {
@@ -146,8 +146,8 @@ export const CACHE_WORDS = {
       );
       return answer({ key, version: entry.version });
     },
-    said: ({ key }) => `${key} is gone, on all nodes`,
-    nothing: ({ arguments: { key } }) => `there was no ${key}`,
+    said: ({ key }) => `deleted key ${key}`,
+    nothing: ({ arguments: { key } }) => `key ${key} does not exist: nothing was deleted`,
   }),
   evict: row({
     section: 'cache',
@@ -155,8 +155,8 @@ export const CACHE_WORDS = {
     flags: [],
     effect: 'changes',
     returns: '{key, state}',
-    help: 'have a node give back its copy of a key',
-    text: 'Nothing is lost: what the log does not have yet goes there first.',
+    help: "evict a key from one node's cache",
+    text: 'No data is lost: a value that is only in memory is first written to the Raft log.',
     examples: ['evict city @n1'],
     shown: 'record',
     async run({ arguments: { key } }, call) {
@@ -164,18 +164,18 @@ export const CACHE_WORDS = {
       const receipt = await cluster.admin('evict', { key }, call.asking(call.node));
       return answerOf(receipt, { key, state: receipt.value });
     },
-    said: ({ key }, _, node) => `${node} has no copy of ${key}`,
+    said: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
   }),
   lines: row({
     section: 'cache',
     arguments: [
-      { name: 'state', kind: 'choice', help: 'only keys that a node has so', optional: true, choices: LETTERS },
+      { name: 'state', kind: 'choice', help: 'list only keys that a node has cached in this state (default: all)', optional: true, choices: LETTERS },
     ],
     flags: [],
     effect: 'reads',
     returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
-    help: 'which node has which keys, and how',
-    text: `${STATES} Where a node has more than ${LINES_MAX}, only the first by name are told.`,
+    help: 'list cached keys and their cache state on each node',
+    text: `Each node reports at most ${LINES_MAX} keys, in alphabetical order.`,
     unwell: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
     shown: 'rows',
@@ -194,8 +194,8 @@ export const CACHE_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '{key, group, owner, backup, sharers, version, waiting, states}',
-    help: 'who has a copy of a key, and who waits for it',
-    text: `owner: the node whose cache has it alone, backup: the one that answers for it, sharers: those that have copies. A program that keeps lines itself is near:its name. ${STATES}`,
+    help: 'show which nodes cache a key, and which wait for it',
+    text: `A client with a near cache is listed as near:<client name>. The cache states are: ${STATES}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.`,
     examples: ['line city'],
     shown: 'record',
     async run({ arguments: { key } }, call) {
@@ -225,9 +225,9 @@ export const CACHE_WORDS = {
     },
     said({ key, states }) {
       const copies = Object.entries(states).map(([node, letter]) => `${letter} on ${node}`);
-      return copies.length === 0 ? `no node has a copy of ${key}` : `${key} is ${listOf(copies)}`;
+      return copies.length === 0 ? `no node has ${key} in its cache` : `cache state of ${key}: ${listOf(copies)}`;
     },
-    nothing: ({ arguments: { key } }) => `there is no ${key}`,
+    nothing: ({ arguments: { key } }) => `key ${key} does not exist`,
   }),
   cache: row({
     section: 'cache',
@@ -235,21 +235,21 @@ export const CACHE_WORDS = {
       {
         name: 'action',
         kind: 'choice',
-        help: 'what to do with the caches',
+        help: 'the action to apply to every node, or to @node (default: only show statistics)',
         optional: true,
         choices: {
-          flush: { help: 'have what is only in memory written to the log', effect: 'changes' },
-          policy: { help: 'lru or sieve: what goes first when a cache is full', effect: 'changes' },
-          capacity: { help: 'keys that each cache may hold', effect: 'changes' },
+          flush: { help: 'persist one key, or all values that are only in memory, to the Raft log', effect: 'changes' },
+          policy: { help: 'set the eviction policy: lru or sieve', effect: 'changes' },
+          capacity: { help: 'set the maximum number of keys in each cache', effect: 'changes' },
         },
       },
-      { name: 'value', kind: 'text', help: 'a key to flush, a policy, a number', optional: true },
+      { name: 'value', kind: 'text', help: 'the key to flush, the eviction policy, or the capacity', optional: true },
     ],
     flags: [],
     effect: 'reads',
     returns: '[{node, hits, misses, invalidations, lines, dirty, backup}]',
-    help: 'how the caches of the nodes do',
-    text: 'dirty: keys whose newest value is not in the log yet. backup: the node that has them in memory too. Settings last until the node ends.',
+    help: 'show cache statistics for each node, or tune the caches',
+    text: 'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.',
     unwell: PARTIAL_HELP,
     examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
     shown: 'rows',
@@ -268,7 +268,7 @@ export const CACHE_WORDS = {
 } as const;
 
 function writtenText(_: unknown, __: unknown, node: string | null): string {
-  return `written on ${node}; a copy anywhere else is stale now`;
+  return `written on ${node}; other cached copies are invalidated`;
 }
 
 /** Asks a node about its own cache. */
@@ -288,7 +288,7 @@ function orderOf(action: string | undefined, value: string | undefined): Readonl
       return { flush: value ?? true };
     case 'policy':
       if (value !== 'lru' && value !== 'sieve')
-        throw new ConcordError('USAGE', 'cache policy lru, or cache policy sieve');
+        throw new ConcordError('USAGE', 'the cache policy must be lru or sieve, as in `cache policy lru`');
       return { policy: value };
     case 'capacity':
       if (!/^[1-9]\d{0,8}$/.test(value ?? ''))

@@ -20,8 +20,8 @@ import { type StatusResult, statusPage, zonesIfAny } from './status-page.js';
 import { record, rowsText, type TableRow, table } from './table.js';
 import { toleranceLines } from './tolerance-text.js';
 
-const node = { name: 'node', kind: 'node', help: 'the id of a node' } as const;
-const group = { name: 'group', kind: 'group', help: 'show this group instead of the focus' } as const;
+const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
+const group = { name: 'group', kind: 'group', help: 'the Raft group to use (default: the group selected with `focus`)' } as const;
 
 export const CLUSTER_WORDS = {
   status: row({
@@ -31,10 +31,10 @@ export const CLUSTER_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '{cluster, quorum, groups, nodes, warnings, tolerance}',
-    help: 'the cluster on one page',
-    text: 'quorum is {up, needed, of}. tolerance is {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures}: the failures that the present placement survives with all nodes up, and how many are left now (null without a quorum). Each node and group tells its own state: the rows are not of one instant.',
+    help: 'show an overview of nodes, Raft groups and fault tolerance',
+    text: 'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures}, the failures that the current placement survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum.',
     examples: ['status', 'status --json'],
-    shown: { is: 'one line, and tables of nodes and groups', text: statusText },
+    shown: { is: 'a summary line, and tables of nodes and Raft groups', text: statusText },
     async run(_, call) {
       const found = await settledSurvey(call);
       const result = {
@@ -69,9 +69,9 @@ export const CLUSTER_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '{healthy, problems}',
-    help: 'is everything up, led and in touch?',
+    help: 'check that all nodes are up and every group has a leader',
     text: '',
-    unwell: 'something is wrong',
+    unwell: 'the cluster is not healthy',
     examples: ['health', 'health --json'],
     shown: { is: '`healthy`, or `not healthy` and a line for each problem', text: healthText },
     async run(_, call) {
@@ -80,7 +80,7 @@ export const CLUSTER_WORDS = {
       const healthy = problems.length === 0;
       return { result: { healthy, problems }, ...(healthy ? {} : { unwell: true }), ...notesOn(found) };
     },
-    said: ({ healthy }) => (healthy ? 'everything is up, led and in touch' : ''),
+    said: ({ healthy }) => (healthy ? 'all nodes are up and connected, and every group has a leader' : ''),
     screen: (result) => (result.healthy ? result : { text: healthText(result) }),
   }),
   nodes: row({
@@ -90,8 +90,8 @@ export const CLUSTER_WORDS = {
     flags: [group],
     effect: 'reads',
     returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}]',
-    help: 'every node and its part in the group in focus',
-    text: 'role: its part in that group: leader, follower, learner (gets all entries and has no vote), none without a replica of it. lag: committed entries the node has not been seen to hold. leads: groups it leads. missing: members it has no connection to. since: ms in its role.',
+    help: 'list the nodes with their state and Raft role',
+    text: "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.",
     examples: ['nodes', 'nodes --group c'],
     shown: { is: 'a table', text: (rows: readonly NodeRow[]) => rowsText(zonesIfAny(rows)) },
     async run({ flags }, call) {
@@ -106,7 +106,7 @@ export const CLUSTER_WORDS = {
     flags: [group],
     effect: 'reads',
     returns: '{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}',
-    help: 'one node, as a row of `nodes`',
+    help: 'show the state and Raft role of one node',
     text: '',
     examples: ['node n2'],
     shown: 'record',
@@ -120,12 +120,12 @@ export const CLUSTER_WORDS = {
   groups: row({
     section: 'cluster',
     otherNames: ['shards', 'partitions'],
-    arguments: [{ name: 'group', kind: 'group', help: 'only this one', optional: true }],
+    arguments: [{ name: 'group', kind: 'group', help: 'a Raft group, or a queue stored in it (default: all groups)', optional: true }],
     flags: [],
     effect: 'reads',
     returns: '[{group, replicas, learners, leader, term, commit, applied, bytes, doing}]',
-    help: 'the Raft groups, who leads them, and what is under way',
-    text: '`c` coordinates: members, sessions, locks. `s0` and those that follow are the shards: they keep the queues. replicas vote, learners do not. doing: members that come and go, replicas that are filled. bytes is null: groups share one log.',
+    help: 'list the Raft groups with their replicas and leaders',
+    text: 'The coordination group `c` stores members, users, sessions, locks and file names. The shards `s0`, `s1` and so on store the queues and keys.\n`replicas`: the voting members.\n`learners`: the members that receive the log but do not vote.\n`doing`: a membership change or replica catch-up in progress.\n`bytes`: always null, because the groups share one write-ahead log.',
     examples: ['groups', 'groups s0', 'groups jobs'],
     shown: 'rows',
     async run({ arguments: { group } }, call) {
@@ -136,14 +136,14 @@ export const CLUSTER_WORDS = {
   }),
   ring: row({
     section: 'cluster',
-    arguments: [{ name: 'name', kind: 'queue', help: 'why this queue lives where it does', optional: true }],
+    arguments: [{ name: 'name', kind: 'queue', help: 'a queue whose placement to explain (default: show all nodes)', optional: true }],
     flags: [],
     effect: 'reads',
     returns: '{nodes: [{id, share, replicas, leads}]} or {name, group, replicas, leader, epoch, why}',
-    help: 'how shards lie on the nodes, or where a queue is, and why',
-    text: 'share: of all replicas, 1 being all. With a name: its shard, and the nodes that shall have it since that epoch.',
+    help: 'show how shards are placed on nodes, or locate a queue',
+    text: "With a queue name, shows the queue's shard and the nodes that the shard has been assigned to since placement epoch `epoch`.\n`share`: the node's fraction of all replicas, from 0 to 1.",
     examples: ['ring', 'ring jobs'],
-    shown: { is: 'a table; of a queue one line', text: ringText },
+    shown: { is: 'a table; with a queue name, one line', text: ringText },
     async run({ arguments: { name = '' } }, call) {
       const cluster = await call.cluster();
       const receipt = await cluster.admin('ring', { name }, call.asking(call.node));
@@ -161,13 +161,13 @@ export const CLUSTER_WORDS = {
   log: row({
     section: 'cluster',
     arguments: [
-      { name: 'n', kind: 'count', help: `how many entries, ${COUNT_MAX} at most`, optional: true, default: 20 },
+      { name: 'n', kind: 'count', help: `the number of entries, at most ${COUNT_MAX}`, optional: true, default: 20 },
     ],
-    flags: [{ name: 'from', kind: 'index', help: 'first index, else the newest entries' }, group],
+    flags: [{ name: 'from', kind: 'index', help: 'start at this log index (default: show the newest entries)' }, group],
     effect: 'reads',
     returns: '[{index, term, kind, session, command, bytes, on}]',
-    help: "the log of the group's leader, or of @node",
-    text: 'on: the members known to hold the entry on disk.',
+    help: 'show entries of the Raft log',
+    text: "Reads the log of the group's leader, or of the node given as @node.\n`on`: the members that are known to have the entry on disk.",
     examples: ['log', 'log 5', 'log(50) --from 100 @n2'],
     shown: 'rows',
     async run({ arguments: { n }, flags }, call) {
@@ -183,13 +183,13 @@ export const CLUSTER_WORDS = {
     section: 'cluster',
     otherNames: ['stats', 'top'],
     arguments: [
-      { name: 'pattern', kind: 'metric', help: 'part of a name, or a whole one with * and ?', optional: true },
+      { name: 'pattern', kind: 'metric', help: 'a substring of a metric name, or a glob with * and ? (default: all metrics)', optional: true },
     ],
     flags: [],
     effect: 'reads',
     returns: '[{node, name, labels, value}]',
-    help: 'what the nodes have counted and measured',
-    text: 'Of times and sizes there are quantiles (0.5, 0.99, and 1 for the greatest), sum and count since the node was started; buckets when the pattern names them. What may not grow beyond a limit has that beside it, as name_limit. Names begin with concord_, which a pattern may leave out. A node that does not answer has the one row concord_up 0.',
+    help: 'show the metrics of all nodes',
+    text: 'Histograms of times and sizes are shown as quantiles (0.5, 0.99, and 1 for the maximum), a sum and a count since the node started. Buckets are shown only if the pattern names them. A metric that has a limit is accompanied by <name>_limit. The pattern can omit the prefix concord_. A node that does not respond has the single row concord_up 0.',
     examples: ['metrics', 'metrics elections', 'metrics disk_*_seconds', 'metrics commands @n2'],
     shown: { is: 'a table with a column for each node', text: (values) => rowsText(metricTable(values)) },
     run: ({ arguments: { pattern = '' } }, call) => metricsOf(pattern, call),
@@ -199,18 +199,18 @@ export const CLUSTER_WORDS = {
     section: 'cluster',
     otherNames: ['stepdown', 'elect'],
     arguments: [node],
-    flags: [{ name: 'all', kind: 'switch', help: 'every group, not only the one in focus' }, group],
+    flags: [{ name: 'all', kind: 'switch', help: 'transfer every Raft group in which the node is a voter' }, group],
     effect: 'changes',
     returns: '{group, from, to, term}',
-    help: 'hand the leadership of a group to a node',
-    text: 'The target has to be up and caught up. With --all the result is an array.',
+    help: 'transfer the leadership of a Raft group to a node',
+    text: 'The target node must be up and caught up. With --all, the result is an array.',
     examples: ['transfer n2', 'transfer n1 --group c', 'transfer n3 --all'],
     shown: 'record',
     run: ({ arguments: { node }, flags }, call) => transfer(node, flags, call),
     said: (result, { arguments: { node } }) =>
       Array.isArray(result)
-        ? `${node} leads ${some(result.length, 'group')} more`
-        : `${result.to} leads ${result.group} now`,
+        ? `transferred the leadership of ${some(result.length, 'group')} to ${node}`
+        : `${result.to} is now the leader of ${result.group}`,
   }),
   add: row({
     section: 'cluster',
@@ -220,33 +220,33 @@ export const CLUSTER_WORDS = {
         name: 'node',
         kind: 'newcomer',
         shown: 'n4|host:port',
-        help: 'its name, or where it shall listen; the next free ones when not said',
+        help: "the new node's ID or listen address (default: the next free ID and port)",
         optional: true,
       },
     ],
     flags: [],
     effect: 'changes',
     returns: '{node, state, moved}',
-    help: 'start another local node, and let it join',
-    text: 'It answers when the node is a member. Its share of the shards moves to it by and by (moved: how many have): see `groups`. It is started again with the others. On another machine start `concord-node --join host:port`.',
+    help: 'start a new local node and add it to the cluster',
+    text: 'Returns when the node is a member. Its share of the shards then moves to it in the background; `groups` shows the progress. From then on, the node starts together with the other local nodes. To add a node on another machine, run `concord-node --join host:port` there.\n`moved`: the number of shards that have moved so far.',
     examples: ['add', 'add n5', 'add 127.0.0.1:7110'],
     shown: 'record',
     run: ({ arguments: { node = '' } }, call) => add(node, call),
-    said: ({ node, moved }) => `${node} is a member; it has ${some(moved, 'shard')} so far`,
+    said: ({ node, moved }) => `${node} joined the cluster and has ${some(moved, 'shard')} so far`,
   }),
   remove: row({
     section: 'cluster',
     otherNames: ['leave', 'forget'],
     arguments: [node],
-    flags: [{ name: 'force', kind: 'switch', help: 'although it does not answer: it is not waited for' }],
+    flags: [{ name: 'force', kind: 'switch', help: 'remove a node that does not respond, without waiting for it; a local node is killed first' }],
     effect: 'destroys',
     returns: '{node, state, moved}',
-    help: 'take a node out of the cluster for good',
-    text: 'What it has moves to the others first (moved: how many shards). A removal that cannot finish is rejected with the reason, before anything changes. Cancelling it ends only the waiting: the node keeps leaving. A local node is stopped then and not started again. Its name is never given to another one.',
+    help: 'permanently remove a node from the cluster',
+    text: "The node's data first moves to the other nodes. A removal that cannot finish is rejected with the reason, before anything changes. Cancelling the command only stops the wait: the node keeps leaving. A removed local node is stopped and is not started again. Its ID can never be reused.\n`moved`: the number of shards that moved.",
     examples: ['remove n4 --yes', 'remove n4 --force --yes'],
     shown: 'record',
     run: ({ arguments: { node }, flags }, call) => remove(node, flags.force === true, call),
-    said: ({ node, moved }) => `${node} has left; the others have its ${some(moved, 'shard')}`,
+    said: ({ node, moved }) => `removed ${node}; its ${some(moved, 'shard')} moved to other nodes`,
   }),
   sessions: row({
     section: 'cluster',
@@ -255,8 +255,8 @@ export const CLUSTER_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '[{id, client, user, address, node, ttl, age, locks, inflight}]',
-    help: 'sessions of clients, and of nodes: cache:n1 is that of n1',
-    text: 'A node is a client for its cache, and so is a program that keeps lines itself: near:its name. user is null for a session without a login. address is null after a leader change, until the next keepalive. ttl and age are milliseconds. locks: how many it holds. inflight: commands of it that wait for something.',
+    help: 'list the sessions of clients and node caches',
+    text: "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: null for a session without a login.\n`address`: null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
     examples: ['sessions'],
     shown: 'rows',
     run: (_, call) => listSessions(call, call.namedNode),
@@ -264,26 +264,26 @@ export const CLUSTER_WORDS = {
   session: row({
     section: 'cluster',
     arguments: [
-      { name: 'id', kind: 'session', help: 'the id of a session' },
+      { name: 'id', kind: 'session', help: 'the session ID, as listed by `sessions`' },
       {
         name: 'action',
         kind: 'choice',
-        help: 'what to do with it',
+        help: 'the action to apply (default: only show the session)',
         optional: true,
-        choices: { kill: { help: 'end it and release what it holds', effect: 'destroys' } },
+        choices: { kill: { help: 'end the session and release everything that it holds', effect: 'destroys' } },
       },
     ],
     flags: [],
     effect: 'reads',
     returns: '{id, client, user, address, node, ttl, age, locks, inflight}',
-    help: 'one session, or the end of it',
-    text: 'A killed session never comes back: its client gets SESSION_EXPIRED.',
+    help: 'show or kill a session',
+    text: 'A killed session cannot be resumed: its client gets SESSION_EXPIRED.',
     examples: ['session 14', 'session 14 kill --yes'],
     shown: 'record',
     async run({ arguments: { id, action } }, call) {
       const listed = await listSessions(call, call.namedNode);
       const row = listed.result.find((one) => one.id === id);
-      if (row === undefined) throw new ConcordError('INVALID', `there is no session ${id}`);
+      if (row === undefined) throw new ConcordError('INVALID', `session ${id} does not exist`);
       if (action === undefined) return { ...listed, result: row };
       const cluster = await call.cluster();
       // The answer is the session as it was before it was ended.

@@ -8,10 +8,10 @@ import { some } from '../spelling.js';
 import { row } from './row.js';
 import { table } from './table.js';
 
-const node = { name: 'node', kind: 'node', help: 'the id of a node' } as const;
+const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
 
 const FAULTS = { is: 'a table, or `no faults`', text: faultsText } as const;
-const NEEDS_FAULTS = 'Only nodes with --faults take it, as those of --temp do; it ends by `heal` or with the process.';
+const NEEDS_FAULTS = 'Requires nodes started with --faults, as those of --temp are. The fault lasts until `heal`, or until the node exits.';
 
 export const FAULT_WORDS = {
   partition: row({
@@ -22,14 +22,14 @@ export const FAULT_WORDS = {
         name: 'sides',
         kind: 'sides',
         shown: 'n1 | n2 n3',
-        help: 'nodes, a |, and the nodes that they are cut off from',
+        help: 'two lists of nodes, separated by |',
       },
     ],
-    flags: [{ name: 'one-way', kind: 'switch', help: 'only what the left ones send is lost' }],
+    flags: [{ name: 'one-way', kind: 'switch', help: 'drop only the messages from the left side to the right side' }],
     effect: 'changes',
     returns: '{faults}',
-    help: 'cut nodes off from others',
-    text: `What they send each other is lost; their connections stay, and clients reach all of them. A shell wants the | in quotes.\n${NEEDS_FAULTS}`,
+    help: 'simulate a network partition between nodes',
+    text: `Drops all messages between the two sides. Existing connections stay open, and clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS}`,
     examples: ['partition n1 | n2 n3', 'partition n1 n2 | n3 --one-way'],
     shown: FAULTS,
     run({ arguments: { sides }, flags }, call) {
@@ -44,19 +44,19 @@ export const FAULT_WORDS = {
     },
     said(_, { arguments: { sides }, flags }) {
       const [left, right] = [listOf(sides.left), listOf(sides.right)];
-      const cut = flags['one-way'] ? `what ${left} sends to ${right} is lost` : `${left} is cut off from ${right}`;
-      return `${cut}, until \`heal\``;
+      const cut = flags['one-way'] ? `messages from ${left} to ${right} are dropped` : `${left} partitioned from ${right}`;
+      return `${cut} until \`heal\``;
     },
   }),
   slow: row({
     section: 'nodes',
     otherNames: ['lag', 'latency'],
-    arguments: [node, { name: 'time', kind: 'duration', help: 'how much later; 0 ends it' }],
-    flags: [{ name: 'disk', kind: 'switch', help: 'its disk, not its links: no sync takes less' }],
+    arguments: [node, { name: 'time', kind: 'duration', help: 'the delay; 0 removes the fault' }],
+    flags: [{ name: 'disk', kind: 'switch', help: 'slow the disk instead of the network: every fsync takes at least this long' }],
     effect: 'changes',
     returns: '{faults}',
-    help: 'let what a node sends to the others leave later',
-    text: `In order, each message by that time.\n${NEEDS_FAULTS}`,
+    help: "add latency to a node's network or disk",
+    text: `Delays every message that the node sends to other nodes. The order of messages is preserved.\n${NEEDS_FAULTS}`,
     examples: ['slow n2 200ms', 'slow n2 10ms --disk', 'slow n2 0'],
     shown: FAULTS,
     run({ arguments: { node, time }, flags }, call) {
@@ -67,11 +67,11 @@ export const FAULT_WORDS = {
   }),
   lose: row({
     section: 'nodes',
-    arguments: [node, { name: 'part', kind: 'percent', help: 'how much of it, 0% to 100%; 0% ends it' }],
+    arguments: [node, { name: 'part', kind: 'percent', help: 'the percentage of messages to drop, 0% to 100%; 0% removes the fault' }],
     flags: [],
     effect: 'changes',
     returns: '{faults}',
-    help: 'lose a part of what a node sends to the others',
+    help: 'drop some of the messages that a node sends to its peers',
     text: NEEDS_FAULTS,
     examples: ['lose n2 10%'],
     shown: FAULTS,
@@ -85,8 +85,8 @@ export const FAULT_WORDS = {
     flags: [],
     effect: 'changes',
     returns: '{faults}',
-    help: 'fill the disk of a node',
-    text: `Its files grow no more. Once its log needs room it refuses commands that take some.\n${NEEDS_FAULTS}`,
+    help: 'simulate a full disk on a node',
+    text: `The node's files can no longer grow. Once its log needs more space, the node rejects commands that use disk space.\n${NEEDS_FAULTS}`,
     examples: ['fill n2'],
     shown: FAULTS,
     run: ({ arguments: { node } }, call) => breaking('fill', [node], call, [{ node, argument: {} }]),
@@ -95,14 +95,14 @@ export const FAULT_WORDS = {
   throw: row({
     section: 'nodes',
     arguments: [
-      { name: 'operation', kind: 'text', help: 'an operation of protocol/README.md, such as queue.produce' },
-      { ...node, help: 'only on this node (default: all nodes that are up)', optional: true },
+      { name: 'operation', kind: 'text', help: 'the name of a wire protocol operation, such as queue.produce' },
+      { ...node, help: 'the node on which the operation throws (default: all nodes that are up)', optional: true },
     ],
     flags: [],
     effect: 'changes',
     returns: '{faults}',
     help: 'make an operation throw an exception, as a bug would',
-    text: `A read fails with INTERNAL. A command stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS}`,
+    text: `A read then fails with INTERNAL. A write stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS}`,
     examples: ['throw queue.produce', 'throw lock.acquire n2'],
     shown: FAULTS,
     async run({ arguments: { operation, node } }, call) {
@@ -115,12 +115,12 @@ export const FAULT_WORDS = {
   heal: row({
     section: 'nodes',
     otherNames: ['reconnect', 'unpartition', 'mend'],
-    arguments: [{ ...node, help: 'only this one, and all links to it', optional: true }],
+    arguments: [{ ...node, help: 'remove only the faults of this node and of the links to it (default: all nodes)', optional: true }],
     flags: [],
     effect: 'changes',
     returns: '{faults}',
-    help: 'end all faults, or those of a node',
-    text: 'The result is what is still in force.',
+    help: 'remove injected faults',
+    text: 'The result lists the faults that are still active.',
     examples: ['heal', 'heal n2'],
     shown: FAULTS,
     run: ({ arguments: { node } }, call) => heal(node, call),
@@ -128,12 +128,12 @@ export const FAULT_WORDS = {
   }),
   faults: row({
     section: 'nodes',
-    arguments: [{ ...node, help: 'only of this one', optional: true }],
+    arguments: [{ ...node, help: 'list only the faults of this node (default: all nodes)', optional: true }],
     flags: [],
     effect: 'reads',
     returns: '{faults}',
-    help: 'the faults that are in force',
-    text: 'A row for each: {node, fault, peer, way, ms, percent}, and operation if one is a throw. A slow without a peer is the disk.',
+    help: 'list the active injected faults',
+    text: 'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.',
     examples: ['faults', 'faults n2'],
     shown: FAULTS,
     async run({ arguments: { node } }, call) {
@@ -172,8 +172,8 @@ function faultsText({ faults }: InForce): string {
 
 function inForceText({ faults }: InForce): string {
   return faults.length === 0
-    ? 'no fault is on'
-    : `${some(faults.length, 'fault')} on: \`heal\` ends ${faults.length === 1 ? 'it' : 'them'}`;
+    ? 'no active faults'
+    : `${some(faults.length, 'fault')} active: \`heal\` removes ${faults.length === 1 ? 'it' : 'them'}`;
 }
 
 /** Ends faults, and answers with those that are left. A node that is down has none; a node that is there and does not answer keeps its faults. */
@@ -191,7 +191,7 @@ async function heal(node: string | undefined, call: Call): Promise<Answer<InForc
   if (missed.length === 0) return { result };
   throw new ConcordError(
     'UNREACHABLE',
-    `no answer from ${missed.join(', ')}: what was broken there still is; the others are healed`,
+    `no response from ${missed.join(', ')}, so the faults there are still active; the other nodes are healed`,
     {
       details: { nodes: missed },
     },
@@ -246,7 +246,7 @@ function requireFaults(member: Surveyed | undefined): void {
   if (member === undefined) throw new ConcordError('UNREACHABLE');
   const { id, condition, state } = member;
   const details = { node: id };
-  if (state === null) throw new ConcordError('UNREACHABLE', `${id} is ${condition} and takes no orders`, { details });
+  if (state === null) throw new ConcordError('UNREACHABLE', `cannot inject or list faults on ${id}: the node is ${condition}`, { details });
   if (state.faults === undefined)
     throw new ConcordError('FAULTS_OFF', `${id} was started without --faults`, { details });
 }

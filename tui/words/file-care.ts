@@ -6,10 +6,10 @@ import { isSilent } from '../session/survey.js';
 import { size } from '../spelling.js';
 import { row } from './row.js';
 
-const path = { name: 'path', kind: 'file', help: 'only this file', optional: true } as const;
+const path = { name: 'path', kind: 'file', help: 'check only this file (default: all files)', optional: true } as const;
 
-const FOUND = 'checked: chunks that were looked at. bad: missing or damaged. repaired: had from another node.';
-const UNWELL = 'something is still damaged, or a node could not be asked';
+const FOUND = '\n`checked`: the number of chunks checked.\n`bad`: the number of missing or corrupt chunks.\n`repaired`: the number of chunks restored from another node.';
+const UNWELL = 'a chunk is still missing or corrupt, or a node could not be reached';
 const RETURNS = '[{node, checked, bad, repaired, bytes}]';
 
 /** What a node has found so far. */
@@ -29,8 +29,8 @@ export const FILE_CARE_WORDS = {
     effect: 'reads',
     returns: RETURNS,
     unwell: UNWELL,
-    help: 'read files on every node, and tell what is damaged',
-    text: `Nothing is changed. ${FOUND}`,
+    help: 'check the stored files on every node for corruption',
+    text: `Reports problems without repairing them.${FOUND}`,
     examples: ['verify', 'verify docs/notes.txt @n2'],
     shown: 'rows',
     run: ({ arguments: { path } }, call) => cared('verify', { path: path ?? '' }, call),
@@ -42,8 +42,8 @@ export const FILE_CARE_WORDS = {
     effect: 'changes',
     returns: RETURNS,
     unwell: UNWELL,
-    help: 'as verify, and get what is damaged from another node',
-    text: `Nodes do it by themselves with what they read, and little by little with all else. ${FOUND}`,
+    help: 'check files and restore corrupt chunks from other nodes',
+    text: `Nodes also repair automatically: immediately when they read a corrupt chunk, and gradually for all other chunks.${FOUND}`,
     examples: ['repair', 'repair docs/notes.txt'],
     shown: 'rows',
     run: ({ arguments: { path } }, call) => cared('repair', { path: path ?? '' }, call),
@@ -54,11 +54,11 @@ export const FILE_CARE_WORDS = {
       {
         name: 'how',
         kind: 'choice',
-        help: 'deep when not said',
+        help: 'how thoroughly to check (default: deep)',
         optional: true,
         choices: {
-          light: { help: 'see whether all is there', effect: 'changes' },
-          deep: { help: 'read all of it', effect: 'changes' },
+          light: { help: 'check only that every chunk is present', effect: 'changes' },
+          deep: { help: 'read and verify every chunk', effect: 'changes' },
         },
       },
     ],
@@ -66,7 +66,7 @@ export const FILE_CARE_WORDS = {
     effect: 'changes',
     returns: RETURNS,
     unwell: UNWELL,
-    help: 'look through all files of every node, and repair them',
+    help: 'scan all files on every node and repair them',
     text: FOUND,
     examples: ['scrub', 'scrub light @n2'],
     shown: 'rows',
@@ -75,18 +75,18 @@ export const FILE_CARE_WORDS = {
   rot: row({
     section: 'nodes',
     arguments: [
-      { name: 'node', kind: 'node', help: 'the node on whose disk it happens' },
-      { name: 'path', kind: 'file', help: 'the file' },
+      { name: 'node', kind: 'node', help: 'the node on whose disk to corrupt the file' },
+      { name: 'path', kind: 'file', help: 'the path of the file in the cluster' },
     ],
     flags: [],
     effect: 'changes',
     returns: '{node, path, offset, before, after}',
-    help: 'damage a file on one node: a bit of it turns over',
-    text: 'Whoever reads it there gets the right bytes all the same, and the node mends its own. For nodes with --faults.',
+    help: "simulate bit rot: flip a bit of a file on one node's disk",
+    text: 'Reads from that node still return the correct bytes, and the node repairs its copy. Requires nodes started with --faults.',
     examples: ['rot n2 docs/notes.txt'],
     shown: 'record',
     run: ({ arguments: { node, path } }, call) => rot(node, path, call),
-    said: ({ path, node }) => `a bit of ${path} has turned over on the disk of ${node}`,
+    said: ({ path, node }) => `flipped a bit of ${path} on the disk of ${node}`,
   }),
 } as const;
 
@@ -132,7 +132,7 @@ async function cared(word: string, argument: object, call: Call): Promise<Answer
   return {
     result: rows,
     ...(isWell ? {} : { unwell: true }),
-    ...(away.length === 0 ? {} : { notes: [`${listOf(away)} could not be asked: what is there was not looked at`] }),
+    ...(away.length === 0 ? {} : { notes: [`${listOf(away)} could not be reached: the files there were not checked`] }),
   };
 }
 

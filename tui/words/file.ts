@@ -16,10 +16,10 @@ export async function bytesOfFile(path: string): Promise<Buffer> {
   } catch (error) {
     throw new ConcordError('INVALID', `${path} cannot be read: ${systemMessage(error)}`);
   }
-  if (length === buffer.length) throw tooBig(`${path} has more`);
+  if (length === buffer.length) throw tooBig(`${path} is larger`);
   return buffer.subarray(0, length);
 }
 
 export function tooBig(what: string): ConcordError {
-  return new ConcordError('TOO_BIG', `a body holds at most ${LIMITS.body_bytes_max} bytes: ${what}`);
+  return new ConcordError('TOO_BIG', `a message body is limited to ${LIMITS.body_bytes_max} bytes: ${what}`);
 }

@@ -24,18 +24,18 @@ const STANDARD_OUTPUT: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/
 /** Most bytes of a file that an answer shows. */
 const SHOWN_BYTES_MAX = 1_000_000;
 
-const path = { name: 'path', kind: 'file', help: 'its name in the cluster, like docs/notes.txt' } as const;
-const local = { name: 'local', kind: 'path', help: 'a file of this machine; - for standard input' } as const;
-const version = { name: 'version', kind: 'version', help: 'an earlier version, as `versions` tells them' } as const;
+const path = { name: 'path', kind: 'file', help: 'the path of the file in the cluster, such as docs/notes.txt' } as const;
+const local = { name: 'local', kind: 'path', help: 'the local file to upload; - for standard input' } as const;
+const version = { name: 'version', kind: 'version', help: 'the version to read, as listed by `versions` (default: the newest)' } as const;
 const ifVersion = {
   name: 'if-version',
   kind: 'version',
-  help: 'only if it has this version; 0: only if there is none',
+  help: 'apply only if the file has this version; 0: only if the file does not exist',
 } as const;
 const copies = {
   name: 'w',
   kind: 'choice',
-  help: 'nodes that have it before the answer comes: a majority, or all',
+  help: 'the nodes that must store the file before the reply: a majority or all (default: quorum)',
   choices: { quorum: { help: 'a majority', effect: 'none' }, all: { help: 'every node', effect: 'none' } },
 } as const;
 
@@ -44,26 +44,26 @@ export const FILE_WORDS = {
     section: 'files',
     arguments: [local, path],
     flags: [
-      { name: 'create', kind: 'switch', help: 'only if there is no such file' },
+      { name: 'create', kind: 'switch', help: 'fail if the file already exists' },
       ifVersion,
       copies,
       {
         name: 'content-type',
         kind: 'text',
         allowsEmpty: true,
-        help: 'the media type, such as image/png; "" for none (default: kept with --if-version, else none)',
+        help: 'set the media type, such as image/png; "" for none (default: unchanged with --if-version, otherwise none)',
       },
       {
         name: 'metadata',
         kind: 'value',
-        help: `names and strings, such as {owner: "ada"}, in the shell '{owner: "ada"}'; {} for none (default: kept with --if-version, else none)`,
+        help: `set metadata as an object of strings, such as {owner: "ada"}, quoted in a shell; {} for none (default: unchanged with --if-version, otherwise none)`,
       },
     ],
     fenced: true,
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
-    help: 'write a file that every node has',
-    text: 'Nobody sees anything of it before all of it is there. The version before stays: `versions`, `revert`. missing: nodes that get it later.\nIn the shell: pg_dump shop | concord put - backup/shop.sql',
+    help: 'upload a local file to the cluster',
+    text: 'The upload is atomic: readers never see a partial file. The previous version is kept: see `versions` and `revert`. To set a key, use `write` instead.\nTo upload from a pipe: `pg_dump shop | concord put - backup/shop.sql`\n`on`: the nodes that have the file.\n`missing`: the nodes that will fetch the file later.',
     examples: [
       'put logo.png img/logo.png',
       'put logo.png img/logo.png --if-version 3',
@@ -72,7 +72,7 @@ export const FILE_WORDS = {
     shown: 'record',
     async run({ arguments: { local, path }, flags }, call) {
       if (flags.create && flags['if-version'] !== undefined)
-        throw new ConcordError('USAGE', '--create means --if-version 0: give one of them');
+        throw new ConcordError('USAGE', '--create cannot be combined with --if-version: it is the same as --if-version 0');
       const ifVersion = flags.create ? 0 : flags['if-version'];
       const options = {
         ...copiesIn(flags.w),
@@ -96,8 +96,8 @@ export const FILE_WORDS = {
     fenced: true,
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
-    help: 'add to the end of a file, or begin one',
-    text: 'What several append at the same time stands there one behind the other.',
+    help: 'append a local file to a file in the cluster',
+    text: 'Creates the file if it does not exist. Concurrent appends are applied one after the other.',
     examples: ['append today.log logs/all.log', 'append - logs/all.log'],
     shown: 'record',
     run: ({ arguments: { local, path }, flags }, call) =>
@@ -110,21 +110,21 @@ export const FILE_WORDS = {
     section: 'files',
     arguments: [
       path,
-      { name: 'local', kind: 'path', help: 'where it goes: a name or a folder; - for standard output', optional: true },
+      { name: 'local', kind: 'path', help: 'the local file or directory to write to; - for standard output', optional: true },
     ],
     flags: [version],
     fenced: true,
     effect: 'reads',
     returns: '{path, version, size, sha256, from, to}',
-    help: 'get a file from the cluster',
-    text: 'It is there as a whole or not at all. Without a name it goes into the working folder, and replaces nothing. from: the node that gave it.',
+    help: 'download a file from the cluster',
+    text: 'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.',
     examples: ['get img/logo.png', 'get img/logo.png old.png --version 3', 'get backup/shop.sql -'],
     shown: 'text',
     run: ({ arguments: { path, local }, flags }, call) =>
       STANDARD_OUTPUT.has(local ?? '') ? printed(path, flags.version, call) : saved(path, local, flags.version, call),
     values: contentIn,
     said: ({ size: bytes, from, to }) =>
-      to === undefined ? '' : `${size(bytes)} in ${to}${from === null ? '' : `, from ${from}`}`,
+      to === undefined ? '' : `downloaded ${size(bytes)} to ${to}${from === null ? '' : ` from ${from}`}`,
   }),
   cat: row({
     section: 'files',
@@ -133,8 +133,8 @@ export const FILE_WORDS = {
     fenced: true,
     effect: 'reads',
     returns: '{path, version, size, sha256, from, text}',
-    help: 'show what is in a file',
-    text: 'In the shell its bytes as they are. On the screen, in a batch and with --json up to 1 MB; what is no text is in `bytes` then.',
+    help: 'print the contents of a file',
+    text: 'In a shell, writes the bytes unchanged. On the interactive screen, in a batch file and with --json, the limit is 1 MB, and binary content is returned in `bytes` instead of `text`.',
     examples: ['cat docs/notes.txt', 'cat docs/notes.txt @n3'],
     shown: 'text',
     run: ({ arguments: { path }, flags }, call) => printed(path, flags.version, call),
@@ -142,12 +142,12 @@ export const FILE_WORDS = {
   }),
   ls: row({
     section: 'files',
-    arguments: [{ name: 'prefix', kind: 'text', help: 'how their paths begin', optional: true }],
+    arguments: [{ name: 'prefix', kind: 'text', help: 'list only paths that start with this prefix (default: all files)', optional: true }],
     flags: [],
     effect: 'reads',
     returns: '[{path, version, size, on, missing, at, sha256}]',
-    help: 'all files',
-    text: 'on: the nodes that have all of it.',
+    help: 'list the files in the cluster',
+    text: '`on`: the nodes that have the complete file.\n`missing`: the nodes that do not have it yet.\n`at`: the time when the version was written.',
     examples: ['ls', 'ls docs/'],
     shown: 'rows',
     async run({ arguments: { prefix = '' } }, call) {
@@ -168,15 +168,15 @@ export const FILE_WORDS = {
     fenced: true,
     effect: 'reads',
     returns: '{path, version, size, on, missing, at, sha256, contentType, metadata}',
-    help: 'one file: version, size and hash, and which nodes have it',
-    text: 'contentType and metadata: what was said of it when it was put.',
+    help: "show a file's version, size, hash and replicas",
+    text: '`contentType`, `metadata`: the values that were set with `put`.',
     examples: ['stat docs/notes.txt'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
       const { entry, answer } = await receipted(call, async (options) =>
         (await call.cluster()).files.stat(path, { ...options, ...versionIn(flags.version) }),
       );
-      if (entry === undefined) throw new ConcordError('NO_SUCH_FILE', `there is no file ${path}`);
+      if (entry === undefined) throw new ConcordError('NO_SUCH_FILE', `file ${path} does not exist`);
       const { contentType, metadata } = entry;
       return answer({ ...rowOf(entry), contentType: contentType || null, metadata });
     },
@@ -188,8 +188,8 @@ export const FILE_WORDS = {
     fenced: true,
     effect: 'changes',
     returns: '{path, version}',
-    help: 'remove a file',
-    text: 'For 24 hours `revert` brings it back.',
+    help: 'delete a file',
+    text: 'For 24 hours, `revert` can restore the file.',
     examples: ['rm docs/notes.txt', 'rm docs/notes.txt --if-version 7'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
@@ -198,20 +198,20 @@ export const FILE_WORDS = {
       );
       return answer({ path, version: entry });
     },
-    said: ({ path }) => `${path} is gone; for 24 hours \`versions ${write(path)}\` tells what \`revert\` brings back`,
+    said: ({ path }) => `deleted ${path}; for 24 hours, \`revert\` can restore a version listed by \`versions ${write(path)}\``,
   }),
   mv: row({
     section: 'files',
     arguments: [
-      { name: 'from', kind: 'file', help: 'its path' },
-      { name: 'to', kind: 'file', help: 'the path that it shall have' },
+      { name: 'from', kind: 'file', help: 'the current path' },
+      { name: 'to', kind: 'file', help: 'the new path' },
     ],
-    flags: [{ ...ifVersion, help: 'only if the file at `to` has this version; 0: only if there is none' }],
+    flags: [{ ...ifVersion, help: 'apply only if the file at the new path has this version; 0: only if no file is there' }],
     fenced: true,
     effect: 'changes',
     returns: '{path, version}',
-    help: 'give a file another path',
-    text: 'What stood there is replaced.',
+    help: 'rename a file',
+    text: 'An existing file at the new path is replaced.',
     examples: ['mv draft.txt docs/final.txt', 'mv draft.txt docs/final.txt --if-version 0'],
     shown: 'record',
     async run({ arguments: { from, to }, flags }, call) {
@@ -220,7 +220,7 @@ export const FILE_WORDS = {
       );
       return answer({ path: to, version: entry });
     },
-    said: ({ path }) => `it is ${path} now`,
+    said: ({ path }) => `renamed to ${path}`,
   }),
   versions: row({
     section: 'files',
@@ -228,8 +228,8 @@ export const FILE_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '[{version, size, sha256, at}]',
-    help: 'what a file was before',
-    text: 'Newest first: the last six, also of a file that was removed within 24 hours. Without a sha256 it was removed then.',
+    help: 'list the stored versions of a file',
+    text: 'Lists the last six versions, newest first. Also works for a file that was deleted in the last 24 hours. A version without a sha256 marks a deletion.',
     examples: ['versions docs/notes.txt'],
     shown: 'rows',
     async run({ arguments: { path } }, call) {
@@ -246,8 +246,8 @@ export const FILE_WORDS = {
     fenced: true,
     effect: 'changes',
     returns: '{path, version, size, on, missing, at, sha256}',
-    help: 'make an earlier version of a file its newest one',
-    text: 'Also after it was removed.',
+    help: 'restore an earlier version of a file',
+    text: 'The restored content becomes the newest version. Also works for a file that was deleted in the last 24 hours.',
     examples: ['revert docs/notes.txt 7'],
     shown: 'record',
     async run({ arguments: { path, version } }, call) {
@@ -261,8 +261,8 @@ export const FILE_WORDS = {
 } as const;
 
 function storedText({ path, size: bytes, on, missing }: Pick<StoredFile, 'path' | 'size' | 'on' | 'missing'>): string {
-  const there = `${path} has ${size(bytes)}, on ${listOf(on)}`;
-  return missing.length === 0 ? there : `${there}; soon on ${listOf(missing)}`;
+  const there = `stored ${path} (${size(bytes)}) on ${listOf(on)}`;
+  return missing.length === 0 ? there : `${there}; not yet on ${listOf(missing)}`;
 }
 
 /** Stores a file of this machine, or the bytes of standard input. */
@@ -284,7 +284,7 @@ async function emptied({ path, version, size: bytes }: StoredFile, call: Call): 
   if (before === undefined || before.sha256 === null) return null;
   const name = write(path);
   const what = `version ${before.version} of ${name}, ${size(before.size)}, was replaced by an empty file`;
-  return `${what}: \`revert ${name} ${before.version}\` brings it back`;
+  return `${what}: \`revert ${name} ${before.version}\` restores it`;
 }
 
 /** @throws ConcordError USAGE */
@@ -293,7 +293,7 @@ function inputOf(call: Call): Readable {
   if (input !== null) return input;
   throw new ConcordError(
     'USAGE',
-    'standard input has no bytes for it here: name a file, or call `concord put - path` in a shell',
+    'cannot read a file from standard input here: name a local file, or run `concord put - path` in a shell',
   );
 }
 
@@ -352,7 +352,7 @@ async function withContent(stream: FileStream): Promise<Got> {
     stream.destroy();
     throw new ConcordError(
       'TOO_BIG',
-      `${file.path} has ${size(file.size)}, and 1 MB can be shown here: get it into a file`,
+      `${file.path} is too large to display (${size(file.size)}, maximum: 1 MB): download it with \`get\``,
     );
   }
   const parts: Buffer[] = [];

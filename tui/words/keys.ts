@@ -11,15 +11,15 @@ export const KEY_WORDS = {
   keys: row({
     section: 'cache',
     otherNames: ['scan'],
-    arguments: [{ name: 'prefix', kind: 'text', help: 'how they begin', optional: true }],
+    arguments: [{ name: 'prefix', kind: 'text', help: 'list only keys that start with this prefix (default: all keys)', optional: true }],
     flags: [
-      { name: 'n', kind: 'count', help: `how many at most, ${ROWS} when not said` },
-      { name: 'after', kind: 'key', help: 'only those behind this key, to go on from there' },
+      { name: 'n', kind: 'count', help: `the maximum number of keys to list (default: ${ROWS})` },
+      { name: 'after', kind: 'key', help: 'start after this key, to continue an earlier listing' },
     ],
     effect: 'reads',
     returns: '[{key}]',
-    help: 'the keys that there are, in order',
-    text: 'One that is written or deleted meanwhile may be there or not.',
+    help: 'list keys in sorted order',
+    text: 'A key that is written or deleted during the listing may or may not be included.',
     unwell: PARTIAL_HELP,
     examples: ['keys', 'keys user: --n 500', 'keys user: --after user:7'],
     shown: 'rows',
@@ -37,7 +37,7 @@ export const KEY_WORDS = {
       const told = answer(entry.slice(0, n).map((key) => ({ key })));
       if (entry.length <= n) return listing.finish(told);
       const on = ['keys', ...(prefix === '' ? [] : [write(prefix)]), '--after', write(entry[n - 1])].join(' ');
-      return listing.finish({ ...told, notes: [`there are more: \`${on}\` goes on`] });
+      return listing.finish({ ...told, notes: [`more keys exist: continue with \`${on}\``] });
     },
     values: (rows) => rows.map(({ key }) => key),
   }),

@@ -38,7 +38,7 @@ export async function destinationOf(path: string, local: string | undefined): Pr
   if (local === undefined && there !== undefined)
     throw new ConcordError(
       'LOCAL_FILE',
-      `there is a file ${name} here already: say where to, as in get ${path} ./${name}`,
+      `local file ${name} already exists: to overwrite it, name the destination, as in \`get ${path} ./${name}\``,
     );
   if (local !== undefined && there?.isDirectory()) return destinationOf(path, join(local, name));
   const isOpen = there !== undefined && (!there.isFile() || descriptorIn(local) !== undefined);
@@ -102,7 +102,7 @@ export async function save<S extends Readable>(
     return stream;
   } catch (error) {
     await rm(part, { force: true });
-    throw unwritable(file, error, there === undefined ? '; nothing was left behind' : '; it is as it was');
+    throw unwritable(file, error, there === undefined ? '; no partial file was left' : '; the existing file is unchanged');
   }
 }
 
@@ -132,7 +132,7 @@ async function opened({ file, there }: Destination, signal: AbortSignal | undefi
     for (;;) {
       const fd = await openNumber(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(unlessUnread);
       if (fd !== undefined) return new Socket({ fd, readable: false, writable: true });
-      if (signal?.aborted) throw new ConcordError('CANCELLED', `nobody reads from ${file}`, { definite: true });
+      if (signal?.aborted) throw new ConcordError('CANCELLED', `no process is reading from the pipe ${file}`, { definite: true });
       await sleep(LOOK_MS);
     }
   } catch (error) {

@@ -16,12 +16,12 @@ import { row } from './row.js';
 import { record, type TableRow, table } from './table.js';
 import { chainLines, type Edge, type Party } from './wait-chains.js';
 
-const lock = { name: 'lock', kind: 'lock', help: 'the name of a lock' } as const;
+const lock = { name: 'lock', kind: 'lock', help: 'the lock name' } as const;
 const locks = {
   name: 'locks',
   kind: 'locks',
   shown: 'lock...',
-  help: 'one name or several: all of them or none',
+  help: 'one or more lock names; all are acquired together, or none',
 } as const;
 
 /** The flags that `acquire` and `try` have in common. */
@@ -29,11 +29,11 @@ const HOLD_FLAGS = [
   {
     name: 'mode',
     kind: 'modes',
-    help: 'x alone (when not said), u beside readers, s shared; or one for each lock: s,x',
+    help: 'x (exclusive), u (update) or s (shared), or one mode per lock, as in s,x (default: x)',
   },
-  { name: 'hold', kind: 'duration', help: 'it ends by itself after so long' },
-  { name: 'delay', kind: 'duration', help: 'if this session dies, others get it only so long after' },
-  { name: 'note', kind: 'text', help: 'shown to whoever asks who holds it' },
+  { name: 'hold', kind: 'duration', help: 'release the lock automatically after this time (default: no limit)' },
+  { name: 'delay', kind: 'duration', help: 'if this session expires, keep the lock unavailable for this long (default: 0)' },
+  { name: 'note', kind: 'text', help: 'attach a note, which `lock` shows next to the holder' },
 ] as const;
 
 const HELD = '{lock, mode, token, session}; an array if several';
@@ -44,12 +44,12 @@ export const LOCK_WORDS = {
     section: 'locks',
     otherNames: ['hold', 'grab'],
     arguments: [locks],
-    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for it, 30s when not said' }, ...HOLD_FLAGS],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the locks (default: 30s)' }, ...HOLD_FLAGS],
     fenced: true,
     effect: 'changes',
     returns: HELD,
-    help: 'hold locks until they are released',
-    text: 'Mode x excludes everybody, s goes beside s and u, and u is for who reads now and may `convert` to x later. Whoever waits is served in turn. The terminal is one owner: what it holds it gets again at once, and releases as often. The token rises whenever the lock enters or leaves x; give lock:token to --fence of what the lock guards, and nothing of an earlier holder gets through. The time of --wait comes on top of --timeout. A lock goes with the session that holds it: `concord acquire k` by itself gives k back when it ends. To run a program under a lock: concord with-lock k -- program',
+    help: 'acquire one or more locks, waiting if necessary',
+    text: 'Mode x excludes all other holders. Mode s is compatible with s and u. Mode u is for a reader that may later `convert` to x. Waiters are served in order. --wait is added to --timeout.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.',
     examples: [
       'acquire build',
       'acquire build --wait 5s --note "nightly build"',
@@ -69,8 +69,8 @@ export const LOCK_WORDS = {
     fenced: true,
     effect: 'changes',
     returns: HELD,
-    help: 'hold locks if they are free now',
-    text: 'As `acquire --wait 0`: WOULD_BLOCK when somebody is in the way.',
+    help: 'acquire one or more locks without waiting',
+    text: 'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.',
     examples: ['try build', 'try(a, b) --mode s'],
     shown: 'record',
     run: ({ arguments: { locks }, flags }, call) => take(locks, flags, 0, call),
@@ -80,12 +80,12 @@ export const LOCK_WORDS = {
     section: 'locks',
     otherNames: ['unlock', 'free', 'unhold'],
     arguments: [lock],
-    flags: [{ name: 'token', kind: 'token', help: 'only if this is still its token' }],
+    flags: [{ name: 'token', kind: 'token', help: "release only if this is still the lock's fencing token" }],
     fenced: true,
     effect: 'changes',
     returns: '{lock, held}',
-    help: 'give a lock back',
-    text: 'held: how many times it is still held by this terminal; the lock is free for others at 0.',
+    help: 'release a lock',
+    text: '`held`: how many more times this session must release the lock. At 0, the session no longer holds it.',
     examples: ['release build', 'release build --token 118'],
     shown: 'record',
     async run({ arguments: { lock }, flags: { token } }, call) {
@@ -103,18 +103,18 @@ export const LOCK_WORDS = {
         return { lock, held: call.locks.times(lock) };
       });
     },
-    said: ({ lock, held }) => (held === 0 ? `${lock} is free` : `you still hold ${lock}: ${held} more to release`),
+    said: ({ lock, held }) => (held === 0 ? `released ${lock}` : `you still hold ${lock}: release it ${some(held, 'more time')}`),
   }),
   convert: row({
     section: 'locks',
     otherNames: ['upgrade', 'downgrade'],
-    arguments: [lock, { name: 'mode', kind: 'mode', shown: 's|u|x', help: 'the mode to hold it in from now on' }],
-    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for it, 30s when not said' }],
+    arguments: [lock, { name: 'mode', kind: 'mode', shown: 's|u|x', help: 'the new mode: s (shared), u (update) or x (exclusive)' }],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for an upgrade (default: 30s)' }],
     fenced: true,
     effect: 'changes',
     returns: '{lock, mode, token, session}',
-    help: 'change the mode in which a lock is held',
-    text: 'Down at once. Up it waits for other holders, before all who do not hold it yet. Two that hold s cannot both go up: the second gets DEADLOCK at once. Hold u while you only may have to.',
+    help: 'upgrade or downgrade the mode of a held lock',
+    text: 'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two holders in mode s both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire mode u if you may need to upgrade.',
     examples: ['convert build x', 'convert(build, s)', 'convert build x --wait 5s'],
     shown: 'record',
     async run({ arguments: { lock, mode }, flags: { wait: wait_ms = WAIT_MS } }, call) {
@@ -133,7 +133,7 @@ export const LOCK_WORDS = {
         return rowOf(hold, cluster);
       });
     },
-    said: ({ lock, mode }) => `${modeText(lock, mode)} now`,
+    said: ({ lock, mode }) => `converted: ${modeText(lock, mode)}`,
     waits: true,
   }),
   holds: row({
@@ -143,7 +143,7 @@ export const LOCK_WORDS = {
     fenced: true,
     effect: 'reads',
     returns: `[{${ROW}}]`,
-    help: 'the locks that this terminal holds',
+    help: 'list the locks that this session holds',
     text: '',
     examples: ['holds'],
     shown: 'rows',
@@ -158,13 +158,13 @@ export const LOCK_WORDS = {
   }),
   locks: row({
     section: 'locks',
-    arguments: [{ name: 'glob', kind: 'glob', help: 'only names like this, with * and ?', optional: true }],
+    arguments: [{ name: 'glob', kind: 'glob', help: 'a glob for lock names, with * and ? (default: all locks)', optional: true }],
     flags: [],
     fenced: true,
     effect: 'reads',
     returns: `[{${ROW}, clients}]`,
-    help: 'the locks that are held or waited for',
-    text: 'holders and queue: how many hold it and wait for it. sessions and clients: of those that hold it, the first few.',
+    help: 'list the locks that have holders or waiters',
+    text: '`holders`: the number of holders.\n`queue`: the number of waiters.\n`sessions`, `clients`: the session IDs and client names of the first few holders.',
     examples: ['locks', 'locks build*'],
     shown: 'rows',
     async run({ arguments: { glob = '*' } }, call) {
@@ -186,10 +186,10 @@ export const LOCK_WORDS = {
     fenced: true,
     effect: 'reads',
     returns: '{lock, mode, holders, queue, lastToken, delay}',
-    help: 'who holds a lock, and who waits for it',
-    text: 'holders: {session, client, owner, mode, count, age, left, note}, left being what --hold leaves of it. queue, in the order in which they are served: {session, client, owner, mode, age, left, conversion}, left until the wait ends. delay: how long the lock stays shut after the death of a holder. Times are milliseconds. lastToken is null for a lock that nobody wants.',
+    help: 'show the holders and waiters of a lock',
+    text: "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
     examples: ['lock build'],
-    shown: { is: 'one line, and a table of holders and one of those who wait', text: lockText },
+    shown: { is: 'one line, a table of holders and a table of waiters', text: lockText },
     async run({ arguments: { lock } }, call) {
       const cluster = await call.cluster();
       const { receipt, value: found } = await findLock(cluster, lock, call.asking(call.node));
@@ -206,8 +206,8 @@ export const LOCK_WORDS = {
       return answerOf(receipt, result);
     },
     said({ lock, holders, queue, lastToken }) {
-      if (holders.length === 0) return `nobody holds ${lock}`;
-      const wait = queue.length === 0 ? '' : `, and ${queue.length} ${queue.length === 1 ? 'waits' : 'wait'} for it`;
+      if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${write(lock)}\` takes it`;
+      const wait = queue.length === 0 ? '' : `, and has ${some(queue.length, 'waiter')}`;
       return `${lock} is held with token ${lastToken}${wait}`;
     },
     listed: true,
@@ -219,8 +219,8 @@ export const LOCK_WORDS = {
     fenced: true,
     effect: 'reads',
     returns: '{edges: [{waiter, holder, lock}]}',
-    help: 'who waits for whom',
-    text: 'waiter and holder are {session, client, owner, mode}. Drawn from those that hold and do not wait: below each one stand those that wait for it, one step further in. Of a client with several owners session/owner tells which one it is.',
+    help: 'show which lock owners are waiting for which',
+    text: 'Draws a tree. Its roots are the holders that are not waiting, and each waiter is indented below the owner that blocks it. If a client has several owners, session/owner identifies each one.\n`waiter`, `holder`: {session, client, owner, mode}.',
     examples: ['waits', 'waits --json'],
     shown: { is: 'a drawing', text: waitsText },
     async run(_, call) {
@@ -241,12 +241,12 @@ export const LOCK_WORDS = {
     section: 'locks',
     otherNames: ['steal', 'break'],
     arguments: [lock],
-    flags: [{ name: 'after', kind: 'duration', help: 'ask its holders, and take it from them only after so long' }],
+    flags: [{ name: 'after', kind: 'duration', help: 'ask the holders to release the lock, and revoke it only after this grace period (default: 0)' }],
     fenced: true,
     effect: 'destroys',
     returns: '{lock, burnt, holders}',
-    help: 'take a lock from its holders',
-    text: 'They are told at once. burnt is the token that is worth nothing from now on, null if nobody held the lock or --after puts it off; holders is how many there were. A lock that is given back in time is left alone.',
+    help: 'forcibly take a lock from its holders',
+    text: 'The holders are notified immediately. With --after, a lock that is released within the grace period is not revoked.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders.',
     examples: ['revoke build --yes', 'revoke build --after 10s --yes'],
     shown: 'record',
     async run({ arguments: { lock }, flags: { after = 0 } }, call) {
@@ -256,21 +256,21 @@ export const LOCK_WORDS = {
       return answerOf(receipt, { lock, burnt: burnt || null, holders });
     },
     said({ lock, holders }, { flags: { after } }) {
-      if (holders === 0) return `nobody held ${lock}`;
+      if (holders === 0) return `lock ${lock} was not held`;
       return after
-        ? `whoever holds ${lock} is asked for it, and loses it in ${spell(after)}`
-        : `${lock} was taken away from its holder`;
+        ? `asked the holders to release ${lock}; it will be revoked in ${spell(after)}`
+        : `revoked ${lock}`;
     },
   }),
   fence: row({
     section: 'locks',
-    arguments: [{ name: 'fence', kind: 'fence', shown: 'lock:token', help: 'a lock and a token of it' }],
+    arguments: [{ name: 'fence', kind: 'fence', shown: 'lock:token', help: 'a lock name and a fencing token' }],
     flags: [],
     effect: 'reads',
     returns: '{lock, token, valid, current}',
-    help: 'is this the token by which a lock is held?',
-    text: 'For what Concord does not keep itself: ask before you write. current is the token of the lock, null if nobody holds it.',
-    unwell: 'no lock is held by it',
+    help: 'check that a fencing token is still valid',
+    text: "Use it before you write to a resource outside Concord.\n`current`: the lock's current token, or null if the lock is not held.",
+    unwell: 'the token is not valid',
     examples: ['fence build:118'],
     shown: 'record',
     async run({ arguments: { fence } }, call) {
@@ -282,7 +282,7 @@ export const LOCK_WORDS = {
       return valid ? answer : { ...answer, unwell: true };
     },
     said: ({ lock, token, valid }) =>
-      valid ? `${lock}:${token} counts: its holder has the lock` : `${lock}:${token} counts no more`,
+      valid ? `${lock}:${token} is valid: the lock is held with this token` : `${lock}:${token} is not valid: the lock is not held with this token`,
   }),
 } as const;
 
@@ -303,7 +303,7 @@ async function take(
   const { mode: modes = ['x'], hold, delay, note } = flags;
   const [first = 'x'] = modes;
   if (modes.length > 1 && modes.length !== locks.length)
-    throw new ConcordError('USAGE', `${modes.length} modes for ${locks.length} locks: one for all, or one for each`);
+    throw new ConcordError('USAGE', `got ${modes.length} modes for ${some(locks.length, 'lock')}: specify one mode for all locks, or one per lock`);
   const wanted = locks.map((lock, i) => [lock, modes[i] ?? first] as const);
   const cluster = await call.cluster();
   const options = {
@@ -338,12 +338,12 @@ function heldText(
     ? [`you hold ${listOf(locks)}`, 'you release them']
     : [modeText(first, held.mode), `\`release ${write(first)}\``];
   if (flags.hold) return `${what} for ${spell(flags.hold)}, or until ${release}`;
-  return `${what} until ${release}, or until you leave`;
+  return `${what} until ${release}, or until you exit`;
 }
 
 function modeText(lock: string, mode: LockMode | null): string {
-  if (mode === 's') return `you share ${lock}`;
-  return mode === 'u' ? `you hold ${lock} beside its readers` : `${lock} is yours`;
+  if (mode === 's') return `you hold ${lock} in shared mode`;
+  return mode === 'u' ? `you hold ${lock} in update mode` : `you hold ${lock} exclusively`;
 }
 
 /** Stands for a lock that nobody holds or waits for, of which the cluster has nothing to tell. */

@@ -18,7 +18,7 @@ export async function add(wanted: string, call: Call) {
   const node = address === '' && wanted !== '' ? wanted : nextName(taken);
   if (keeper === null) throw byHand(node, address, cluster);
   refuseKnown(node, members.get(node));
-  call.tell(`${node} starts and asks to be taken in`);
+  call.tell(`starting ${node} and joining it to the cluster`);
   await call.untilAborted(keeper.add(node, address), false);
   const { moved } = await mapOf(cluster, call);
   return { result: { node, state: 'member', moved: moved(node) } };
@@ -44,7 +44,7 @@ export async function remove(node: string, force: boolean, call: Call) {
   if (keeper !== null && local !== undefined) await call.untilAborted(keeper.forget(node), false);
   if (call.view.use === node) call.view.choose({ use: AUTO });
   // Where nodes are known by a key, a removed one still has it.
-  const key = call.common === null ? {} : { notes: [`${node} still has the key of the cluster: wipe its machine`] };
+  const key = call.common === null ? {} : { notes: [`${node} still has the cluster's private key: wipe its machine`] };
   return { result: { node, state: 'removed', moved }, ...key };
 }
 
@@ -79,15 +79,15 @@ function nextName(taken: ReadonlySet<string>): string {
 function refuseKnown(node: string, state: string | undefined): void {
   const details = { node };
   if (state === 'removed')
-    throw new ConcordError('NAME_TAKEN', `${node} was removed, and its name stays with its data`, { details });
-  if (state !== undefined) throw new ConcordError('ALREADY', `${node} is a member already`, { details });
+    throw new ConcordError('NAME_TAKEN', `${node} was removed from the cluster, and a node ID cannot be reused`, { details });
+  if (state !== undefined) throw new ConcordError('ALREADY', `${node} is already a member`, { details });
 }
 
 /** The error where no keeper can start a node. It has the command to type on the machine of the new node. */
 function byHand(node: string, address: string, cluster: Cluster): ConcordError {
   const member = cluster.members.find(({ connected }) => connected)?.address ?? 'host:port';
   const command = `concord-node --id ${node} --listen ${address || 'host:port'} --data ${node} --join ${member}`;
-  return new ConcordError('NO_KEEPER', `nodes of this cluster are started by hand: ${command}`);
+  return new ConcordError('NO_KEEPER', `\`add\` works only for a local cluster. On the new node's machine, run: ${command}`);
 }
 
 /** Time for a node to show that it answers, ms. */
@@ -101,7 +101,7 @@ async function refuseSilent(node: string, cluster: Cluster, call: Call): Promise
     await cluster.admin('status', null, { ...options, timeout_ms });
   } catch (error) {
     if (!(error instanceof ConcordError) || error.code === 'CANCELLED') throw error;
-    const message = `${node} does not answer, and cannot hand over what it has; if it is lost, say --force`;
+    const message = `${node} does not respond, so it cannot hand over its data; if it is permanently lost, pass --force`;
     throw new ConcordError('NOT_RUNNING', message, { details: { node } });
   }
 }

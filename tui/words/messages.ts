@@ -31,8 +31,8 @@ export async function consumed(queue: string, flags: ConsumeFlags, call: Call) {
         // Through the library, which gives back unacknowledged messages when the terminal leaves.
         cluster.queue(queue).consume({ ...options, n, wait_ms: wait, visibility_ms: visibility }),
       ).then(({ receipt }) => receipt);
-  const receipt = await call.telling(`waits for a message in ${queue}`, wait, taking);
-  if (receipt === undefined) throw new ConcordError('INTERNAL', 'an answer came without its receipt');
+  const receipt = await call.telling(`waiting for a message in ${queue}`, wait, taking);
+  if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');
   const rows = (receipt.value as Consumed).map(([id, body, delivery, failures]) => ({
     id,
     body: plainBodyValue(body),
@@ -56,7 +56,7 @@ export async function acknowledge(
     queues.set(one.queue, [...(queues.get(one.queue) ?? []), one]);
   }
   if (produce !== undefined && queues.size > 1)
-    throw new ConcordError('USAGE', '--produce is done together with messages of one queue: give their receipts only');
+    throw new ConcordError('USAGE', 'with --produce, all receipts must belong to the same queue');
   const effects = produce === undefined ? [] : [effectOf(produce)];
   const rows: { receipt: string; late: boolean }[] = [];
   const refused: ConcordError[] = [];
@@ -79,7 +79,7 @@ export async function acknowledge(
 /** The error when only some messages were acknowledged: it says which. */
 function partly(error: ConcordError, rows: readonly { readonly receipt: string }[]): ConcordError {
   const done = rows.map(({ receipt }) => receipt);
-  const message = `${error.message}; acknowledged were ${done.join(' ')}`;
+  const message = `${error.message}; these receipts were acknowledged: ${done.join(' ')}`;
   return new ConcordError(error.code, message, { definite: false, details: { ...error.details, done } });
 }
 
@@ -106,7 +106,7 @@ function check(delivery: Delivery, cluster: Cluster): void {
   const group = cluster.groupOf(delivery.queue);
   if (group === delivery.group) return;
   const text = receiptText(delivery);
-  throw new ConcordError('INVALID', `${text} is a receipt of another cluster: here ${delivery.queue} is in ${group}`);
+  throw new ConcordError('INVALID', `receipt ${text} belongs to another cluster: in this cluster, queue ${delivery.queue} is in shard ${group}`);
 }
 
 /** The first `n` messages in that state, '' for any state. An answer has limited room, so large messages take several questions. */

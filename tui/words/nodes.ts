@@ -7,37 +7,37 @@ import { row } from './row.js';
 
 export const NODE_WORDS = {
   start: orderWord('start', {
-    help: 'start the process of a node',
-    text: 'Answers when the node is ready to serve.',
-    said: ({ node }) => `${node} runs`,
+    help: 'start a local node',
+    text: 'Returns when the node is ready to serve requests.',
+    said: ({ node }) => `started ${node}`,
   }),
   stop: orderWord('stop', {
-    help: 'stop a node in good order',
-    text: 'It hands over what it leads first.',
-    said: ({ node }) => `${node} has stopped: \`start ${node}\` brings it back`,
+    help: 'stop a local node gracefully',
+    text: 'The node first transfers the leadership of its Raft groups to other nodes.',
+    said: ({ node }) => `stopped ${node}: \`start ${node}\` restarts it`,
   }),
   kill: orderWord('kill', {
     otherNames: ['crash'],
-    help: 'kill a node, as a crash would',
-    text: 'SIGKILL. Nothing acknowledged is lost.',
-    said: ({ node }) => `${node} is gone as after a crash: \`start ${node}\` brings it back`,
+    help: 'kill a local node to simulate a crash',
+    text: 'Sends SIGKILL. No acknowledged data is lost.',
+    said: ({ node }) => `killed ${node}: \`start ${node}\` restarts it`,
   }),
   restart: orderWord('restart', {
-    help: 'stop a node and start it again',
+    help: 'stop a local node and start it again',
     text: '',
-    said: ({ node }) => `${node} runs again`,
+    said: ({ node }) => `restarted ${node}`,
   }),
   pause: orderWord('pause', {
     otherNames: ['freeze', 'suspend'],
-    help: 'freeze a node',
-    text: 'SIGSTOP: it keeps its connections and says nothing.',
-    said: ({ node }) => `${node} stands still until \`resume ${node}\``,
+    help: 'freeze the process of a local node',
+    text: 'Sends SIGSTOP. The node keeps its connections open but stops responding until `resume`.',
+    said: ({ node }) => `paused ${node} until \`resume ${node}\``,
   }),
   resume: orderWord('resume', {
     otherNames: ['unfreeze', 'unpause', 'continue'],
-    help: 'let a frozen node go on',
+    help: 'resume a paused local node',
     text: '',
-    said: ({ node }) => `${node} goes on`,
+    said: ({ node }) => `resumed ${node}`,
   }),
 } as const;
 
@@ -48,7 +48,7 @@ function orderWord(
 ) {
   return row({
     section: 'nodes',
-    arguments: [{ name: 'node', kind: 'node', help: 'the id of a node' }],
+    arguments: [{ name: 'node', kind: 'node', help: 'the node ID' }],
     flags: [],
     effect: 'changes',
     returns: '{node, state, pid}',
@@ -74,7 +74,7 @@ function elsewhere(verb: NodeVerb, node: string): ConcordError {
   const command = `sudo systemctl ${SERVICE_VERBS[verb]} concord-node`;
   return new ConcordError(
     'NO_KEEPER',
-    `${verb} is for local nodes, which \`concord\` has started; where ${node} runs, say: ${command}`,
+    `${verb} works only for local nodes that \`concord\` started. On the machine of ${node}, run: ${command}`,
   );
 }
 

@@ -9,7 +9,7 @@ import type { Asked } from '../session/survey.js';
 const LEADERLESS_MS = 3000;
 
 /** Completes the sentence about the exit code in a command's help. */
-export const PARTIAL_HELP = 'the result is partial. JSON then has "unavailable": {groups, nodes}';
+export const PARTIAL_HELP = 'the result is partial; the JSON reply then has "unavailable": {groups, nodes}';
 
 /** Collects the shards that one listing could not read. */
 export class ShardListing {

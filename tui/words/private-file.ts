@@ -61,7 +61,7 @@ async function checkReplaceable(file: string, options: PrivateFileOptions): Prom
     if (head.length === 0 || kind.matches(head)) return;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;
-    problem = `cannot be checked for being a ${kind.name} (${systemMessage(error)})`;
+    problem = `could not be read to check that it is a ${kind.name} (${systemMessage(error)})`;
   }
   throw new ConcordError('LOCAL_FILE', `${file} exists and ${problem}: ${advice}`);
 }

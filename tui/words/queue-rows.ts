@@ -76,7 +76,7 @@ export async function changeQueue(
   const options = call.asking(call.node);
   const handle = cluster.queue(queue);
   if (action !== 'set' && action !== 'remove' && what.length > 0)
-    throw new ConcordError('USAGE', `queue ${queue} ${action}: nothing more is expected behind it`);
+    throw new ConcordError('USAGE', `too many arguments: \`queue ${queue} ${action}\` takes no more`);
   switch (action) {
     case 'pause':
       await handle.pause(options);
@@ -129,7 +129,7 @@ async function shown(queue: string, cluster: Cluster, options: CallOptions): Pro
 function idIn(what: readonly string[]): number {
   const [id = ''] = what;
   if (what.length === 1 && /^[1-9]\d{0,14}$/.test(id)) return Number(id);
-  throw new ConcordError('USAGE', 'queue jobs remove 17: the id of one message, as `peek jobs` shows it');
+  throw new ConcordError('USAGE', 'expected one message ID as listed by `peek`, as in `queue jobs remove 17`');
 }
 
 /** Reads settings such as `concurrency=3 visibility=2m`. @throws ConcordError USAGE */
@@ -140,11 +140,11 @@ function settingsIn(what: readonly string[]): Partial<QueueSettings> {
     const setting = SETTINGS.get(name);
     const value = setting?.endsWith('_ms') ? durationOf(text) : /^\d{1,9}$/.test(text) ? Number(text) : undefined;
     if (setting === undefined || value === undefined)
-      throw new ConcordError('USAGE', `${one} is no setting: ${SETTINGS_RULE}`);
-    if (value > DURATION_MS_MAX) throw new ConcordError('USAGE', `${one} is too long: 49d are the most`);
+      throw new ConcordError('USAGE', `invalid queue setting ${one}; valid examples: ${SETTINGS_RULE}`);
+    if (value > DURATION_MS_MAX) throw new ConcordError('USAGE', `the duration in ${one} is too long (maximum: 49d)`);
     settings[setting] = value;
   }
-  if (what.length === 0) throw new ConcordError('USAGE', `queue jobs set what? ${SETTINGS_RULE}`);
+  if (what.length === 0) throw new ConcordError('USAGE', `expected at least one queue setting, such as ${SETTINGS_RULE}`);
   return settings;
 }
 

@@ -15,17 +15,17 @@ import { PARTIAL_HELP } from './partial.js';
 import { changeQueue, queueRows } from './queue-rows.js';
 import { row } from './row.js';
 
-const queue = { name: 'queue', kind: 'queue', help: 'its name' } as const;
-const receipt = { name: 'receipt', kind: 'receipt', help: 'what `consume` told' } as const;
-const file = { name: 'file', kind: 'path', help: 'put in the bytes of a file' } as const;
+const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
+const receipt = { name: 'receipt', kind: 'receipt', help: 'the receipt that `consume` returned' } as const;
+const file = { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' } as const;
 
 /** The states of a message. */
 const STATES = {
-  ready: { help: 'whoever comes next gets it', effect: 'reads' },
-  delayed: { help: 'its time has not come', effect: 'reads' },
-  blocked: { help: 'it waits for an earlier message of its message group', effect: 'reads' },
-  taken: { help: 'somebody has it', effect: 'reads' },
-  dead: { help: 'it failed too often, or was rejected', effect: 'reads' },
+  ready: { help: 'available for delivery', effect: 'reads' },
+  delayed: { help: 'waiting for its delay or retry backoff to end', effect: 'reads' },
+  blocked: { help: 'waiting for an earlier message of its message group', effect: 'reads' },
+  taken: { help: 'in flight: delivered, but not yet acknowledged', effect: 'reads' },
+  dead: { help: 'in the dead-letter queue: failed too often, or was rejected', effect: 'reads' },
 } as const;
 
 /** How many messages `peek` and `dead` show without a number. */
@@ -35,16 +35,16 @@ export const QUEUE_WORDS = {
   enqueue: row({
     section: 'queue',
     otherNames: ['push', 'send', 'offer', 'rpush', 'lpush'],
-    arguments: [{ name: 'x', kind: 'value', help: 'what to put in', insteadFlag: 'file' }],
+    arguments: [{ name: 'x', kind: 'value', help: 'the message body', insteadFlag: 'file' }],
     flags: [file],
     fenced: true,
     effect: 'changes',
     returns: '{queue, id}',
-    help: 'put a value into the queue `default`',
-    text: 'The answer comes when the value is on the disks of a majority.',
+    help: 'add a message to the queue `default`',
+    text: 'Returns when a majority of the replicas has the message on disk. For any other queue, use `produce`.',
     examples: ['enqueue(5)', 'enqueue hello', 'enqueue {job: 7, tags: ["a", "b"]}', 'enqueue hex:00ff'],
     tooMany:
-      'enqueue takes one value. For another queue than `default`: produce jobs 5. Text with spaces needs quotes: enqueue "hello world"',
+      'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
     shown: 'record',
     async run({ arguments: { x }, flags }, call) {
       const body = await bodyOf(x, flags.file);
@@ -52,44 +52,44 @@ export const QUEUE_WORDS = {
       const receipt = await cluster.command('queue.enqueue', [body], call.asking(call.node));
       return answerOf(receipt, { queue: DEFAULT_QUEUE, id: receipt.value });
     },
-    said: ({ queue, id }) => `in the queue ${queue}, as message ${id}`,
+    said: ({ queue, id }) => `added message ${id} to queue ${queue}`,
   }),
   dequeue: row({
     section: 'queue',
     otherNames: ['pop', 'take', 'receive', 'poll', 'lpop', 'rpop'],
     arguments: [],
-    flags: [{ name: 'wait', kind: 'wait', help: 'wait so long while the queue is empty' }],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait if the queue is empty (default: 0)' }],
     fenced: true,
     effect: 'changes',
     returns: 'the value',
-    help: 'take the first value out of the queue `default`',
-    text: 'An empty queue answers null, and in JSON "found": false. The time of --wait comes on top of --timeout.',
+    help: 'remove and return the next message of the queue `default`',
+    text: 'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. --wait is added to --timeout.',
     examples: ['dequeue', 'dequeue --wait 5s'],
-    tooMany: 'dequeue takes from the queue `default` only. From another: consume jobs --auto-ack',
+    tooMany: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
     shown: 'value',
     async run({ flags: { wait = 0 } }, call) {
       const cluster = await call.cluster();
       const taking = cluster.command('queue.dequeue', [wait], call.asking(call.node, wait));
-      const receipt = await call.telling('waits for a value', wait, taking);
+      const receipt = await call.telling('waiting for a message', wait, taking);
       if (receipt.value === null) return { ...answerOf(receipt, null), found: false };
       const [, body] = receipt.value as [number, Buffer];
       return answerOf(receipt, plainBodyValue(body));
     },
     values: (value) => [value],
-    nothing: () => 'the queue default is empty',
+    nothing: () => 'queue default is empty',
     waits: true,
     isOnlyCopy: () => true,
   }),
   size: row({
     section: 'queue',
     otherNames: ['length', 'len', 'count', 'llen'],
-    arguments: [{ name: 'queue', kind: 'queue', help: 'its name, `default` when not said', optional: true }],
+    arguments: [{ name: 'queue', kind: 'queue', help: 'the queue name (default: `default`)', optional: true }],
     flags: [],
     fenced: true,
     effect: 'reads',
-    returns: 'the number',
-    help: 'how many values wait in a queue',
-    text: 'A queue is there from its first value on: of one that nobody has used it is 0.',
+    returns: 'the number of messages',
+    help: 'count the messages that are ready in a queue',
+    text: 'A queue is created by its first message. The size of a queue that does not exist is 0.',
     examples: ['size', 'size jobs', 'size @n2'],
     shown: 'value',
     async run({ arguments: { queue = DEFAULT_QUEUE } }, call) {
@@ -102,25 +102,25 @@ export const QUEUE_WORDS = {
   produce: row({
     section: 'queue',
     aliases: ['publish'],
-    arguments: [queue, { name: 'body', kind: 'value', help: 'what to put in', insteadFlag: 'file' }],
+    arguments: [queue, { name: 'body', kind: 'value', help: 'the message body', insteadFlag: 'file' }],
     flags: [
-      { name: 'delay', kind: 'span', help: 'nobody gets it before that' },
-      { name: 'priority', kind: 'priority', help: '9 comes first, 0 last; 4 when not said' },
-      { name: 'dedup', kind: 'text', help: 'an id: what has the same is added once in 5 minutes' },
-      { name: 'expire', kind: 'span', help: 'it goes when nobody has taken it for so long, after its delay' },
+      { name: 'delay', kind: 'span', help: 'deliver the message only after this time (default: 0)' },
+      { name: 'priority', kind: 'priority', help: 'set the priority, from 0 (lowest) to 9 (highest) (default: 4)' },
+      { name: 'dedup', kind: 'text', help: "set a deduplication ID: a repeat within the queue's dedup-window, 5m by default, adds nothing" },
+      { name: 'expire', kind: 'span', help: 'discard the message if it is not delivered within this time after its delay (default: never)' },
       {
         name: 'every',
         kind: 'span',
-        help: 'it comes again and again, until `queue jobs remove id`; with --dedup as said last',
+        help: 'repeat the message at this interval until `queue <queue> remove <id>`; replaces a recurring message with the same --dedup ID',
       },
-      { name: 'group', kind: 'text', help: 'messages of one group are given out one after the other, in their order' },
+      { name: 'group', kind: 'text', help: 'add the message to a message group, whose messages are delivered one at a time, in order' },
       file,
     ],
     fenced: true,
     effect: 'changes',
     returns: '{queue, id, duplicate}',
-    help: 'put a message into a queue',
-    text: 'The answer comes when it is on the disks of a majority.',
+    help: 'add a message to a queue',
+    text: 'Returns when a majority of the replicas has the message on disk. The queue is created if it does not exist.\n`duplicate`: true if --dedup matched an earlier message. `id` is then the ID of that message.',
     examples: [
       'produce jobs {resize: "a.png"}',
       'produce jobs 5 --delay 10s --priority 9',
@@ -131,7 +131,7 @@ export const QUEUE_WORDS = {
     async run({ arguments: { queue, body }, flags }, call) {
       const { delay = 0, priority = PRIORITY.normal, dedup = '', expire = 0, every = 0, group } = flags;
       if (group !== undefined && delay + every > 0)
-        throw new ConcordError('USAGE', 'messages of a group come in their order: without --delay and --every');
+        throw new ConcordError('USAGE', '--group cannot be combined with --delay or --every, because a message group is delivered in order');
       const messages: ArgumentOf<'queue.line'>[1] = [[await bodyOf(body, flags.file), delay, priority, dedup, expire]];
       const cluster = await call.cluster();
       const options = { ...call.asking(call.node), queue };
@@ -144,34 +144,34 @@ export const QUEUE_WORDS = {
     },
     said: ({ queue, id, duplicate }) =>
       duplicate
-        ? `${queue} has it already, as message ${id}: nothing was added`
-        : `in the queue ${queue}, as message ${id}`,
+        ? `duplicate of message ${id} in queue ${queue}: nothing was added`
+        : `added message ${id} to queue ${queue}`,
   }),
   consume: row({
     section: 'queue',
     otherNames: ['reserve', 'subscribe', 'work'],
     arguments: [queue],
     flags: [
-      { name: 'n', kind: 'count', help: 'how many at most, 1 when not said' },
-      { name: 'wait', kind: 'wait', help: 'wait so long while there is none' },
+      { name: 'n', kind: 'count', help: 'the maximum number of messages to receive (default: 1)' },
+      { name: 'wait', kind: 'wait', help: 'how long to wait if the queue is empty (default: 0)' },
       {
         name: 'visibility',
         kind: 'duration',
-        help: 'how long nobody else gets it, 30s unless the queue says otherwise',
+        help: "the visibility timeout, after which an unacknowledged message is redelivered (default: the queue's setting, initially 30s)",
       },
-      { name: 'auto-ack', kind: 'switch', help: 'it is done as soon as it is here' },
+      { name: 'auto-ack', kind: 'switch', help: 'acknowledge each message on delivery, so that it is never redelivered' },
     ],
     fenced: true,
     effect: 'changes',
     returns: '[{id, body, receipt, deliveries, failures}]',
-    help: 'take a message, then ack or nack it',
-    text: 'It stays in the queue until `ack`, and comes again when its time is up, or when this terminal leaves. The time of --wait comes on top of --timeout.',
+    help: 'receive messages from a queue, to ack or nack later',
+    text: 'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. --wait is added to --timeout.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.',
     examples: ['consume jobs', 'consume jobs --n 10 --wait 5s'],
     shown: 'rows',
     run: ({ arguments: { queue }, flags }, call) => consumed(queue, flags, call),
     values: bodiesIn,
     said([first, ...others], { arguments: { queue }, flags }) {
-      if (first === undefined) return `${queue} has nothing to give`;
+      if (first === undefined) return `no message is available in queue ${queue}`;
       const count = some(others.length + 1, 'message');
       if (flags['auto-ack']) return count;
       const until = flags.visibility ? ` within ${spell(flags.visibility)}` : '';
@@ -185,24 +185,24 @@ export const QUEUE_WORDS = {
   ack: row({
     section: 'queue',
     otherNames: ['acknowledge', 'commit', 'complete', 'done'],
-    arguments: [{ name: 'receipts', kind: 'receipts', help: 'what `consume` told', shown: 'receipt...' }],
+    arguments: [{ name: 'receipts', kind: 'receipts', help: 'one or more receipts that `consume` returned', shown: 'receipt...' }],
     flags: [
       {
         name: 'produce',
         kind: 'message',
-        help: 'put this into that queue in the same step; it has to be in the same shard',
+        help: 'atomically add a message to another queue, which must be in the same shard',
       },
     ],
     fenced: true,
     effect: 'changes',
     returns: '[{receipt, late}]',
-    help: 'a message is done',
-    text: 'late: its time was up, and nobody else had it yet; or it was done before. Once somebody else has it the answer is STALE_RECEIPT. Queues whose names have the same part in braces share a shard.',
+    help: 'acknowledge messages and remove them from their queue',
+    text: 'Fails with STALE_RECEIPT if the message has been redelivered. Queues whose names have the same part in braces, such as jobs{a} and done{a}, are in the same shard.\n`late`: true if the visibility timeout had expired but the message was not yet redelivered, or if the message was already acknowledged.',
     examples: ['ack s7.jobs.1042.1', 'ack s7.jobs{a}.3.1 --produce done{a} {id: 3}'],
     shown: 'rows',
     run: ({ arguments: { receipts }, flags }, call) => acknowledge(receipts, flags.produce, call),
     said: (_, { arguments: { receipts } }) =>
-      receipts.length === 1 ? 'done: it will not come again' : `done: these ${receipts.length} will not come again`,
+      receipts.length === 1 ? 'acknowledged 1 message' : `acknowledged ${receipts.length} messages`,
     settled: ({ arguments: { receipts } }) => receipts,
   }),
   nack: row({
@@ -210,14 +210,14 @@ export const QUEUE_WORDS = {
     otherNames: ['retry', 'requeue', 'fail'],
     arguments: [receipt],
     flags: [
-      { name: 'delay', kind: 'span', help: 'when it comes again; longer after each failure when not said' },
-      { name: 'release', kind: 'switch', help: 'it has not failed: somebody else may have it' },
+      { name: 'delay', kind: 'span', help: 'retry the message after this time (default: exponential backoff)' },
+      { name: 'release', kind: 'switch', help: 'requeue the message without counting a failure' },
     ],
     fenced: true,
     effect: 'changes',
     returns: '{id, state, until}',
-    help: 'a message failed, and comes again later',
-    text: 'After 5 failures it is dead, unless the queue says otherwise. until: ms until it is ready, null when it is dead.',
+    help: 'report that a message failed, so that it is retried',
+    text: 'After max-deliver failures (a queue setting, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
     shown: 'record',
     run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
@@ -226,8 +226,8 @@ export const QUEUE_WORDS = {
         return { state, until: state === 'dead' ? null : again_ms };
       }),
     said({ id, state, until }) {
-      if (state === 'dead') return `message ${id} has failed too often: it is a dead letter now`;
-      return until ? `message ${id} comes again in ${spell(until)}` : `message ${id} is there for the next worker`;
+      if (state === 'dead') return `message ${id} failed too often and moved to the dead-letter queue`;
+      return until ? `message ${id} will be retried in ${spell(until)}` : `message ${id} is ready for redelivery`;
     },
     settled: ({ arguments: { receipt } }) => [receipt],
   }),
@@ -236,14 +236,14 @@ export const QUEUE_WORDS = {
     otherNames: ['touch', 'renew'],
     arguments: [
       receipt,
-      { name: 'time', kind: 'duration', help: 'from now on; as the queue says when not said', optional: true },
+      { name: 'time', kind: 'duration', help: "the new timeout, counted from now (default: the queue's visibility timeout)", optional: true },
     ],
     flags: [],
     fenced: true,
     effect: 'changes',
     returns: '{id, state, until}',
-    help: 'keep a message for longer',
-    text: 'until: ms until somebody else gets it.',
+    help: 'extend the visibility timeout of a consumed message',
+    text: '`until`: milliseconds until the message is redelivered.',
     examples: ['extend s7.jobs.1042.1 2m'],
     shown: 'record',
     run: ({ arguments: { receipt, time = 0 } }, call) =>
@@ -251,17 +251,17 @@ export const QUEUE_WORDS = {
         state: 'taken',
         until,
       })),
-    said: ({ id, until }) => `message ${id} is yours for another ${spell(until)}`,
+    said: ({ id, until }) => `extended the visibility timeout of message ${id}: ${spell(until)} left`,
   }),
   reject: row({
     section: 'queue',
     otherNames: ['bury', 'term', 'discard'],
-    arguments: [receipt, { name: 'reason', kind: 'text', help: 'for people who look at the dead', optional: true }],
+    arguments: [receipt, { name: 'reason', kind: 'text', help: 'the reason for the rejection, which `dead` shows', optional: true }],
     flags: [],
     fenced: true,
     effect: 'changes',
     returns: '{id, state, until}',
-    help: 'no attempt will do: a message goes to the dead letters',
+    help: 'move a message to the dead-letter queue without retrying',
     text: '',
     examples: ['reject s7.jobs.1042.1 "no such file"'],
     shown: 'record',
@@ -270,21 +270,21 @@ export const QUEUE_WORDS = {
         state,
         until: null,
       })),
-    said: ({ id }) => `message ${id} is a dead letter now`,
+    said: ({ id }) => `moved message ${id} to the dead-letter queue`,
     settled: ({ arguments: { receipt } }) => [receipt],
   }),
   peek: row({
     section: 'queue',
     arguments: [
       queue,
-      { name: 'state', kind: 'choice', help: 'only those', optional: true, choices: STATES },
-      { name: 'n', kind: 'count', help: 'how many', optional: true, default: ROWS },
+      { name: 'state', kind: 'choice', help: 'list only messages in this state (default: all states)', optional: true, choices: STATES },
+      { name: 'n', kind: 'count', help: 'the maximum number of messages to list', optional: true, default: ROWS },
     ],
     flags: [],
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
-    help: 'look at messages, and leave them where they are',
-    text: 'In the order in which they are given out. until: ms until it is ready, or until its worker has failed.',
+    help: 'list the messages in a queue without consuming them',
+    text: 'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.',
     examples: ['peek jobs', 'peek jobs delayed 5'],
     shown: 'rows',
     run: ({ arguments: { queue, state = '', n } }, call) => looked(queue, state, n, call),
@@ -292,12 +292,12 @@ export const QUEUE_WORDS = {
   }),
   dead: row({
     section: 'queue',
-    arguments: [queue, { name: 'n', kind: 'count', help: 'how many', optional: true, default: ROWS }],
+    arguments: [queue, { name: 'n', kind: 'count', help: 'the maximum number of messages to list', optional: true, default: ROWS }],
     flags: [],
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
-    help: 'messages that failed too often, or were rejected',
-    text: 'reason and stack: of the last error, or what `reject` was told. No worker gets them: `redrive` has them tried again, `queue jobs remove id` takes one away.',
+    help: "list the messages in a queue's dead-letter queue",
+    text: 'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, or delete one with `queue <queue> remove <id>`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.',
     examples: ['dead jobs'],
     shown: 'rows',
     run: ({ arguments: { queue, n } }, call) => deadIn(queue, n, call),
@@ -308,44 +308,44 @@ export const QUEUE_WORDS = {
     otherNames: ['kick', 'replay'],
     arguments: [
       queue,
-      { name: 'n', kind: 'index', help: 'how many; all when not said', optional: true, also: ['all'] },
+      { name: 'n', kind: 'index', help: 'the maximum number of dead letters to retry (default: all)', optional: true, also: ['all'] },
     ],
     flags: [],
     effect: 'changes',
     returns: '{queue, count}',
-    help: 'have dead messages tried again, as if they had never failed',
+    help: 'retry dead letters, resetting their failure counts',
     text: '',
     examples: ['redrive jobs', 'redrive jobs 1'],
     shown: 'record',
     run: ({ arguments: { queue, n } }, call) =>
       changed(queue, call, (jobs, options) => jobs.redrive(typeof n === 'number' ? { ...options, n } : options)),
-    said: ({ queue, count }) => `${some(count, 'dead message')} of ${queue} will be tried again`,
+    said: ({ queue, count }) => `requeued ${some(count, 'dead letter')} in queue ${queue}`,
   }),
   purge: row({
     section: 'queue',
-    arguments: [queue, { name: 'state', kind: 'choice', help: 'only those', optional: true, choices: STATES }],
+    arguments: [queue, { name: 'state', kind: 'choice', help: 'delete only messages in this state (default: all states except taken)', optional: true, choices: STATES }],
     flags: [],
     effect: 'destroys',
     returns: '{queue, count}',
-    help: 'remove all messages that nobody has',
-    text: 'Without a state, removes ready, delayed, blocked and dead messages. `taken` also aborts their handlers.',
+    help: 'delete the messages in a queue, except those in flight',
+    text: 'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.',
     examples: ['purge jobs --yes', 'purge jobs dead --yes'],
     shown: 'record',
     run: ({ arguments: { queue, state } }, call) =>
       changed(queue, call, (jobs, options) =>
         jobs.purge(state === undefined ? options : { ...options, state: state as MessageState }),
       ),
-    said: ({ queue, count }) => `${some(count, 'message')} of ${queue} removed`,
+    said: ({ queue, count }) => `deleted ${some(count, 'message')} from queue ${queue}`,
   }),
   queues: row({
     section: 'queue',
     otherNames: ['topics'],
-    arguments: [{ name: 'glob', kind: 'glob', help: 'a pattern for their names', optional: true }],
+    arguments: [{ name: 'glob', kind: 'glob', help: 'a glob for queue names, with * and ? (default: all queues)', optional: true }],
     flags: [],
     effect: 'reads',
     returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
-    help: 'all queues, and what is in them',
-    text: 'blocked: messages that wait behind their message group. oldest: how long the first that is ready has been waiting. workers: clients that have messages, or wait for some.',
+    help: 'list queues with their message counts',
+    text: '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.',
     unwell: PARTIAL_HELP,
     examples: ['queues', 'queues mail*'],
     shown: 'rows',
@@ -360,30 +360,30 @@ export const QUEUE_WORDS = {
       {
         name: 'action',
         kind: 'choice',
-        help: 'what to do with it',
+        help: 'the action to apply (default: only show the queue)',
         optional: true,
         choices: {
-          pause: { help: 'nobody is given anything', effect: 'changes' },
-          resume: { help: 'go on', effect: 'changes' },
+          pause: { help: 'stop delivering messages; producers can still add messages', effect: 'changes' },
+          resume: { help: 'resume delivering messages', effect: 'changes' },
           set: {
-            help: 'concurrency=3: so many taken at once; max-deliver=5: failures; 0: no limit; visibility=30s; dedup-window=5m; keep=1h: results and events of jobs; rate=10: a second',
+            help: 'change settings, given as name=value',
             effect: 'changes',
           },
           remove: {
-            help: 'take one message away, by its id',
+            help: 'delete one message by its ID',
             effect: 'destroys',
-            needs: 'the id of a message, as `peek` shows it',
+            needs: 'a message ID, as listed by `peek`',
           },
           delete: { help: 'delete all messages, settings and schedules', effect: 'destroys' },
         },
       },
-      { name: 'what', kind: 'texts', help: 'settings, or an id', optional: true, shown: 'what...' },
+      { name: 'what', kind: 'texts', help: 'the settings for `set`, or the message ID for `remove`', optional: true, shown: 'what...' },
     ],
     flags: [],
     effect: 'reads',
     returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}',
-    help: 'what is in one queue; change it',
-    text: 'settings: keep: ms for which results and events are kept, rate: messages a second; null: not at all, any number. `delete` also returns deletedSchedules, the number of schedules that it deleted.',
+    help: 'show, configure, pause, resume or delete a queue',
+    text: 'In the result, durations are in milliseconds, and a setting that is off is null. `delete` also returns deletedSchedules, the number of schedules that it deleted. `set` accepts these settings:\n`concurrency=3`: the maximum number of messages in flight across all workers (default: 0, no limit).\n`max-deliver=5`: the number of failures after which a message moves to the dead-letter queue; 0 for no limit (default: 5).\n`visibility=30s`: the visibility timeout (default: 30s).\n`dedup-window=5m`: how long deduplication IDs are remembered (default: 5m).\n`keep=1h`: the retention period for job results and events (default: 0, not retained).\n`rate=10`: the rate limit in deliveries per second (default: 0, no limit).',
     examples: [
       'queue jobs',
       'queue jobs pause',
@@ -393,13 +393,13 @@ export const QUEUE_WORDS = {
     shown: 'record',
     run: ({ arguments: { queue, action, what = [] } }, call) => changeQueue(queue, action, what, call),
     said({ queue, deletedSchedules }, { arguments: { action, what = [] } }) {
-      if (action === 'pause') return `${queue} gives nobody anything until \`queue ${write(queue)} resume\``;
-      if (action === 'resume') return `${queue} goes on`;
-      if (action === 'set') return `${queue} has ${listOf(what)} from now on`;
-      if (action === 'remove') return `message ${what[0]} of ${queue} is gone`;
+      if (action === 'pause') return `paused queue ${queue}: no messages are delivered until \`queue ${write(queue)} resume\``;
+      if (action === 'resume') return `resumed queue ${queue}`;
+      if (action === 'set') return `set ${listOf(what)} on queue ${queue}`;
+      if (action === 'remove') return `deleted message ${what[0]} from queue ${queue}`;
       if (deletedSchedules)
-        return `${queue} is gone, with its messages, settings and ${some(deletedSchedules, 'schedule')}`;
-      return action === 'delete' ? `${queue} is gone, with its messages and settings` : '';
+        return `deleted queue ${queue} with its messages, settings and ${some(deletedSchedules, 'schedule')}`;
+      return action === 'delete' ? `deleted queue ${queue} with its messages and settings` : '';
     },
   }),
 } as const;

@@ -107,9 +107,9 @@ async function pollUntilRemoved(node: string, shards: number, call: Call, timing
     // The map assigns a shard to other nodes before its data moves.
     const pending = Math.min(total, left + moving);
     const moved =
-      pending > 0 ? `${total - pending} of ${total} shards have moved` : 'others are getting files that it has';
+      pending > 0 ? `${total - pending} of ${total} shards have moved` : 'other nodes are copying its files';
     const status = moved + describeDown(cluster, node);
-    call.tell(`${node} leaves: ${status}`);
+    call.tell(`removing ${node}: ${status}`);
 
     // Progress is known only as of the last survey.
     const idle_ms = (observed === null ? performance.now() : surveyedAt) - progressAt;
@@ -123,7 +123,7 @@ async function pollUntilRemoved(node: string, shards: number, call: Call, timing
   }
 }
 
-const INSPECT = 'Run `concord doctor`; `groups` shows the shards that are moving, and `verify` finds damaged files';
+const INSPECT = 'Run `concord doctor`; `groups` shows the shards that are moving, and `verify` finds corrupt files';
 
 function stillLeaving(node: string, reason: string, nextStep: string, code: ErrorCode = 'TIMEOUT'): ConcordError {
   const state = 'It stays marked as leaving, and the cluster finishes the removal when it can';

@@ -31,7 +31,7 @@ export const REPLICAS_WORDS = {
         name: 'n',
         kind: 'count',
         max: REPLICAS_MAX,
-        help: `the new factor, 1 to ${REPLICAS_MAX}`,
+        help: `the new replication factor, 1 to ${REPLICAS_MAX} (default: only show the current factor)`,
         optional: true,
         effect: 'changes',
       },
@@ -40,7 +40,7 @@ export const REPLICAS_WORDS = {
     effect: 'reads',
     returns: '{replicas, previous, shards, placed, nodes, tolerance}',
     help: 'show or change the replication factor',
-    text: '3 replicas survive one node failure, 5 survive two. With fewer nodes than replicas, each shard is on every node and grows as nodes join. A change returns at once and the shards move in the background; it is complete when placed equals shards. tolerance is as in `status`.',
+    text: 'With 3 replicas the cluster survives one node failure, and with 5 it survives two. If there are fewer nodes than replicas, each shard is on every node and gains replicas as nodes join. A change returns immediately, and the shards move in the background.\n`placed`: the shards that have their final replicas. The change is complete when `placed` equals `shards`.\n`tolerance`: the failures that the cluster survives, as described for `status`.',
     examples: ['replicas', 'replicas 5'],
     shown: {
       is: 'the factor, the progress of a change, and the failures that the cluster survives',

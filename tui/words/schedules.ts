@@ -9,8 +9,8 @@ import { row } from './row.js';
 
 const DELETED_AT_ONCE = 500;
 
-const queue = { name: 'queue', kind: 'queue', help: 'its name' } as const;
-const schedule = { name: 'schedule', kind: 'text', help: 'what it is called: a queue has one of each name' } as const;
+const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
+const schedule = { name: 'schedule', kind: 'text', help: 'the schedule name, unique within the queue' } as const;
 
 export const SCHEDULE_WORDS = {
   schedules: row({
@@ -20,8 +20,8 @@ export const SCHEDULE_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '[{schedule, until, cron, timezone, every, missed, priority, body, problem}]',
-    help: 'what a queue is given at certain times',
-    text: 'until: ms until it comes next; null for a moment after it was made, or has come. problem: why it cannot run, or may run at unintended times; otherwise null.',
+    help: 'list the schedules of a queue',
+    text: '`until`: milliseconds until the next run; briefly null after the schedule is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.',
     examples: ['schedules jobs'],
     shown: 'rows',
     async run({ arguments: { queue } }, call) {
@@ -35,32 +35,32 @@ export const SCHEDULE_WORDS = {
   schedule: row({
     section: 'queue',
     otherNames: ['cron'],
-    arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'what to put in', insteadFlag: 'file' }],
+    arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'the message body', insteadFlag: 'file' }],
     flags: [
-      { name: 'cron', kind: 'text', help: '"0 3 * * *" for every night at three, @daily; seconds may stand in front' },
+      { name: 'cron', kind: 'text', help: 'run at the times of this cron expression, such as "0 3 * * *" or @daily; an optional first field sets the seconds' },
       {
         name: 'timezone',
         kind: 'text',
-        help: 'an IANA name such as Europe/Berlin, or an offset such as +02:00 (default: UTC)',
+        help: 'the time zone of --cron: an IANA name such as Europe/Berlin, or an offset such as +02:00 (default: UTC)',
       },
-      { name: 'every', kind: 'span', help: 'the time between one and the next, in place of --cron' },
+      { name: 'every', kind: 'span', help: 'run at this interval, instead of --cron' },
       {
         name: 'missed',
         kind: 'choice',
-        help: 'what the cluster could not do in its time',
+        help: 'after runs were missed by more than a minute, run once to catch up, or skip them (default: once)',
         choices: {
-          once: { help: 'is done once, whatever its number', effect: 'none' },
-          skip: { help: 'is left out', effect: 'none' },
+          once: { help: 'run once, however many runs were missed', effect: 'none' },
+          skip: { help: 'skip the missed runs', effect: 'none' },
         },
       },
-      { name: 'priority', kind: 'priority', help: '9 comes first, 0 last; 4 when not said' },
-      { name: 'file', kind: 'path', help: 'put in the bytes of a file' },
+      { name: 'priority', kind: 'priority', help: 'set the priority, from 0 (lowest) to 9 (highest) (default: 4)' },
+      { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' },
     ],
     fenced: true,
     effect: 'changes',
     returns: '{queue, schedule, next}',
-    help: 'put a message into a queue again and again',
-    text: 'The cluster does it, whether a program runs or not. One of the same name is changed. next: the next three runs as ISO 8601 times, by the clock of this machine.',
+    help: 'add a message to a queue on a cron schedule or interval',
+    text: "The cluster runs the schedule, even if no client is connected. An existing schedule with the same name is replaced.\n`next`: the next three runs as ISO 8601 times, according to this machine's clock.",
     examples: [
       'schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin',
       'schedule jobs pulse 1 --every 1m --missed skip',
@@ -68,7 +68,7 @@ export const SCHEDULE_WORDS = {
     shown: 'record',
     async run({ arguments: { queue, schedule, body }, flags }, call) {
       const { cron, timezone, every, missed, priority, file } = flags;
-      if (!cron === !every) throw new ConcordError('INVALID', 'give either --cron or an --every above 0');
+      if (!cron === !every) throw new ConcordError('INVALID', 'specify exactly one of --cron and --every; the interval must be greater than 0');
       const value = file === undefined ? body : await bytesOfFile(file);
       const times = {
         ...(cron === undefined ? {} : { cron }),
@@ -90,7 +90,7 @@ export const SCHEDULE_WORDS = {
       return answer({ queue, schedule, next });
     },
     said: ({ queue, schedule, next }, { flags: { cron, every = 0 } }) =>
-      `${queue} is given ${schedule} ${cron === undefined ? `every ${spell(every)}` : `by ${cron}`} from now on${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
+      `scheduled ${schedule} in queue ${queue} ${cron === undefined ? `every ${spell(every)}` : `with cron ${cron}`}${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
   }),
   unschedule: row({
     section: 'queue',
@@ -99,8 +99,8 @@ export const SCHEDULE_WORDS = {
     fenced: true,
     effect: 'changes',
     returns: '{queue, schedule}',
-    help: 'end a schedule',
-    text: 'What it has put into the queue stays there. Where there is none nothing is done, and JSON has "found": false.',
+    help: 'delete a schedule',
+    text: 'Messages that the schedule has already added stay in the queue. If the schedule does not exist, nothing changes and the JSON reply has "found": false.',
     examples: ['unschedule jobs nightly'],
     shown: 'record',
     async run({ arguments: { queue, schedule } }, call) {
@@ -109,8 +109,8 @@ export const SCHEDULE_WORDS = {
       const ended = answer({ queue, schedule });
       return entry ? ended : { ...ended, found: false };
     },
-    said: ({ queue, schedule }) => `${queue} is given ${schedule} no more`,
-    nothing: ({ arguments: { queue, schedule } }) => `${queue} has no schedule ${schedule}`,
+    said: ({ queue, schedule }) => `deleted schedule ${schedule} from queue ${queue}`,
+    nothing: ({ arguments: { queue, schedule } }) => `queue ${queue} has no schedule ${schedule}`,
   }),
 } as const;
 

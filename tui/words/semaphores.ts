@@ -10,42 +10,42 @@ export const SEMAPHORE_WORDS = {
     section: 'locks',
     otherNames: ['semaphore', 'permits'],
     arguments: [
-      { name: 'name', kind: 'semaphore', help: 'the name of a semaphore' },
+      { name: 'name', kind: 'semaphore', help: 'the semaphore name' },
       {
         name: 'action',
         kind: 'choice',
-        help: 'what to do with it',
+        help: 'the action to apply (default: only show the semaphore)',
         optional: true,
         choices: {
-          set: { help: 'make it, or change its limit, to n permits; 0 lets it go', effect: 'changes' },
-          acquire: { help: 'hold n permits, 1 when not said', effect: 'changes' },
-          release: { help: 'give n permits back, 1 when not said', effect: 'changes' },
+          set: { help: 'create the semaphore with n permits, or change its limit; 0 deletes it', effect: 'changes' },
+          acquire: { help: 'acquire n permits (default: 1)', effect: 'changes' },
+          release: { help: 'release n permits (default: 1)', effect: 'changes' },
         },
       },
-      { name: 'n', kind: 'permits', help: 'how many permits', optional: true },
+      { name: 'n', kind: 'permits', help: 'the number of permits', optional: true },
     ],
-    flags: [{ name: 'wait', kind: 'wait', help: 'acquire: how long to wait for them, 30s when not said' }],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long `acquire` waits for the permits (default: 30s)' }],
     fenced: true,
     effect: 'reads',
     returns: '{name, limit, free, held}',
-    help: 'a semaphore: so many permits for all',
-    text: 'held: permits of this terminal after acquire and release, else of all. Permits go back when their session ends.',
+    help: 'show, create, acquire or release a semaphore',
+    text: 'Permits are released when their session ends.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.',
     examples: ['sem pool set 3', 'sem pool acquire', 'sem pool acquire 2 --wait 0', 'sem pool release 2', 'sem pool'],
     shown: 'record',
     async run({ arguments: { name, action, n }, flags }, call) {
       const wait_ms = action === 'acquire' ? (flags.wait ?? WAIT_MS) : 0;
       if (flags.wait !== undefined && action !== 'acquire')
-        throw new ConcordError('USAGE', '--wait is for sem name acquire: nothing else waits');
+        throw new ConcordError('USAGE', '--wait applies only to `sem <name> acquire`');
       const cluster = await call.cluster();
       const asking = call.asking(call.node, wait_ms);
       const { owner } = call.locks.owner(cluster);
       switch (action) {
         case 'set':
-          if (n === undefined) throw new ConcordError('USAGE', `sem ${name} set n: how many permits?`);
+          if (n === undefined) throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
           return counted(await cluster.command('sem.set', [name, n], asking), name);
         case 'acquire': {
           const taking = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], asking);
-          return counted(await call.telling(`waits until enough of ${name} is free`, wait_ms, taking), name);
+          return counted(await call.telling(`waiting for permits of semaphore ${name}`, wait_ms, taking), name);
         }
         case 'release':
           return counted(await cluster.command('sem.release', [owner, name, n ?? 1], asking), name);
@@ -66,7 +66,7 @@ function counted(receipt: Receipt, name: string) {
 function found(receipt: Receipt, name: string) {
   const semaphore = receipt.value as ResultOf<'sem.find'>;
   if (semaphore === null)
-    throw new ConcordError('NO_SUCH_SEMAPHORE', `there is no semaphore ${name}`, { details: { name } });
+    throw new ConcordError('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { details: { name } });
   const [limit, free, holders] = semaphore;
   // After the limit was lowered more permits may be held than it allows; and the answer may not list all holders. So take the greater number.
   const told = holders.reduce((sum, [, , , permits]) => sum + permits, 0);

@@ -45,7 +45,7 @@ function groupsPage<S extends StatusResult>(result: S): StatusPage<S> {
   if (groups.length <= FEW_GROUPS_MAX) return result;
   const leaders = new Map<string, number>();
   for (const { leader } of groups) if (leader !== null) leaders.set(leader, (leaders.get(leader) ?? 0) + 1);
-  if (leaders.size === 0) return { ...result, groups: `${groups.length}, none of them led` };
+  if (leaders.size === 0) return { ...result, groups: `${groups.length}, none has a leader` };
   const led = [...leaders].sort(([a], [b]) => inOrder(a, b)).map(([id, count]) => `${id} ${count}`);
   const odd = groups.filter(({ leader, doing }) => leader === null || doing !== null);
   return { ...result, groups: `${groups.length}, led by ${led.join(', ')}`, ...(odd.length > 0 ? { odd } : {}) };

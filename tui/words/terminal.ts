@@ -11,12 +11,12 @@ import { row } from './row.js';
 export const TERMINAL_WORDS = {
   use: row({
     section: 'terminal',
-    arguments: [{ name: 'node', kind: 'node', help: 'the id of a node, or `auto`', also: ['auto'] }],
+    arguments: [{ name: 'node', kind: 'node', help: 'a node ID, or `auto`', also: ['auto'] }],
     flags: [],
     effect: 'none',
     returns: '{node}',
-    help: 'the node that this terminal talks to',
-    text: '`auto` leaves it to the client: the leader for commands, any node for the rest. @node does it for one command.',
+    help: 'select the node that receives your commands',
+    text: 'With `auto`, the default, writes go to the leader and other requests go to any node. To select a node for a single command, add @node to it.',
     examples: ['use n2', 'use auto'],
     shown: 'record',
     async run({ arguments: { node } }, call) {
@@ -24,33 +24,33 @@ export const TERMINAL_WORDS = {
       call.view.choose({ use: node });
       return { result: { node } };
     },
-    said: ({ node }) => (node === AUTO ? 'commands go to whoever leads' : `commands go to ${node} from now on`),
+    said: ({ node }) => (node === AUTO ? 'commands now go to the current leader' : `commands now go to ${node}`),
   }),
   focus: row({
     section: 'terminal',
-    arguments: [{ name: 'group', kind: 'group', help: '`c`, `s0`, a name, or `auto`', also: ['auto'] }],
+    arguments: [{ name: 'group', kind: 'group', help: 'a Raft group such as `c` or `s0`, a queue name, or `auto`', also: ['auto'] }],
     flags: [],
     effect: 'none',
     returns: '{group}',
-    help: 'the group that cards, log and transfer show',
-    text: 'A name stands for the group it lives in; `auto` for that of the queue `default`.',
+    help: 'select the Raft group for `nodes`, `log` and `transfer`',
+    text: 'The node cards and the Raft panel (F2) also show this group. A queue name selects the shard that stores the queue. `auto`, the default, selects the shard of the queue `default`.',
     examples: ['focus c', 'focus auto'],
     shown: 'record',
     async run({ arguments: { group } }, call) {
       call.view.choose({ focus: group === AUTO ? AUTO : await groupNamed(group, call) });
       return { result: { group: await groupShown(undefined, call) } };
     },
-    said: ({ group }) => `cards, F2 and \`log\` show ${group}`,
+    said: ({ group }) => `the node cards, F2 and \`log\` now show group ${group}`,
   }),
   save: row({
     section: 'terminal',
     otherNames: ['record'],
-    arguments: [{ name: 'file', kind: 'path', help: 'a new file of this machine, or a folder' }],
+    arguments: [{ name: 'file', kind: 'path', help: 'the local file or directory to write to' }],
     flags: [{ name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a recording' }],
     effect: 'none',
     returns: '{file, bytes}',
-    help: 'write the last ten minutes of this screen into a file',
-    text: 'Nodes, panels, events and answers are in it, also values that you have read, but no secret of a user. Only its owner can read the file (mode 0600). `concord replay file` shows it anywhere, at the moment where time stands still (F9), or else at its end.',
+    help: 'save the last ten minutes of the screen as a recording',
+    text: 'The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.',
     examples: ['save outage.recording'],
     shown: 'record',
     async run({ arguments: { file }, flags }, call) {
@@ -60,7 +60,7 @@ export const TERMINAL_WORDS = {
       await savePrivate(() => Readable.from([bytes]), destination, options);
       return { result: { file: destination.file, bytes: bytes.length } };
     },
-    said: ({ file, bytes }) => `the last minutes are in ${file}, ${size(bytes)}: \`concord replay ${file}\``,
+    said: ({ file, bytes }) => `saved the recording to ${file} (${size(bytes)}): view it with \`concord replay ${file}\``,
   }),
   help: row({
     section: 'terminal',
@@ -69,7 +69,7 @@ export const TERMINAL_WORDS = {
     flags: [],
     effect: 'none',
     returns: '{word, usage, text}',
-    help: 'all words, or one of them',
+    help: 'list all commands, or explain one',
     text: '',
     examples: ['help', 'help log'],
     shown: 'text',
@@ -84,7 +84,7 @@ export const TERMINAL_WORDS = {
     effect: 'none',
     returns: 'nothing',
     help: 'leave',
-    text: 'The exit code: 0 all went well, 1 a command failed, 2 wrong usage (or a --yes is missing), 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several hold, the highest of them.',
+    text: 'Exit codes: 0 success, 1 a command failed, 2 usage error or missing --yes, 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several apply, the highest is used.',
     examples: ['exit', '-1'],
     shown: { is: 'nothing', text: () => '' },
     // The readers of lines know this word, and leave by themselves.

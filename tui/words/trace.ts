@@ -15,14 +15,14 @@ export const TRACE_WORDS = {
   trace: row({
     section: 'cluster',
     otherNames: ['why', 'profile', 'explain', 'time'],
-    arguments: [{ name: 'command', kind: 'command', shown: 'command...', help: 'any other command, as it is typed' }],
-    flags: [{ name: 'otlp', kind: 'path', help: 'write the spans there, as OpenTelemetry has them' }],
+    arguments: [{ name: 'command', kind: 'command', shown: 'command...', help: 'the command to trace, with its arguments' }],
+    flags: [{ name: 'otlp', kind: 'path', help: 'also write the spans to this file as OpenTelemetry (OTLP) JSON' }],
     effect: 'none',
     returns: '{reply, spans: [{where, what, who, at_us, us, waited}]}',
-    help: 'run a command, and say where its time went',
-    text: 'Below the answer stand a sentence and a bar for each node. - is the way there and back, # the disk, = work, and . a wait for somebody else. Nodes tell durations only, because no two clocks agree. A node of an earlier release tells nothing, and has no bar. A file of --otlp can be opened with Jaeger and its kin.',
+    help: 'run a command and show a breakdown of its latency',
+    text: 'Prints a summary and a timeline for each node below the reply. In a timeline, `-` is network time, `#` is disk time, `=` is processing, and `.` is waiting for another client or node. Nodes report only durations, because their clocks differ. A node of an earlier release reports no details and has no timeline. Jaeger and similar tools can open the --otlp file.',
     examples: ['trace enqueue 5', 'trace read city @n2', 'trace acquire deploy --otlp deploy.json'],
-    shown: { is: 'what the command shows, and below it the trace', text: () => '' },
+    shown: { is: "the traced command's output, followed by the trace", text: () => '' },
     async run({ arguments: { command }, flags: { otlp } }, call) {
       // Opened first: where a trace cannot be written, the command must not have taken anything out of a queue.
       const file = otlp === undefined ? undefined : await opened(otlp);
@@ -48,8 +48,8 @@ export const TRACE_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '[{ms, command, client, waits, node, group, index, age}]',
-    help: 'what took longest within the last hour, and what it waited for',
-    text: 'Each node keeps the 20 slowest of those that it has led, from their arrival to the answer. Time in a line, for a lock or a message, does not count. `trace` tells more of a single command.',
+    help: 'list the slowest commands of the last hour',
+    text: 'Each node keeps the 20 slowest commands that it handled as leader, measured from arrival to reply. Time spent waiting for a lock or a message is not counted. To analyze a single command, use `trace`.\n`waits`: what the command spent its time on.',
     examples: ['slowest', 'slowest @n2'],
     shown: 'rows',
     listed: true,
@@ -73,13 +73,13 @@ export const TRACE_WORDS = {
           const { ms, command, client, node, group, index, since_ms: age } = slow;
           return { ms, command, client, waits: waitedFor(slow), node, group, index, age };
         }),
-        ...(silent.length === 0 ? {} : { notes: [`without ${listOf(silent)}: away, or of an earlier release`] }),
+        ...(silent.length === 0 ? {} : { notes: [`no data from ${listOf(silent)}: unreachable, or running an earlier release`] }),
       };
     },
     said: (rows) =>
       rows.length === 0
-        ? 'no command within the last hour'
-        : `the slowest of the last hour took ${latency(rows[0]?.ms ?? 0)}`,
+        ? 'no commands in the last hour'
+        : `the slowest command of the last hour took ${latency(rows[0]?.ms ?? 0)}`,
   }),
 } as const;
 
@@ -88,7 +88,7 @@ async function opened(path: string): Promise<FileHandle> {
   try {
     return await open(path, 'w');
   } catch (error) {
-    const message = `no trace can be written there, and nothing was done: ${(error as Error).message}`;
+    const message = `cannot write the --otlp file, so the command was not run: ${(error as Error).message}`;
     throw new ConcordError('LOCAL_FILE', message);
   }
 }

@@ -28,8 +28,8 @@ export const USER_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '[{user, may, secrets, left, authorities}]',
-    help: 'who may come in from other machines, and what each may do',
-    text: 'left: milliseconds until an invitation is over, else null. authorities: the certificate authority of each secret, the newest first; ? if unknown. Where nodes have no certificate everybody may do everything, and there are no users.',
+    help: 'list users and their permissions',
+    text: "A cluster without a TLS certificate has no users, and every client has all permissions.\n`may`: the user's permissions.\n`left`: milliseconds until an invitation expires; otherwise null.\n`authorities`: the certificate authority of each secret, newest first; ? if unknown.",
     examples: ['users'],
     shown: 'rows',
     async run(_, call) {
@@ -51,22 +51,22 @@ export const USER_WORDS = {
   user: row({
     section: 'cluster',
     arguments: [
-      { name: 'name', kind: 'text', help: 'of a program or a person' },
+      { name: 'name', kind: 'text', help: 'the user name' },
       {
         name: 'action',
         kind: 'choice',
-        help: 'what it may do, or what becomes of it',
+        help: 'the permission to grant, or the action to apply',
         choices: {
-          read: { help: 'queue=jobs*, lock=, sem=, key=, file=, or all', effect: 'changes', needs: 'names, or all' },
-          write: { help: 'the same, and read it too', effect: 'changes', needs: 'names, or all' },
-          operate: { help: 'everything: members, faults, users, locks of others', effect: 'changes' },
-          backup: { help: 'take backups, which contain all data', effect: 'changes' },
-          secret: { help: 'another secret; the one before goes on until `forget`', effect: 'changes' },
-          forget: { help: 'the older secret ends', effect: 'changes' },
-          remove: { help: 'it may do nothing any more', effect: 'destroys' },
+          read: { help: 'grant read access to resources', effect: 'changes', needs: 'resources, such as queue=jobs* or all' },
+          write: { help: 'grant read and write access to resources', effect: 'changes', needs: 'resources, such as queue=jobs* or all' },
+          operate: { help: "grant full access, including members, faults, users and other clients' locks", effect: 'changes' },
+          backup: { help: 'allow taking backups, which contain all data', effect: 'changes' },
+          secret: { help: 'issue a new secret; the previous one stays valid until `forget`', effect: 'changes' },
+          forget: { help: "revoke the user's older secret", effect: 'changes' },
+          remove: { help: 'delete the user', effect: 'destroys' },
         },
       },
-      { name: 'what', kind: 'texts', help: 'names, with * for any text', optional: true, shown: 'what...' },
+      { name: 'what', kind: 'texts', help: 'resources: `queue=`, `lock=`, `sem=`, `key=` or `file=` followed by a name with * as a wildcard, or `all`', optional: true, shown: 'what...' },
     ],
     flags: [
       {
@@ -77,8 +77,8 @@ export const USER_WORDS = {
     ],
     effect: 'reads',
     returns: '{user, may, secrets, secret, authority}',
-    help: 'let a program or a person in, and say what it may do',
-    text: 'What is not named is refused. A new user gets a secret, shown once: nobody can look it up. Said again, it may do what is said then. A program shows its secret as CONCORD_SECRET, or from a file.',
+    help: 'create a user, set permissions, or rotate a secret',
+    text: "Everything that is not granted is denied. Granting permissions to an existing user replaces the user's previous permissions. A new user gets a secret, which is shown once and cannot be retrieved later. Clients pass the secret in CONCORD_SECRET or in a file.",
     examples: [
       'user resizer write queue=jobs* key=img:* read key=conf:*',
       'user ann operate',
@@ -86,7 +86,7 @@ export const USER_WORDS = {
       'user resizer secret',
     ],
     shown: {
-      is: 'what it may do, and its secret if there is a new one',
+      is: "the user's permissions, and the new secret if one was issued",
       text: (answer: UserAnswer) => userText(answer),
     },
     // A line of its own, so that it is not cut.
@@ -127,10 +127,10 @@ async function changeUser(
   if (common === null)
     throw new ConcordError(
       'INVALID',
-      'nobody is asked who he is here: users are of clusters whose nodes have a certificate',
+      'cannot manage users: authentication is disabled because this cluster has no TLS certificate',
     );
   if (what.length > 0 && !['read', 'write', 'operate', 'backup'].includes(action))
-    throw new ConcordError('USAGE', `user ${name} ${action} takes nothing more`);
+    throw new ConcordError('USAGE', `too many arguments: \`user ${name} ${action}\` takes no more`);
   if (authority !== undefined && action !== 'secret')
     throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
   const cluster = await call.cluster();
@@ -156,7 +156,7 @@ async function changeUser(
   };
   if (action === 'remove') {
     const receipt = await cluster.command('user.remove', [name], asking);
-    if (receipt.value === null) throw new ConcordError('NO_SUCH_USER', `there is no user ${name}`);
+    if (receipt.value === null) throw new ConcordError('NO_SUCH_USER', `user ${name} does not exist`);
     return answerOf(receipt, { user: name, may: mayText([]), secrets: 0, secret: null, authority: null });
   }
   if (action === 'secret') return issue(false);

@@ -19,7 +19,7 @@ export interface Edge {
 
 /** A line for each owner that does not wait itself, and below it a line for each wait. What hangs on an owner is drawn only the first time. */
 export function chainLines(edges: readonly Edge[]): string[] {
-  if (edges.length === 0) return ['nobody waits'];
+  if (edges.length === 0) return ['no lock has waiters'];
   const nameOf = namesIn(edges);
   const waiting = new Map<string, Edge[]>();
   for (const edge of edges) waiting.set(nameOf(edge.holder), [...(waiting.get(nameOf(edge.holder)) ?? []), edge]);
@@ -56,7 +56,7 @@ function draw(owner: string, text: string, depth: number, drawing: Drawing): voi
   drawn.add(owner);
   for (const { waiter, holder, lock } of edges) {
     const name = nameOf(waiter);
-    const why = holder.mode === null ? `behind ${owner}` : `held by ${owner}${inMode(holder.mode)}`;
+    const why = holder.mode === null ? `queued behind ${owner}` : `held by ${owner}${inMode(holder.mode)}`;
     draw(name, `${name} waits for ${escapeHidden(lock)}${inMode(waiter.mode)}, ${why}`, depth + 1, drawing);
   }
 }
