@@ -48,7 +48,9 @@ function isMisread(words: readonly string[]): boolean {
 async function main(): Promise<number> {
   const words = process.argv.slice(2);
   if (isMisread(words)) {
-    await standardError().line('error: an argument is not valid UTF-8: set the terminal to UTF-8, or pass the bytes as hex:00ff');
+    await standardError().line(
+      'error: an argument is not valid UTF-8: set the terminal to UTF-8, or pass the bytes as hex:00ff',
+    );
     return EXIT.usage;
   }
   onLoginWarning((message) => void standardError().line(`warning: ${message}`));

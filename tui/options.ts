@@ -66,25 +66,34 @@ export const DEFAULTS: ShellOptions = {
 export function addOptions(command: Command): Command {
   return command
     .addOption(
-      new Option('--connect <host:port,...>', 'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, the node installed on this machine, or the local cluster)').argParser(
-        addresses,
-      ),
+      new Option(
+        '--connect <host:port,...>',
+        'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, the node installed on this machine, or the local cluster)',
+      ).argParser(addresses),
     )
     .option('--secret-file <file>', 'read the login secret from this file (default: CONCORD_SECRET)')
     .option('--cluster <name>', 'connect only if the cluster has this name')
     .option('--client-id <name>', 'set the client name that `sessions` and `locks` show')
     .option('--temp', 'start a temporary cluster on free ports, and delete it on exit')
     .option('--config <file>', 'use the local cluster that this configuration file describes')
-    .option('--data <folder>', "store the local cluster's data in this directory")
+    .option('--data <directory>', "store the local cluster's data in this directory")
     .option('--faults', 'enable fault injection on local nodes (always enabled with --temp)')
-    .option('--faults-hold-writes', 'enable fault injection and buffer writes until fsync, so that `kill` simulates a power failure')
+    .option(
+      '--faults-hold-writes',
+      'enable fault injection and buffer writes until fsync, so that `kill` simulates a power failure',
+    )
     .option('--plain', 'use line mode instead of the full-screen interface')
     .option('--json', 'print one JSON object per command')
     .option('--readonly', 'reject commands that change anything')
     .option('--ascii', 'draw the screen with ASCII characters only')
     .option('--no-follow', 'fail with NOT_LEADER or NO_LEADER instead of following redirects and waiting for elections')
     .option('--stop-on-error', 'exit after the first command that fails')
-    .addOption(new Option('--timeout <time>', 'set the timeout for each command, such as 200ms or 2m (default: 5s)').argParser(duration));
+    .addOption(
+      new Option(
+        '--timeout <duration>',
+        'set the timeout for each command, such as 200ms or 2m (default: 5s)',
+      ).argParser(duration),
+    );
 }
 
 /** The faults that nodes are to take; undefined when the options ask for none. */

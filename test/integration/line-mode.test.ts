@@ -116,7 +116,7 @@ describe('concord by lines, without a cluster', () => {
     if (process.platform !== 'linux') this.skip();
     const { code, err } = await shell(`"$0" "$1" help "$(printf 'caf\\351')"`);
     expect(code).to.equal(2);
-    expect(err).to.contain('no UTF-8');
+    expect(err).to.contain('not valid UTF-8');
   });
 
   it('gives up and ends with 130 when it is interrupted', async () => {

@@ -114,7 +114,7 @@ async function execute(line: string, signal: AbortSignal): Promise<Reply> {
       process.stderr.write('a stray warning\n');
       return reply(line, null);
     default:
-      return failure(line, 'UNKNOWN_WORD', `unknown command ${word}`);
+      return failure(line, 'UNKNOWN_WORD', `there is no word ${word}`);
   }
 }
 

@@ -33,7 +33,7 @@ describe('a lock between two terminals', function () {
     const first = terminal(['--temp']);
     await first.shows('any one node may fail');
     first.keys('acquire build --note nightly\r');
-    await first.shows('build is yours');
+    await first.shows('you hold build exclusively');
     await first.until('the lock in its panel', (each) => /build +you /.test(each.text()));
     first.keys('nodes\r');
     await first.shows('ADDRESS');

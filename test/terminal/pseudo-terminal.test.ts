@@ -50,7 +50,7 @@ describe('the screen in a terminal', () => {
     terminal.keys(bytes.slice(0, 1));
     terminal.keys(`${bytes.slice(1)}${BACKSPACE}`);
     await terminal.shows('› secoé');
-    await terminal.shows('unknown command helloabc');
+    await terminal.shows('there is no word helloabc');
     terminal.keys(`\u0015${'enqueue(1)\r'.repeat(40)}`);
     await terminal.until('all lines run', () => done().filter((line) => line === 'run enqueue(1)').length === 40);
     await terminal.until('an empty line', (each) => /› *│?$/m.test(each.text()) && !each.text().includes('› secoé'));
@@ -157,11 +157,11 @@ describe('the screen in a terminal', () => {
     it(`gives the terminal back on ${signal}, lets go of the cluster, and keeps the last outputs in sight`, async () => {
       const terminal = await started();
       terminal.keys('enqueue(41)\r');
-      await terminal.shows('as message 1');
+      await terminal.shows('added message 1');
       expect(terminal.isAlternate).to.equal(true);
       terminal.signal(signal);
       expect(await terminal.exited).to.equal(code);
-      await terminal.until('the main screen', (each) => !each.isAlternate && each.text().includes('as message 1'));
+      await terminal.until('the main screen', (each) => !each.isAlternate && each.text().includes('added message 1'));
       expect(terminal.text()).to.include('› enqueue(41)');
       expect(modes(terminal.raw)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
       expect(done().slice(-2)).to.deep.equal(['left', `code ${code}`]);
@@ -189,11 +189,11 @@ describe('the screen in a terminal', () => {
   it('gives the terminal back while it is stopped, and takes it again', async () => {
     const terminal = await started();
     terminal.keys('enqueue(41)\r');
-    await terminal.shows('as message 1');
+    await terminal.shows('added message 1');
     terminal.signal('SIGTSTP');
     await terminal.until('the main screen', (each) => !each.isAlternate && each.isStopped);
     terminal.signal('SIGCONT');
-    await terminal.until('the screen again', (each) => each.isAlternate && each.text().includes('as message 1'));
+    await terminal.until('the screen again', (each) => each.isAlternate && each.text().includes('added message 1'));
     terminal.keys('log\r');
     await terminal.until('the next command', () => done().includes('run log'));
   });

@@ -276,7 +276,7 @@ describe('the screen', () => {
         .output({ do: 'note', text: 'the lock docs is lost: it was revoked (token 90)', tone: 'warn' });
       const text = await shown.text();
       expectGolden(`locks-${name}`, text);
-      expect(text).to.include('✓ build is yours until `release build`, or until you exit');
+      expect(text).to.include('✓ you hold build exclusively until `release build`, or until you exit');
     });
   }
 
@@ -398,7 +398,7 @@ describe('the screen', () => {
       shown.tell({ kind: 'status', node: 'n2', whole: false, state: { faults } }).pass(1000);
     expect(await shown.text())
       .to.include('fault: n2 disk filled up')
-      .and.include('no active faults any more');
+      .and.include('no fault is on any more');
   });
 
   it('says why no node answers', async () => {

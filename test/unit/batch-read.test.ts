@@ -117,7 +117,7 @@ steps:
     ]);
     expect(client?.steps[0]).to.deep.include({ place: { line: 3, column: 3 } });
     expect(mistakes('size\n  log x\nenqueu 5\n', 'b.txt')).to.deep.equal([
-      '2:7 n is a whole number of 1 to 500, not "x"',
+      '2:7 n must be an integer from 1 to 500, got "x"',
       '3:1 unknown command "enqueu"; did you mean enqueue?',
     ]);
     expect(() => read('size\n', 'b.txt', { x: 1 })).to.throw(ConcordError, 'has no variables');
@@ -186,9 +186,7 @@ steps:
     const capture = ['- run: groups s0', '  capture: {x: result.s0.leader, y: result.s0.term, z: ms}'];
     const uses = [`- kill \${x}`, `- log \${y} --timeout \${z} @\${x}`, `- dequeue --wait \${z}`, `- enqueue(a-\${x})`];
     expect(mistakes(steps(...capture, ...uses))).to.be.empty;
-    expect(mistakes(steps(...capture, `- kil \${x}`))).to.deep.equal([
-      '5:5 unknown command "kil"; did you mean kill?',
-    ]);
+    expect(mistakes(steps(...capture, `- kil \${x}`))).to.deep.equal(['5:5 unknown command "kil"; did you mean kill?']);
     expect(mistakes(steps(...capture, `- enqueue(\${x}) \${x}`))).to.have.length(1);
   });
 
@@ -245,13 +243,9 @@ describe('the mistakes of a batch file', () => {
     ],
     ['a key twice', 'version: 1\nversion: 1\n', '2:1 Map keys must be unique'],
     ['an unknown word', steps('- size', '- enqueu(5)'), '4:5 unknown command "enqueu"; did you mean enqueue?'],
-    ['a wrong argument', steps('- run: log 3x'), '3:14 n is a whole number of 1 to 500, not "3x"'],
-    ['the same in quotes', steps('- run: "log 3x"'), '3:15 n is a whole number of 1 to 500, not "3x"'],
-    [
-      'an unknown flag',
-      steps('- run: size --timeot 5s'),
-      '3:15 unknown flag --timeot; did you mean --timeout?',
-    ],
+    ['a wrong argument', steps('- run: log 3x'), '3:14 n must be an integer from 1 to 500, got "3x"'],
+    ['the same in quotes', steps('- run: "log 3x"'), '3:15 n must be an integer from 1 to 500, got "3x"'],
+    ['an unknown flag', steps('- run: size --timeot 5s'), '3:15 unknown flag --timeot; did you mean --timeout?'],
     ['what destroys', steps('- session 4 kill'), '3:5 session destroys something here: add --yes'],
     ['an exit', steps('- exit'), '3:5 a batch ends with its last step: exit means nothing here'],
     [
@@ -420,7 +414,7 @@ describe('the mistakes of a batch file', () => {
     [
       'a number that would be rounded',
       steps('- {run: size, expect: {above: 9007199254740993}}'),
-      '3:33 9007199254740993 would be rounded to 9007199254740992: quote it to store it as a string',
+      '3:33 9007199254740993 would be rounded to 9007199254740992: put it in quotes',
     ],
     [
       'a version in quotes',

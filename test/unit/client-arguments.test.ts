@@ -41,7 +41,7 @@ describe('client: arguments', () => {
       signal: new AbortController(),
     },
     'timeout_ms has to be above 0': { timeout_ms: '5000' },
-    'node is the node ID, not 1': { node: 1 },
+    'node is the id of a node, not 1': { node: 1 },
     'a fence is a lock and its token': { fence: null },
     'onReceipt is a function': { onReceipt: 'told' },
     'options are an object': 'soon',

@@ -384,7 +384,7 @@ describe('the words about the terminal', () => {
 
   it('help answers without a cluster', async () => {
     const context = contextOf(new ConcordError('UNREACHABLE'));
-    expect(await result(context, 'help')).to.include({ word: null, usage: 'help [word]' });
+    expect(await result(context, 'help')).to.include({ word: null, usage: 'help [command]' });
     expect(await result(context, 'help quit')).to.include({ word: 'exit', usage: 'exit' });
     expect(await code(context, 'help nonsense')).to.equal('UNKNOWN_WORD');
     expect(await result(context, 'exit')).to.equal(null);

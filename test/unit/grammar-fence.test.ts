@@ -44,7 +44,7 @@ describe('--fence', () => {
         } else {
           const { code, message, details } = failureOf(() => parse(line));
           expect([name, code, details['position']]).to.deep.equal([name, 'USAGE', example.length + 1]);
-          expect(message, line).to.include('--fence').and.to.include('group');
+          expect(message, line).to.equal('this command does not support --fence');
         }
       }
     }

@@ -131,7 +131,7 @@ describe('signatures', () => {
     expect(signature('log')).to.equal('log [n=20] [--from index] [--group group]');
     expect(signature('log(5')).to.equal('log([n=20]) [--from index] [--group group]');
     expect(signature('partition')).to.equal('partition n1 | n2 n3 [--one-way]');
-    expect(signature('enqueue "unfinished')).to.equal('enqueue x [--file path]');
+    expect(signature('enqueue "unfinished')).to.equal('enqueue value [--file path]');
     expect(signature('release')).to.equal('release lock [--token token]');
     expect(signature('put')).to.equal(
       'put local path [--create] [--if-version version] [--w quorum|all] [--content-type text] [--metadata value]',

@@ -64,7 +64,7 @@ describe('a fence', () => {
     for (const line of ['status', 'log', 'kill n1', 'help', 'sessions']) {
       const error = failureOf(() => parse(`${line} --fence build:118`));
       expect(error.code, line).to.equal('USAGE');
-      expect(error.message, line).to.contain('no group serves');
+      expect(error.message, line).to.contain('does not support --fence');
     }
   });
 
@@ -110,10 +110,10 @@ describe('the other words of locks', () => {
 
   it('show their signatures', () => {
     expect(signature('acquire')).to.equal(
-      'acquire lock... [--wait 5s] [--mode x] [--hold 5s] [--delay 5s] [--note text]',
+      'acquire lock... [--wait duration] [--mode mode] [--hold duration] [--delay duration] [--note text]',
     );
-    expect(signature('convert(')).to.equal('convert(lock, s|u|x) [--wait 5s]');
-    expect(signature('sem')).to.equal('sem name [set|acquire|release] [n] [--wait 5s]');
+    expect(signature('convert(')).to.equal('convert(lock, s|u|x) [--wait duration]');
+    expect(signature('sem')).to.equal('sem name [set|acquire|release] [n] [--wait duration]');
     expect(signature('fence')).to.equal('fence lock:token');
   });
 });

@@ -107,15 +107,19 @@ describe('a command line', () => {
     for (const line of ['enqueue(jobs, 5)', 'enqueue jobs 5']) {
       const error = failureOf(() => parse(line));
       expect(error.code).to.equal('USAGE');
-      expect(error.message).to.contain('one value').and.contain('quotes');
+      expect(error.message).to.contain('one value').and.contain('Quote a string');
     }
   });
 
   it('names quotes that other programs have made', () => {
     const message = (line: string) => failureOf(() => parse(line)).message;
-    expect(message('enqueue “hello world”')).to.match(/^typographic quotes hold no text together/);
-    expect(parse('write title “hello”').notes[0]).to.match(/^“hello” has typographic quotes, which are part of it/);
-    expect(message('"enqueue ""hello"""')).to.match(/^a line has no quotes around it, as spreadsheets put them/);
+    expect(message('enqueue “hello world”')).to.match(/^typographic quotes do not delimit a string/);
+    expect(parse('write title “hello”').notes[0]).to.match(
+      /^the typographic quotes in “hello” are stored as part of the value/,
+    );
+    expect(message('"enqueue ""hello"""')).to.match(
+      /^the command line is enclosed in quotes, as in a spreadsheet export/,
+    );
   });
 
   it('refuses what is missing, too much, unknown or given twice', () => {
@@ -132,9 +136,9 @@ describe('a command line', () => {
 
   it('says what is missing or expected as its usage shows it', () => {
     const message = (line: string) => failureOf(() => parse(line)).message;
-    expect(message('acquire')).to.match(/^lock is missing: acquire lock\.\.\./);
-    expect(message('ack')).to.match(/^receipt is missing: ack receipt\.\.\./);
-    expect(message('redrive jobs al')).to.equal('n is a whole number from 1 on or all, not "al"');
+    expect(message('acquire')).to.match(/^missing argument <lock>; usage: acquire lock\.\.\./);
+    expect(message('ack')).to.match(/^missing argument <receipt>; usage: ack receipt\.\.\./);
+    expect(message('redrive jobs al')).to.equal('n must be an integer of at least 1 or all, got "al"');
     // Nobody is asked whether something without a name may be destroyed.
     expect(message('queue jobs remove --yes')).to.equal('remove needs a message ID, as listed by `peek`');
   });

@@ -61,7 +61,9 @@ describe('values', () => {
 
   it('says which numbers come back in other letters', () => {
     const notes = (line: string) => parse(line).notes;
-    expect(notes('write v 3.10')).to.deep.equal(['3.10 is stored as the number 3.1; to store a string, quote it: "3.10"']);
+    expect(notes('write v 3.10')).to.deep.equal([
+      '3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
+    ]);
     for (const line of ['enqueue(1.0)', 'produce jobs 1.5e3', 'cas v 3.1 3.10', 'ack s0.jobs.1.1 --produce done -0'])
       expect(notes(line), line).to.have.lengthOf(1);
     for (const text of ['3.1', '-5', '"3.10"', '72225e2', '{v: 3.10}', 'v3.10'])

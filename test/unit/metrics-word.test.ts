@@ -159,7 +159,7 @@ describe('the word metrics', () => {
   it('has a pattern that need not be quoted, and no more than one', () => {
     expect(parse('metrics disk_*_seconds')).to.deep.include({ arguments: { pattern: 'disk_*_seconds' } });
     expect(parse('metrics("*sync?")')).to.deep.include({ arguments: { pattern: '*sync?' } });
-    expect(() => parse('metrics a b')).to.throw(/too much/);
+    expect(() => parse('metrics a b')).to.throw(/too many arguments/);
   });
 
   it('completes the names of metrics, each with its help', () => {

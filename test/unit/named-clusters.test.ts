@@ -78,7 +78,7 @@ describe('a cluster by its name', () => {
     expect(error)
       .to.be.an('error')
       .with.property('message')
-      .that.matches(/^CONCORD_CONNECT: "b" is no host:port/);
+      .that.matches(/^CONCORD_CONNECT: Expected host:port, got "b"/);
     // Whoever typed `concord size` has typed no name.
     process.env['CONCORD_CONNECT'] = 'gone';
     const unknown = await connect({}).catch((caught: Error) => caught.message);

@@ -50,9 +50,9 @@ describe('lines that have no answer', () => {
 
 describe('the answer to a command on the screen', () => {
   it('goes on below between two words, whatever their colours', () => {
-    expect(shown('kill n3', { node: 'n3' }, 45)).to.deep.equal([
-      '  ✓ n3 is gone as after a crash: `start n3`',
-      '    brings it back                   n1 2.0ms',
+    expect(shown('kill n3', { node: 'n3' }, 30)).to.deep.equal([
+      '  ✓ killed n3: `start n3`',
+      '    restarts it       n1 2.0ms',
     ]);
     expect(shown('queue jobs', QUEUE, 60)).to.deep.equal([
       '  ✓ queue: "jobs"  oldest: 1.5s  settings: {concurrency:',
@@ -74,8 +74,8 @@ describe('the answer to a command on the screen', () => {
 
   it('tells which nodes have a copy of a key', () => {
     const said = (states: object) => shown('line city', { key: 'city', owner: 4, states }, 100)[0]?.trimEnd();
-    expect(said({ n1: 'M', n2: 'I' })).to.match(/^ {2}✓ city is M on n1 and I on n2 /);
-    expect(said({})).to.match(/^ {2}✓ no node has a copy of city /);
+    expect(said({ n1: 'M', n2: 'I' })).to.match(/^ {2}✓ cache state of city: M on n1 and I on n2 /);
+    expect(said({})).to.match(/^ {2}✓ no node has city in its cache /);
   });
 
   it('has all that one looks for in a list of files, on 80 columns', () => {

@@ -14,25 +14,29 @@ describe('the answer to a command', () => {
       { queue: 'jobs', id: 3, duplicate: true },
       'duplicate of message 3 in queue jobs: nothing was added',
     ],
-    ['acquire deploy', lock, 'deploy is yours until `release deploy`, or until you exit'],
-    ['try deploy --hold 1m', lock, 'deploy is yours for 1m 00s, or until `release deploy`'],
+    ['acquire deploy', lock, 'you hold deploy exclusively until `release deploy`, or until you exit'],
+    ['try deploy --hold 1m', lock, 'you hold deploy exclusively for 1m 00s, or until `release deploy`'],
     // What is told to type can be typed, whatever the name is.
-    ['acquire "a lock"', lock, 'a lock is yours until `release "a lock"`, or until you exit'],
-    ['queue "a queue" pause', { queue: 'a queue' }, 'a paused queue queue: no messages are delivered until `queue "a queue" resume`'],
+    ['acquire "a lock"', lock, 'you hold a lock exclusively until `release "a lock"`, or until you exit'],
+    [
+      'queue "a queue" pause',
+      { queue: 'a queue' },
+      'paused queue a queue: no messages are delivered until `queue "a queue" resume`',
+    ],
     ['acquire a b', [lock, lock], 'you hold a and b until you release them, or until you exit'],
-    ['release deploy', { lock: 'deploy', held: 0 }, 'deploy is free'],
-    ['release deploy', { lock: 'deploy', held: 1 }, 'you still hold deploy: 1 more to release'],
+    ['release deploy', { lock: 'deploy', held: 0 }, 'released deploy'],
+    ['release deploy', { lock: 'deploy', held: 1 }, 'you still hold deploy: release it 1 more time'],
     ['write city Oslo', { key: 'city', version: 2 }, 'written on n1; other cached copies are invalidated'],
     [
       'put logo.png img/logo.png',
       { path: 'img/logo.png', size: 12_300, on: ['n1', 'n2'], missing: ['n3'] },
-      'img/logo.png has 12.3 kB, on n1 and n2; soon on n3',
+      'stored img/logo.png (12.3 kB) on n1 and n2; not yet on n3',
     ],
-    ['get img/logo.png', { size: 12_300, from: 'n2', to: 'logo.png' }, '12.3 kB in logo.png, from n2'],
+    ['get img/logo.png', { size: 12_300, from: 'n2', to: 'logo.png' }, 'downloaded 12.3 kB to logo.png from n2'],
     ['rm img/logo.png', { path: 'img/logo.png', version: 7 }, RM_TOLD],
     ['evict never', { key: 'never', state: 'I' }, 'evicted never from the cache of n1'],
     ['kill n1', { node: 'n1', state: 'killed', pid: null }, 'killed n1: `start n1` restarts it'],
-    ['transfer n2 --all', [{}, {}], 'n2 leads 2 groups more'],
+    ['transfer n2 --all', [{}, {}], 'transferred the leadership of 2 groups to n2'],
     ['heal', { faults: [] }, 'no active faults'],
     ['use auto', { node: 'auto' }, 'commands now go to the current leader'],
   ] as const) {
@@ -44,7 +48,7 @@ describe('the answer to a command', () => {
   it('says what was not there', () => {
     const none = { found: false } as const;
     expect(sentenceOf(reply('dequeue', null, none))).to.equal('queue default is empty');
-    expect(sentenceOf(reply('read city', null, none))).to.equal('there is no city');
+    expect(sentenceOf(reply('read city', null, none))).to.equal('key city does not exist');
   });
 
   it('is the result itself where that says all', () => {

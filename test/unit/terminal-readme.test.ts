@@ -1,61 +1,257 @@
-/** tui/README.md has a table of what each word gives to a script, as the rows of the words have it. UPDATE=1 writes the table. */
+/** Generates tui/docs/commands.md from the declarations of the commands. UPDATE=1 writes the page. */
+import type { EventEmitter } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect } from 'chai';
+import type { Command, Option } from 'commander';
+import { wrapParagraph } from '../../tui/grammar/columns.js';
+import { HABITS } from '../../tui/grammar/habits.js';
+import { parameterRows, showFlag, usage } from '../../tui/grammar/help.js';
+import { type CommandName, isShellOnly, type ShellOnlyName, TOPICS } from '../../tui/grammar/topics.js';
 import type { Word } from '../../tui/grammar/word.js';
-import { entries, type WordName } from '../../tui/grammar/words.js';
+import { GLOBAL_FLAGS, type WordName, wordOf } from '../../tui/grammar/words.js';
+import { type Actions, createProgram } from '../../tui/shell/program.js';
+import { formatExamples, SHELL_EXAMPLES } from '../../tui/shell/shell-help.js';
 import type { Shown } from '../../tui/words/row.js';
-import { WORDS } from '../../tui/words/rows.js';
-import { pageWith, withPart } from './page.js';
+import { projectRoot } from '../mutations/source.js';
 
-/** What standard output has, by how the row says that it is shown. */
-const PIPE: Readonly<Record<Extract<Shown, string>, string>> = {
-  value: 'the value',
-  record: 'one line',
-  rows: 'a table',
-  text: 'the bytes',
+const PAGE = 'tui/docs/commands.md';
+const WIDTH = 120;
+
+const INTRODUCTION = `This page is generated from the command declarations: run \`npm run golden\` to update it.
+
+# Command reference
+
+\`\`\`sh
+concord produce jobs '{resize: "a.png"}' --delay 10s
+concord produce --help
+\`\`\`
+
+Type a command at the prompt of \`concord\`, or pass it as arguments in a shell. Commands marked "shell only" are not
+available at the prompt. Examples without \`concord\` use the syntax of the prompt: in a shell, put \`concord\` in front
+and quote braces, parentheses, \`*\` and \`|\`. Replace their receipts, tokens, versions, IDs and file names with your own.
+[Using the CLI](cli.md) explains value syntax, JSON output and scripting.`;
+
+const OUTPUT = `## Output and exit codes
+
+For each command, "Output" describes standard output in line mode or in a shell, and "JSON result" is the \`result\` field
+of the \`--json\` reply. A record is one line of field names and values. Output to a terminal is the same as output to a
+pipe, unless the command's entry names a difference.
+
+| Exit code | Meaning |
+|---|---|
+| 0 | Success. |
+| 1 | The command failed, or \`--raw\` found no value to print. |
+| 2 | Usage error, or a destructive command was not confirmed with \`--yes\`. |
+| 3 | The cluster could not be reached or started. |
+| 4 | The outcome is unknown: the command may or may not have taken effect. |
+| 130 | Interrupted. This can happen to any command. |
+
+If several exit codes apply, the highest is used.`;
+
+/** The output of each shell-only command, and its exit codes unless its help text lists them. */
+const SHELL_RESULTS: Readonly<Record<ShellOnlyName, { readonly output: string; readonly codes?: string }>> = {
+  'with-lock': { output: 'the output of the program' },
+  doctor: { output: 'the findings, with a suggested fix for each problem' },
+  dashboard: { output: 'a full-screen dashboard', codes: '0; 2 without a terminal' },
+  invite: { output: 'the invitation, and how to use it on the new machine', codes: '0, 1, 2, 3, 4' },
+  certs: {
+    output: 'the node flags that name the new files; with `renew`, the progress',
+    codes: '0, 1, 2; with `renew` also 3, 4',
+  },
+  up: { output: 'a table of the nodes: id, address, state, pid, reason', codes: '0, 1, 2, 3' },
+  down: { output: 'whether a local cluster was running', codes: '0, 1, 2, 3' },
+  drill: { output: 'a report and a recording for each drill; see [Drills](drills.md)' },
+  exec: { output: 'the output of each command', codes: 'the highest exit code of the commands' },
+  run: { output: 'a report for each file; see [Batch files](batches.md)' },
+  bench: { output: 'a table of results; see [Benchmarks](../../test/bench/README.md)', codes: '0, 1, 2, 3' },
+  replay: { output: 'the recorded screen', codes: '0; 1 if the recording cannot be read; 2 without a terminal' },
+  completion: { output: 'the completion script', codes: '0, 2' },
 };
 
-function table(): string {
-  const rows = entries().map(([name, word]) => {
-    const names = [name, ...(word.aliases ?? [])].map((one) => `\`${one}\``).join(' ');
-    const cells = [names, pipeOf(name, word), terminalOf(name), codeText(word.returns), codesOf(word)];
-    return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`;
+const PIPE: Readonly<Record<Extract<Shown, string>, string>> = {
+  value: 'the value',
+  record: 'a record',
+  rows: 'a table',
+  text: 'the bytes of the file',
+};
+
+function page(program: Command): string {
+  const commandOf = (name: CommandName) => program.commands.find((one) => one.name() === name) as Command;
+  const topics = Object.entries(TOPICS);
+  const blocks = [
+    INTRODUCTION,
+    table(
+      ['Topic', 'Commands'],
+      topics.map(([title, names]) => [title, names.map((name) => `[${name}](#${name})`).join(', ')]),
+    ),
+    '## Global options',
+    'These options of `concord` can come before or after the command.',
+    table(['Option', 'Description'], program.options.map(optionRow)),
+    '## Common flags',
+    'Every command at the prompt accepts `--json` and `--timeout`. The entry of a command names the others that apply.',
+    table(
+      ['Flag', 'Description'],
+      GLOBAL_FLAGS.map((flag) => [`\`${showFlag(flag)}\``, flag.help]),
+    ),
+    OUTPUT,
+    '## Redis and etcdctl equivalents',
+    '`get`, `put` and `append` act on files, `lock` only shows a lock, and `keys` takes a prefix instead of a pattern.',
+    table(
+      ['Redis or etcdctl', 'Concord'],
+      [
+        ['`lock`', 'To take a lock, use `acquire <name>` or `concord with-lock <name> -- <program>`.'],
+        ...HABITS.map(({ names, advice }) => [names.map((name) => `\`${name}\``).join(', '), `${advice}.`]),
+      ],
+    ),
+    ...topics.flatMap(([title, names]) => [
+      // The suffix keeps the anchor of a topic distinct from that of a command such as `queues`.
+      `## ${title}: commands`,
+      ...names.flatMap((name) => (isShellOnly(name) ? shellEntry(name, commandOf(name), program) : promptEntry(name))),
+    ]),
+  ];
+  return `${blocks.filter((block) => block !== '').join('\n\n')}\n`;
+}
+
+function promptEntry(name: WordName): string[] {
+  const word = wordOf(name);
+  const aliases = word.aliases?.map((alias) => `\`${alias}\``).join(', ');
+  const lines = word.text.split('\n').filter((line) => line !== '');
+  const isField = (line: string) => /^`[^` ]+`(, `[^` ]+`)*: /.test(line);
+  const common = [
+    ...(word.values === undefined ? [] : ['`--raw`']),
+    ...(word.fenced ? ['`--fence`'] : []),
+    ...(effectsOf(word).includes('destroys') ? ['`--yes`'] : []),
+  ];
+  return [
+    `### ${name}`,
+    wrap(`${sentence(word.help)}${aliases === undefined ? '' : ` Also available as ${aliases}.`}`),
+    code(word.examples.join('\n')),
+    wrap(`Usage: \`${usage(name)}\``),
+    ...lines.filter((line) => !isField(line)).map(wrap),
+    bullets(lines.filter(isField)),
+    table(
+      ['Argument or flag', 'Description'],
+      parameterRows(word).map(([term, help]) => [`${term.startsWith(' ') ? '↳ ' : ''}\`${term.trim()}\``, help]),
+    ),
+    bullets([
+      ...(common.length === 0 ? [] : [`**Common flags:** ${common.join(', ')}`]),
+      `**Output:** ${outputOf(name)}`,
+      `**JSON result:** ${word.returns === 'nothing' ? 'null' : shapesAsCode(word.returns)}`,
+      `**Exit codes:** ${codesOf(name, word)}`,
+    ]),
+  ];
+}
+
+function shellEntry(name: ShellOnlyName, command: Command, program: Command): string[] {
+  const { output, codes } = SHELL_RESULTS[name];
+  const notes = helpAfter(command).replace(formatExamples(name), '');
+  return [
+    `### ${name}`,
+    wrap(`${sentence(command.description())} Shell only.`),
+    code(SHELL_EXAMPLES[name].join('\n'), 'sh'),
+    ...(name === 'exec' ? [code(command.helpInformation().trim())] : syntaxOf(name, command, program)),
+    notes.trim() === '' ? '' : code(notes.trim()),
+    bullets([`**Output:** ${output}`, ...(codes === undefined ? [] : [`**Exit codes:** ${codes}`])]),
+    ...command.commands.flatMap((inner) => [
+      `#### ${name} ${inner.name()}`,
+      wrap(sentence(inner.description())),
+      ...syntaxOf(`${name} ${inner.name()}`, inner, program),
+      helpAfter(inner) === '' ? '' : code(helpAfter(inner)),
+    ]),
+  ];
+}
+
+function syntaxOf(path: string, command: Command, program: Command): string[] {
+  const shared = new Set(program.options.map(({ long }) => long));
+  const rows = [
+    ...command.registeredArguments.map((one) => [`\`${one.name()}\``, one.description]),
+    ...command.options.filter(({ long }) => !shared.has(long)).map(optionRow),
+  ];
+  return [`Usage: \`concord ${path} ${command.usage()}\``, table(['Argument or option', 'Description'], rows)];
+}
+
+/** The text that `--help` prints below the options. */
+function helpAfter(command: Command): string {
+  let text = '';
+  (command as unknown as EventEmitter).emit('afterHelp', {
+    error: false,
+    command,
+    write: (more: string) => (text += more),
   });
-  return ['| Word | To a pipe | To a terminal | As JSON | Exit codes |', '|---|---|---|---|---|', ...rows].join('\n');
+  return text.trim();
 }
 
-function pipeOf(name: WordName, word: Word): string {
-  const { shown }: { readonly shown: Shown } = WORDS[name];
-  const what = typeof shown !== 'string' ? shown.is : name === 'help' ? 'text' : name === 'get' ? TO_FILE : PIPE[shown];
-  return word.values === undefined || shown === 'text' ? what : `${what}; \`--raw\``;
+function optionRow({ flags, description }: Option): string[] {
+  return [`\`${flags}\``, description];
 }
 
-const TO_FILE = 'one line; of `get path -` the bytes';
-
-/** A terminal would obey some bytes, and nobody reads long cells there: of a message that is taken out all is shown. */
-function terminalOf(name: WordName): string {
-  const { shown }: { readonly shown: Shown } = WORDS[name];
-  if (name === 'cat' || name === 'get') return 'the same, made safe, up to 1 MB';
-  if (name === 'consume') return 'the same, long cells cut unless `--auto-ack`';
-  return shown === 'rows' || shown === 'record' ? 'the same, long cells cut' : 'the same';
+function outputOf(name: WordName): string {
+  const { shown } = wordOf(name);
+  const escaped = 'On a terminal, control characters are escaped and the limit is 1 MB';
+  if (name === 'help') return 'the help text';
+  if (name === 'get') return `a record; with \`-\` as the destination, the bytes of the file. ${escaped}`;
+  if (name === 'cat') return `${PIPE.text}. ${escaped}`;
+  if (typeof shown !== 'string') return shown.is;
+  if (shown === 'value') return PIPE.value;
+  return `${PIPE[shown]}. On a terminal, long values are truncated${name === 'consume' ? ', except with `--auto-ack`' : ''}`;
 }
 
-/** What may become of a command, by what it does. */
-function codesOf({ effect, arguments: wanted, unwell }: Word): string {
-  const effects = [effect, ...wanted.flatMap(({ choices = {} }) => Object.values(choices).map((one) => one.effect))];
+function effectsOf({ effect, arguments: wanted }: Word): (string | undefined)[] {
+  const choices = wanted.flatMap((one) => Object.values(one.choices ?? {}));
+  return [effect, ...[...wanted, ...choices].map((one) => one.effect)];
+}
+
+function codesOf(name: WordName, word: Word): string {
+  if (name === 'trace') return 'those of the traced command';
+  if (name === 'save') return '0, 1, 2';
+  const effects = effectsOf(word);
   const changes = effects.includes('changes') || effects.includes('destroys');
-  const asksNobody = effect === 'none' && !wanted.some(({ kind }) => kind === 'node' || kind === 'group');
-  const codes = asksNobody ? '0 2' : changes ? '0 1 2 3 4' : '0 1 2 3';
-  return unwell === undefined ? codes : `${codes}; 1 also when ${unwell}`;
+  const isLocal = word.effect === 'none' && !word.arguments.some(({ kind }) => kind === 'node' || kind === 'group');
+  const codes = isLocal ? '0, 2' : changes ? '0, 1, 2, 3, 4' : '0, 1, 2, 3';
+  return word.unwell === undefined ? codes : `${codes}. The code is also 1 if ${word.unwell}`;
 }
 
-/** Objects as code, words about them as words. */
-function codeText(shape: string): string {
-  return shape === 'nothing' ? 'null' : shape.replace(/[[{].*[\]}]/, '`$&`');
+function shapesAsCode(returns: string): string {
+  return returns
+    .split(/(; | or )/)
+    .map((part) => part.replace(/[[{].*[\]}]/, '`$&`'))
+    .join('');
 }
 
-describe('tui/README.md', () => {
-  it('says of every word what a script gets, as its row has it', () => {
-    const page = pageWith('tui/README.md', 'scripts', table());
-    expect(page).to.equal(withPart(page, 'scripts', table()));
+function sentence(text: string): string {
+  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+}
+
+/** Escapes the characters that Markdown would treat as HTML or emphasis outside a code span. */
+function escapeProse(text: string): string {
+  return text.replace(/`[^`]*`|\*\*[A-Z][^*]*\*\*|[<*]/g, (found) => (found.length === 1 ? `\\${found}` : found));
+}
+
+function wrap(text: string): string {
+  return wrapParagraph(escapeProse(text), WIDTH).join('\n');
+}
+
+function bullets(items: readonly string[]): string {
+  return items.map((item) => `- ${wrapParagraph(escapeProse(item), WIDTH - 2).join('\n  ')}`).join('\n');
+}
+
+function code(text: string, language = 'text'): string {
+  return `\`\`\`${language}\n${text}\n\`\`\``;
+}
+
+function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
+  const line = (cells: readonly string[]) =>
+    `| ${cells.map((cell) => escapeProse(cell).replaceAll('|', '\\|')).join(' | ')} |`;
+  return rows.length === 0 ? '' : [line(head), `|${'---|'.repeat(head.length)}`, ...rows.map(line)].join('\n');
+}
+
+describe(PAGE, () => {
+  it('matches the declarations of the commands', () => {
+    const { program } = createProgram(String, {} as Actions, String);
+    const file = join(projectRoot(), PAGE);
+    const expected = page(program);
+    if (process.env['UPDATE'] === '1') writeFileSync(file, expected);
+    expect(readFileSync(file, 'utf8')).to.equal(expected);
   });
 });

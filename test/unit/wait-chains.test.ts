@@ -16,7 +16,7 @@ const drawn = (...edges: string[]) => chainLines(edges.map(edge));
 
 describe('waits as text', () => {
   it('says when nobody waits', () => {
-    expect(drawn()).to.deep.equal(['nobody waits']);
+    expect(drawn()).to.deep.equal(['no lock has waiters']);
   });
 
   it('has a chain for each owner that holds and does not wait, those who wait for it below it', () => {
@@ -56,7 +56,7 @@ describe('waits as text', () => {
   });
 
   it('tells who only stands in front from who holds', () => {
-    expect(drawn('2/1 a(s) 1/1(-)')).to.deep.equal(['1/1', '  2/1 waits for a (s), behind 1/1']);
+    expect(drawn('2/1 a(s) 1/1(-)')).to.deep.equal(['1/1', '  2/1 waits for a (s), queued behind 1/1']);
   });
 
   it('ends also with a circle, and draws each edge of it', () => {

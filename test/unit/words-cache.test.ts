@@ -31,6 +31,15 @@ describe('the words of the cache', () => {
     ]);
   });
 
+  it('keys explains that it takes a prefix if a pattern matches nothing', async () => {
+    const cache = { async *keys() {} } as unknown as Cache;
+    const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
+    expect((await reply(context, 'keys user:*')).notes).to.deep.equal([
+      '`keys` takes a prefix, not a pattern: omit the *',
+    ]);
+    expect((await reply(context, 'keys user:')).notes).to.equal(undefined);
+  });
+
   it('del says when there was no such key: it may have been mistyped', async () => {
     const deleted: string[] = [];
     const cache: Partial<Cache> = {
@@ -42,7 +51,7 @@ describe('the words of the cache', () => {
     };
     const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
     const said = async (line: string) => sentenceOf(await reply(context, line));
-    expect(await said('del seta')).to.equal('there was no seta');
+    expect(await said('del seta')).to.equal('key seta does not exist: nothing was deleted');
     expect(await said('del seat')).to.equal('deleted key seat');
     expect(deleted).to.deep.equal(['seat']);
   });

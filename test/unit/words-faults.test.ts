@@ -101,10 +101,12 @@ describe('the words about faults', () => {
     inForce = { n1: [], n2: null, n3: 'down' };
     expect(await refusal('fill n2')).to.equal('FAULTS_OFF: n2 was started without --faults');
     expect(await refusal('partition n1 | n2')).to.equal('FAULTS_OFF: n2 was started without --faults');
-    expect(await refusal('partition n1 | n3 --one-way')).to.equal('UNREACHABLE: cannot inject or list faults on n3: the node is down');
+    expect(await refusal('partition n1 | n3 --one-way')).to.equal(
+      'UNREACHABLE: cannot inject or list faults on n3: the node is down',
+    );
     expect(await refusal('slow n9 5ms')).to.match(/^UNKNOWN_NODE: there is no node n9/);
     expect(await refusal('faults n2')).to.match(/^FAULTS_OFF: n2/);
-    expect(await refusal('faults n3')).to.match(/^UNREACHABLE: n3/);
+    expect(await refusal('faults n3')).to.match(/^UNREACHABLE: cannot inject or list faults on n3/);
     inForce = { n1: null, n2: null, n3: 'down' };
     for (const line of ['faults', 'heal', 'heal n1', 'heal n3'])
       expect(await refusal(line), line).to.match(/^FAULTS_OFF/);

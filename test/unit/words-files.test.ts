@@ -24,6 +24,7 @@ import type {
   FileVersion,
   PutOptions,
 } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import { renderText } from '../../tui/plain/render.js';
 import type { Context, Streams } from '../../tui/session/call.js';
 import { execute } from '../../tui/session/execute.js';
@@ -110,6 +111,34 @@ describe('the words about files', () => {
     ]);
     expect((await run('put a b --create --if-version 1')).error).to.include({ code: 'USAGE' });
     expect((await run('put a /b')).error?.message).to.include('begins with /');
+  });
+
+  it('get suggests `read` if the file does not exist and no destination or version is given', async () => {
+    const { run } = terminal(() => {
+      throw new ConcordError('NO_SUCH_FILE', 'no such file');
+    });
+    const cwd = process.cwd();
+    process.chdir(folder);
+    try {
+      const { error } = await run('get city');
+      expect(error?.code).to.equal('NO_SUCH_FILE');
+      expect(error?.message).to.contain('`read city`');
+      for (const line of ['get city copy', 'get city --version 2'])
+        expect((await run(line)).error?.message, line).to.equal('no such file');
+    } finally {
+      process.chdir(cwd);
+    }
+  });
+
+  it('put suggests `write` if the local file does not exist and has no extension', async () => {
+    const put = () => Promise.reject(new ConcordError('LOCAL_FILE', 'unreadable'));
+    const context = contextOf(Object.assign(new FakeCluster(), { files: { put } as unknown as Files }));
+    const errorOf = async (line: string) => (await execute(line, context, NEVER)).error;
+    const error = await errorOf('put city Oslo');
+    expect(error?.code).to.equal('LOCAL_FILE');
+    expect(error?.message).to.contain('`write city <value>`');
+    for (const line of ['put logo.png img/logo.png', `put ${folder} docs`])
+      expect((await errorOf(line))?.message, line).to.equal('unreadable');
   });
 
   it('put says what a file is, and stat tells it', async () => {
@@ -206,7 +235,7 @@ describe('the words about files', () => {
 
   it('get replaces nothing in the working folder that nobody has named', async () => {
     const { run } = terminal(hello);
-    expect((await run('get docs/package.json')).error?.message).to.include('say where to');
+    expect((await run('get docs/package.json')).error?.message).to.include('name the destination');
   });
 
   it('cat gives the bytes as they are where bytes can go, else the text in the answer', async () => {

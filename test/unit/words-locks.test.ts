@@ -270,7 +270,7 @@ describe('the words that look', () => {
     expect(renderText(answered, 'waits')).to.equal(lines.join('\n'));
     expect(onScreen(answered)).to.contain(lines[0]).and.contain(lines[1]);
     const none = await reply(contextOf(new FakeCluster({ 'lock.waits': [] })), 'waits');
-    expect(onScreen(none)).to.contain('nobody waits');
+    expect(onScreen(none)).to.contain('no lock has waiters');
     expect(JSON.parse(renderJson(none)).result).to.deep.equal({ edges: [] });
   });
 
@@ -344,7 +344,7 @@ describe('a lock in text', () => {
       '     17  cli-2       1  s     1s   29s   false',
     ]);
     const screen = onScreen(await reply(context, 'lock build'));
-    for (const text of ['build is held with token 118, and 1 waits for it', 'SESSION  CLIENT', 'nightly', 'cli-2'])
+    for (const text of ['build is held with token 118, and has 1 waiter', 'SESSION  CLIENT', 'nightly', 'cli-2'])
       expect(screen).to.contain(text);
   });
 });

@@ -110,7 +110,7 @@ describe('remove', () => {
 
   it('says how far it is', async () => {
     expect(await progressOf(contextOf(new Membership()), 'remove n3 --yes')).to.deep.equal([
-      'n3 leaves: 0 of 2 shards have moved',
+      'removing n3: 0 of 2 shards have moved',
     ]);
   });
 
@@ -118,7 +118,7 @@ describe('remove', () => {
     let looks = 0;
     const map = () => ['s0', 's1'].map((group, i) => [group, i === 0 || looks++ > 0 ? ['n3'] : ['n1'], 'n1', 2, true]);
     expect(await progressOf(contextOf(new Membership({ 'shard.map': map })), 'remove n3 --yes')).to.deep.equal([
-      'n3 leaves: 0 of 2 shards have moved',
+      'removing n3: 0 of 2 shards have moved',
     ]);
   });
 
@@ -126,7 +126,7 @@ describe('remove', () => {
     const cluster = new Membership();
     cluster.members[0] = { id: 'n1', address: '127.0.0.1:7101', connected: false };
     expect(await progressOf(contextOf(cluster), 'remove n3 --yes')).to.deep.equal([
-      'n3 leaves: 0 of 2 shards have moved, and n1 is down',
+      'removing n3: 0 of 2 shards have moved, and n1 is down',
     ]);
   });
 

@@ -109,7 +109,7 @@ describe('the words of work queues', () => {
     const { error } = await reply(contextOf(cluster), 'ack s0.jobs.1.1 s0.jobs.2.3');
     expect(error).to.include({ code: 'STALE_RECEIPT', definite: false });
     expect(error?.message).to.equal(
-      'message 2 of queue jobs was given to somebody else: that was delivery 4; acknowledged were s0.jobs.1.1',
+      'message 2 of queue jobs was given to somebody else: that was delivery 4; these receipts were acknowledged: s0.jobs.1.1',
     );
   });
 
@@ -237,10 +237,10 @@ describe('the words of work queues', () => {
     });
     const said = async (line: string) => sentenceOf(await reply(contextOf(cluster), line));
     expect(await said('schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin')).to.match(
-      /^jobs is given nightly by 0 3 \* \* \* from now on; next: ([\d-]{10}T03:00:00\+0[12]:00(, |$)){3}$/,
+      /^scheduled nightly in queue jobs with cron 0 3 \* \* \*; next: ([\d-]{10}T03:00:00\+0[12]:00(, |$)){3}$/,
     );
     expect(await said('schedule jobs pulse 1 --every 1m --missed skip --priority 9')).to.equal(
-      'jobs is given pulse every 1m 00s from now on',
+      'scheduled pulse in queue jobs every 1m 00s',
     );
     expect(cluster.asked.slice(0, 2).map(({ argument }) => argument)).to.deep.equal([
       ['nightly', encode({ clean: true }), 4, '0 3 * * *', 'Europe/Berlin', 0, false],
@@ -252,7 +252,7 @@ describe('the words of work queues', () => {
       /\nnightly +2h +0 3 \* \* \* +UTC +- +once +4 +{"clean":true} +-\npulse +- +- +- +60s +skip +9 +1/,
     );
     expect(await said('unschedule jobs pulse')).to.equal('deleted schedule pulse from queue jobs');
-    expect(await said('unschedule jobs plus')).to.equal('jobs has no schedule plus');
+    expect(await said('unschedule jobs plus')).to.equal('queue jobs has no schedule plus');
   });
 
   it('queue pauses a queue, changes its settings, and takes one message away', async () => {

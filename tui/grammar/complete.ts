@@ -87,7 +87,8 @@ function possible(
   const open = flags.find((flag) => before.at(-1)?.text === `--${flag.name}` && flag.kind !== 'switch');
   if (open !== undefined) return ofArgument(open, names);
   if (flags.some((flag) => before.at(-2)?.text === `--${flag.name}` && tokensOf(flag.kind) === 2)) return [];
-  if (prefix.startsWith('@')) return names.nodes.map((id) => ({ text: `@${id}`, help: 'send the command to this node' }));
+  if (prefix.startsWith('@'))
+    return names.nodes.map((id) => ({ text: `@${id}`, help: 'send the command to this node' }));
   const left = flags.filter((flag) => !used.includes(`--${flag.name}`)).map(flagCandidate);
   if (prefix.startsWith('-')) return left;
   const position = positionals(before, flags);
@@ -137,7 +138,7 @@ function ofKind(kind: Argument['kind'], names: Names): readonly Candidate[] {
     case 'node':
       return names.nodes.map((text) => ({ text, help: 'a node' }));
     case 'group':
-      return names.groups.map((text) => ({ text, help: 'a group' }));
+      return names.groups.map((text) => ({ text, help: 'a Raft group' }));
     case 'lock':
       return plain(names.locks).map((text) => ({ text, help: 'a lock that this session holds' }));
     case 'mode':
@@ -161,13 +162,16 @@ function ofKind(kind: Argument['kind'], names: Names): readonly Candidate[] {
     case 'metric':
       return Object.entries(METRICS).map(([text, { help }]) => ({ text, help }));
     case 'sides':
-      return [...names.nodes.map((text) => ({ text, help: 'a node' })), { text: '|', help: 'separates the two sides of the partition' }];
+      return [
+        ...names.nodes.map((text) => ({ text, help: 'a node' })),
+        { text: '|', help: 'separates the two sides of the partition' },
+      ];
     case 'percent':
       return ['1%', '10%', '30%'].map((text) => ({ text, help: 'a percentage' }));
     case 'duration':
     case 'span':
     case 'wait':
-      return ['200ms', '5s', '2m', '1h', '30d'].map((text) => ({ text, help: 'a time' }));
+      return ['200ms', '5s', '2m', '1h', '30d'].map((text) => ({ text, help: 'a duration' }));
     default:
       return [];
   }

@@ -1,9 +1,10 @@
 /** What a person is told about words: signatures, and help for one or all of them. */
 import { lineBehind } from './ahead.js';
+import { formatTerms, wrapParagraph } from './columns.js';
 import { lex } from './lex.js';
-import { meantWord } from './meant.js';
-import { unknownWord } from './usage.js';
-import { type Argument, type Flag, type Kind, SECTIONS, type Word } from './word.js';
+import { unknownCommand } from './meant.js';
+import { isShellOnly, SHELL_ONLY, TOPICS } from './topics.js';
+import type { Argument, Flag, Kind, Word } from './word.js';
 import { entries, GLOBAL_FLAGS, type WordName, wordName, wordOf } from './words.js';
 
 /** How a word is used: `log [n=20] [--from index] [--group group]`. */
@@ -26,27 +27,32 @@ export function signature(line: string): string {
 export function help(word?: string): string {
   if (word === undefined) return helpAll();
   const name = wordName(word);
-  if (name === undefined) throw unknownWord(word, 0, meantWord(word));
+  if (name === undefined) throw unknownCommand(word, 0);
   return helpOne(name, wordOf(name));
 }
 
 function helpAll(): string {
   const width = Math.max(...entries().map(([name]) => name.length));
-  const sections = SECTIONS.map((section) => {
-    const rows = entries().filter(([, word]) => word.section === section);
-    return [section, ...rows.map(([name, word]) => `  ${name.padEnd(width)}  ${word.help}`)].join('\n');
+  const topics = Object.entries(TOPICS).flatMap(([title, names]) => {
+    const rows = names.flatMap((name) => (isShellOnly(name) ? [] : `  ${name.padEnd(width)}  ${wordOf(name).help}`));
+    return rows.length === 0 ? [] : [`${title}:`, ...rows].join('\n');
   });
-  return [...sections, FORMS].join('\n\n');
+  const flags = GLOBAL_FLAGS.map((flag) => [showFlag(flag), flag.help] as const);
+  return [
+    ...topics,
+    wrapped(`Available only in a shell (see \`concord --help\`): ${SHELL_ONLY.join(', ')}.`),
+    `Common flags:\n${formatTerms(flags, PROSE_WIDTH)}`,
+    wrapped(SYNTAX),
+  ].join('\n\n');
 }
 
 /** What stands for the value of a flag where the name of its kind would not do. */
 const STANDS_FOR: { readonly [K in Kind]?: string } = {
-  duration: '5s',
-  span: '5s',
-  wait: '5s',
+  span: 'duration',
+  wait: 'duration',
   durability: 'memory|quorum',
   priority: '0-9',
-  modes: 'x',
+  modes: 'mode',
   fence: 'lock:token',
   message: 'queue value',
 };
@@ -54,45 +60,41 @@ const STANDS_FOR: { readonly [K in Kind]?: string } = {
 /** Columns: an 80-column screen less its frame and the indentation of a reply. */
 const PROSE_WIDTH = 72;
 
-const FORMS = [
-  wrapped('word a b --flag v @n2 and word(a, b) --flag v @n2 are the same command; a last @n2 asks that node.'),
-  wrapped('JSON is that value, hex:00ff are bytes, any other text is itself. # starts a comment. help word says more.'),
-  ...GLOBAL_FLAGS.map((flag) => `  ${showFlag(flag).padEnd(20)}  ${flag.help}`),
+const SYNTAX = [
+  '`command a b --flag v` and `command(a, b) --flag v` are equivalent. Add @n2 to send a command to node n2.',
+  'A value is JSON, bytes such as hex:00ff, or else a string. A line that starts with # is a comment.',
+  'Type `help <command>` for its arguments, flags and examples.',
 ].join('\n');
 
 function helpOne(name: WordName, word: Word): string {
-  const rows = [
-    ...word.arguments.map((one) => [one.name, one.help]),
-    ...word.arguments.flatMap((one) =>
-      Object.entries(one.choices ?? {}).map(([text, { help }]) => [`  ${text}`, help]),
-    ),
-    ...word.flags.map((flag) => [showFlag(flag), flag.help]),
-  ];
-  const width = Math.max(0, ...rows.map(([left = '']) => left.length));
   const parts = [
     `${usage(name)}\n${word.help}${word.aliases === undefined ? '' : ` (also: ${word.aliases.join(', ')})`}`,
     wrapped(word.text),
-    rows.map(([left = '', right = '']) => `  ${left.padEnd(width)}  ${right}`).join('\n'),
+    formatTerms(parameterRows(word), PROSE_WIDTH),
     `returns ${word.returns}`,
-    word.unwell === undefined ? '' : wrapped(`In the shell the exit code is 1 also when ${word.unwell}.`),
-    word.examples.map((example) => `  ${example}`).join('\n'),
+    word.unwell === undefined ? '' : wrapped(`In a shell, the exit code is also 1 if ${word.unwell}.`),
+    ['Examples:', ...word.examples.map((example) => `  ${example}`)].join('\n'),
   ];
   return parts.filter((part) => part !== '').join('\n\n');
 }
 
-/** Prose in lines that fit the narrowest screen: every paragraph begins a line, and is broken between words. */
-function wrapped(text: string): string {
-  return text.split('\n').map(wrappedParagraph).join('\n');
+/** The arguments and flags of a command with their descriptions. Each choice is indented below its argument. */
+export function parameterRows(word: Word): (readonly [string, string])[] {
+  return [
+    ...word.arguments.flatMap(({ name, shown = name, help, choices = {}, default: initial }) => [
+      [shown, initial === undefined ? help : `${help} (default: ${initial})`] as const,
+      ...Object.entries(choices).map(([text, choice]) => [`  ${text}`, choice.help] as const),
+    ]),
+    ...word.flags.map((flag) => [showFlag(flag), flag.help] as const),
+  ];
 }
 
-function wrappedParagraph(text: string): string {
-  const lines: string[] = [];
-  for (const word of text.split(' ')) {
-    const line = `${lines.at(-1)} ${word}`;
-    if (lines.length > 0 && line.length <= PROSE_WIDTH) lines[lines.length - 1] = line;
-    else lines.push(word);
-  }
-  return lines.join('\n');
+/** Prose in lines that fit the narrowest screen: every paragraph begins a line, and is broken between words. */
+function wrapped(text: string): string {
+  return text
+    .split('\n')
+    .flatMap((paragraph) => wrapParagraph(paragraph, PROSE_WIDTH))
+    .join('\n');
 }
 
 function showArgument(argument: Argument): string {
@@ -102,7 +104,7 @@ function showArgument(argument: Argument): string {
   return argument.optional === true ? `[${shown}]` : shown;
 }
 
-function showFlag(flag: Flag): string {
+export function showFlag(flag: Flag): string {
   if (flag.kind === 'switch') return `--${flag.name}`;
   const choices = Object.keys(flag.choices ?? {}).join('|');
   return `--${flag.name} ${choices || (STANDS_FOR[flag.kind] ?? flag.kind)}`;

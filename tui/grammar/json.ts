@@ -110,8 +110,7 @@ function readPlain(line: string, at: number): Read {
   if (number !== undefined) return { value: unrounded(text, number, at), end };
   const value = readLiteral(text);
   if (value !== undefined) return { value, end };
-  if (text === '')
-    throw usageError(at >= line.length ? 'missing closing bracket' : 'expected a value', at);
+  if (text === '') throw usageError(at >= line.length ? 'missing closing bracket' : 'expected a value', at);
   throw usageError(`a string inside brackets must be quoted: write ${quoteShort(text)} with its quotes`, at);
 }
 
@@ -130,7 +129,8 @@ function unexpected(line: string, at: number, open: number, wanted: string): Err
 }
 
 function deeper(depth: number, at: number): number {
-  if (depth === LIMITS.depth_max) throw usageError(`brackets are nested too deeply (maximum: ${LIMITS.depth_max} levels)`, at);
+  if (depth === LIMITS.depth_max)
+    throw usageError(`brackets are nested too deeply (maximum: ${LIMITS.depth_max} levels)`, at);
   return depth + 1;
 }
 

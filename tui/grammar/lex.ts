@@ -75,7 +75,8 @@ function fill(line: string, out: Draft): void {
   if (line[at] === '(') {
     out.call = true;
     at = fillCall(line, at, out);
-    if (at < line.length && !/\s/.test(line[at] ?? '')) throw usageError('expected a space after the closing parenthesis', at);
+    if (at < line.length && !/\s/.test(line[at] ?? ''))
+      throw usageError('expected a space after the closing parenthesis', at);
   }
   const rest = out.call ? out.after : out.inside;
   for (at = skipSpace(line, at); at < line.length; at = skipSpace(line, at)) {
@@ -118,8 +119,7 @@ function readToken(line: string, at: number, pattern: RegExp): Token | null {
   const first = line[at];
   if (first !== '"' && first !== '{' && first !== '[') return bare(pattern, line, at);
   const { value, end } = first === '"' ? readString(line, at) : readJson(line, at);
-  if (bare(pattern, line, end) !== null)
-    throw usageError('expected a space after the closing quote or bracket', end);
+  if (bare(pattern, line, end) !== null) throw usageError('expected a space after the closing quote or bracket', end);
   return { text: line.slice(at, end), start: at, end, form: first === '"' ? 'string' : 'brackets', value };
 }
 

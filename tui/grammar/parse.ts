@@ -5,10 +5,10 @@ import { usage } from './help.js';
 import { isBlank, type Lexed, lex, type Token } from './lex.js';
 import { LINE_BYTES_MAX } from './limits.js';
 import { readLocks } from './locks.js';
-import { meantWord } from './meant.js';
+import { unknownCommand } from './meant.js';
 import { nearest } from './nearest.js';
 import { readSides } from './sides.js';
-import { unknownWord, usageError } from './usage.js';
+import { usageError } from './usage.js';
 import { readMessage, readValue, TYPOGRAPHIC, valueNotes } from './value.js';
 import { type Argument, type Effect, isRest, type Kind, tokensOf, type Word } from './word.js';
 import { flagsOf, type ParsedCommand, type WordName, wordName, wordOf } from './words.js';
@@ -24,7 +24,7 @@ export function parse(line: string): ParsedCommand {
   const lexed = lex(line);
   if (isBlank(line) || lexed.word === null) throw lexed.problem ?? usageError('the line contains no command', 0);
   const name = wordName(lexed.word.text);
-  if (name === undefined) throw unknownWord(lexed.word.text, lexed.word.start, meantWord(lexed.word.text));
+  if (name === undefined) throw unknownCommand(lexed.word.text, lexed.word.start);
   if (lexed.problem !== null) throw lexed.problem;
   const word = wordOf(name);
   if (isAhead(word)) return parseBehind(name, word, lexed, line);
@@ -89,7 +89,8 @@ interface Parts {
 /** Tells values, flags and the node apart. */
 function divide(lexed: Lexed, word: Word, use: string): Parts {
   const misplaced = lexed.call ? lexed.inside.find(isFlag) : undefined;
-  if (misplaced !== undefined) throw usageError('flags must come after the closing parenthesis', misplaced.start, { usage: use });
+  if (misplaced !== undefined)
+    throw usageError('flags must come after the closing parenthesis', misplaced.start, { usage: use });
   const tokens = lexed.call ? lexed.after : lexed.inside;
   const dashes = lexed.call ? -1 : tokens.findIndex((token) => token.form === 'bare' && token.text === '--');
   const open = dashes === -1 ? tokens : tokens.slice(0, dashes);
@@ -150,7 +151,11 @@ function readFlag(
   const flag = known.find((one) => one.name === name);
   if (flag === undefined) {
     if (name === 'fence') throw usageError('this command does not support --fence', token.start);
-    if (name === 'raw') throw usageError('this command does not support --raw, because its result is not a plain value: use --json', token.start);
+    if (name === 'raw')
+      throw usageError(
+        'this command does not support --raw, because its result is not a plain value: use --json',
+        token.start,
+      );
     const suggestion = nearest(
       name,
       known.map((one) => one.name),
@@ -197,7 +202,7 @@ function readArguments(parts: Parts, word: Word, use: string, end: number): Reco
       out[argument.name] = readRest(argument.kind, rest, end);
       used = values.length;
     } else if (token !== undefined) {
-      out[argument.name] = readValue(token, argument);
+      out[argument.name] = readArgument(token, argument, word);
       if (argument.kind === 'value') parts.bodies.push(token);
       // Before anybody is asked for a yes.
       const needs = argument.choices?.[token.text]?.needs;
@@ -205,9 +210,13 @@ function readArguments(parts: Parts, word: Word, use: string, end: number): Reco
         throw usageError(`${token.text} needs ${needs}`, end, { usage: use });
     } else if (argument.default !== undefined) out[argument.name] = argument.default;
     else if (argument.optional !== true)
-      throw usageError(`missing argument <${argument.shown?.replace('...', '') ?? argument.name}>; usage: ${use}`, end, {
-        usage: use,
-      });
+      throw usageError(
+        `missing argument <${argument.shown?.replace('...', '') ?? argument.name}>; usage: ${use}`,
+        end,
+        {
+          usage: use,
+        },
+      );
   }
   const extra = values[used];
   if (extra === undefined) return out;
@@ -215,6 +224,15 @@ function readArguments(parts: Parts, word: Word, use: string, end: number): Reco
   if (torn !== undefined)
     throw usageError('typographic quotes do not delimit a string: use straight quotes (")', torn.start, { usage: use });
   throw usageError(word.tooMany ?? `too many arguments; usage: ${use}`, extra.start, { usage: use });
+}
+
+function readArgument(token: Token, argument: Argument, { badPathAdvice }: Word): unknown {
+  try {
+    return readValue(token, argument);
+  } catch (error) {
+    if (argument.kind !== 'file' || badPathAdvice === undefined) throw error;
+    throw usageError(`${(error as Error).message}. ${badPathAdvice}`, token.start);
+  }
 }
 
 /** What takes all tokens that are left. */

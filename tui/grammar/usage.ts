@@ -15,12 +15,18 @@ export function usageError(message: string, position: number, facts: UsageFacts 
 }
 
 /** An UNKNOWN_WORD error. */
-export function unknownWord(word: string, position: number, suggestion: string | undefined): ConcordError {
+export function unknownWord(
+  word: string,
+  position: number,
+  suggestion: string | undefined,
+  advice?: string,
+): ConcordError {
   const isQuoted = word.startsWith('"');
   const what = isQuoted
     ? 'the command line is enclosed in quotes, as in a spreadsheet export: remove them'
     : `unknown command ${quoteShort(word)}`;
-  return new ConcordError('UNKNOWN_WORD', withSuggestion(what, suggestion), {
+  const message = advice === undefined ? withSuggestion(what, suggestion) : `${what}. ${advice}`;
+  return new ConcordError('UNKNOWN_WORD', message, {
     details: details(position, { suggestion }),
   });
 }

@@ -96,7 +96,10 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
 function readDelivery(token: Token): Delivery {
   const delivery = readReceipt(token.form === 'brackets' ? '' : token.text);
   if (delivery !== undefined) return delivery;
-  throw usageError(`expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteShort(token.text)}`, token.start);
+  throw usageError(
+    `expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteShort(token.text)}`,
+    token.start,
+  );
 }
 
 /** A queue and a value for it. @throws ConcordError USAGE */
@@ -120,7 +123,9 @@ function readAny(token: Token): unknown {
 /** What has to be said of a value that may not be what was meant: `3.10` comes back as 3.1, and “a” with quotes that an editor has put there. */
 export function valueNotes({ form, text }: Pick<Token, 'form' | 'text'>): string[] {
   if (form === 'bare' && TYPOGRAPHIC.test(text))
-    return [`the typographic quotes in ${text} are stored as part of the value: use straight quotes (") to delimit a string`];
+    return [
+      `the typographic quotes in ${text} are stored as part of the value: use straight quotes (") to delimit a string`,
+    ];
   const number = form === 'bare' ? valueNumber(text) : undefined;
   if (number === undefined || String(number) === text) return [];
   return [`${text} is stored as the number ${number}; to store a string, quote it: "${text}"`];
@@ -130,12 +135,14 @@ export function valueNotes({ form, text }: Pick<Token, 'form' | 'text'>): string
 export const TYPOGRAPHIC = /^[“”„]/;
 
 function readHex(digits: string, start: number): Buffer {
-  if (!/^(?:[0-9a-fA-F]{2})*$/.test(digits)) throw usageError('hex: must be followed by pairs of hexadecimal digits, as in hex:00ff', start);
+  if (!/^(?:[0-9a-fA-F]{2})*$/.test(digits))
+    throw usageError('hex: must be followed by pairs of hexadecimal digits, as in hex:00ff', start);
   return Buffer.from(digits, 'hex');
 }
 
 function readText(token: Token, name: string): string {
-  if (token.form === 'brackets') throw usageError(`${name} must be a string: quote it if it starts with a bracket`, token.start);
+  if (token.form === 'brackets')
+    throw usageError(`${name} must be a string: quote it if it starts with a bracket`, token.start);
   const text = token.form === 'string' ? String(token.value) : token.text;
   if (text === '') throw usageError(`${name} must not be empty`, token.start);
   return text;
@@ -168,7 +175,10 @@ function readFenceToken(token: Token, name: string): Fence {
 function readInteger(token: Token, wanted: Argument | Flag, min: number, max: number): number {
   const number = token.form === 'bare' ? numberIn(token.text) : undefined;
   if (number === undefined || !Number.isInteger(number) || number < min || number > max)
-    throw usageError(`${wanted.name} must be ${numberRule(wanted, min, max)}, got ${quoteShort(token.text)}`, token.start);
+    throw usageError(
+      `${wanted.name} must be ${numberRule(wanted, min, max)}, got ${quoteShort(token.text)}`,
+      token.start,
+    );
   return number;
 }
 
@@ -181,7 +191,10 @@ function numberRule(wanted: Argument | Flag, min: number, max: number): string {
 function readDuration(token: Token, name: string, max_ms: number): number {
   const duration_ms = token.form === 'bare' ? durationOf(token.text) : undefined;
   if (duration_ms === undefined)
-    throw usageError(`${name} must be a duration such as 200ms, 5s, 2m, 1h or 30d, got ${quoteShort(token.text)}`, token.start);
+    throw usageError(
+      `${name} must be a duration such as 200ms, 5s, 2m, 1h or 30d, got ${quoteShort(token.text)}`,
+      token.start,
+    );
   if (duration_ms > max_ms) throw usageError(`${name} must be at most ${Math.floor(max_ms / DAY_MS)}d`, token.start);
   return duration_ms;
 }

@@ -146,7 +146,7 @@ export interface Flag {
   readonly allowsEmpty?: true;
 }
 
-/** The parts of `help`. */
+/** The area that a command acts on. `help` groups commands by TOPICS instead. */
 export const SECTIONS = ['queue', 'locks', 'cache', 'files', 'cluster', 'nodes', 'terminal'] as const;
 
 /** A row of the table of words. */
@@ -174,6 +174,8 @@ export interface Word {
   readonly examples: readonly string[];
   /** The error message for more arguments than the word takes. */
   readonly tooMany?: string;
+  /** Appended to the error for an invalid file path, for users who meant a key. */
+  readonly badPathAdvice?: string;
 }
 
 /** The type of a parsed argument; it includes undefined when the argument may be left out. */

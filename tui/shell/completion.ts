@@ -97,7 +97,7 @@ _concord() {
     case \${COMP_WORDS[i]} in
     ${valuedIn(options)})
       ((i++))
-      # bash takes host:port for three words.
+      # bash splits host:port into three words.
       while [[ \${COMP_WORDS[i + 1]} == : ]]; do ((i += 2)); done
       ;;
     -*) ;;
@@ -125,7 +125,7 @@ function zsh(subcommands: readonly Subcommand[], options: readonly Option[]): st
     (one) => `    ${one.text}) words_=(${list(one.arguments)}) options_=(${list(one.options)}) ;;`,
   );
   return `#compdef concord
-# Completion of concord for zsh: source <(concord completion zsh), behind compinit
+# Completion of concord for zsh: source <(concord completion zsh), after compinit
 _concord() {
   local word='' i
   local -a words_ options_ shared
@@ -147,7 +147,7 @@ ${cases.join('\n')}
   if [[ $PREFIX == -* ]]; then
     _describe option options_ -- shared
   elif (( $#words_ )); then
-    _describe word words_
+    _describe command words_
   else
     _files
   fi

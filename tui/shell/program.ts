@@ -7,12 +7,14 @@ import { BENCH_DESCRIPTION, type BenchKind, benchCommands } from '../bench/optio
 import { DRILL_DEFAULTS, type DrillOptions, drillCommand } from '../drill/options.js';
 import { help } from '../grammar/help.js';
 import { lineOf, parse } from '../grammar/parse.js';
+import { isShellOnly } from '../grammar/topics.js';
 import { entries } from '../grammar/words.js';
 import { addOptions, DEFAULTS, type ShellOptions, withAddresses } from '../options.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { WITH_LOCK_DEFAULTS, type WithLockOptions, withLockCommand } from '../with-lock/options.js';
 import { reportFailure } from './answered.js';
 import { completionScript, SHELLS, type Shell } from './completion.js';
+import { formatExamples, formatProgramHelp } from './shell-help.js';
 import { WordCommand } from './word-command.js';
 
 /** What `concord` can be asked to do; each resolves with the exit code. */
@@ -54,9 +56,28 @@ export async function runProgram(
   actions: Actions,
   complain: (text: string) => void = (text) => void standardError().raw(text),
 ): Promise<number> {
+  const { program, exitCode } = createProgram(version, actions, complain);
+  await program.parseAsync([...words], { from: 'user' });
+  return exitCode();
+}
+
+class Program extends Command {
+  override helpInformation(): string {
+    return formatProgramHelp(this);
+  }
+}
+
+/** Declares all subcommands and options. `exitCode` returns the code of the action that has run. */
+export function createProgram(
+  version: () => string,
+  actions: Actions,
+  complain: (text: string) => void,
+): { program: Command; exitCode: () => number } {
   let code = 0;
-  const program = new Command('concord')
-    .description('Run a command on a Concord cluster. Without a command, open the interactive screen, or read commands from standard input.')
+  const program: Command = new Program('concord')
+    .description(
+      'Run a command on a Concord cluster. Without a command, open the interactive screen, or read commands from standard input.',
+    )
     .enablePositionalOptions()
     .helpCommand(false)
     .configureHelp({ subcommandTerm: (command) => command.name() })
@@ -65,8 +86,7 @@ export async function runProgram(
       writeOut: (text) => void standardOutput().raw(text),
       writeErr: (text) => complain(redactSecrets(text)),
     })
-    .argument('[word...]', 'the command to run, with its arguments')
-    .addHelpText('after', `\n${help('exit').split('\n\n')[1]}`)
+    .argument('[command...]', 'the command to run, with its arguments')
     .option('--version', 'print the version')
     .option('--raw', 'print only the value, for commands that return one');
   addOptions(program);
@@ -118,15 +138,19 @@ export async function runProgram(
     (_, options) => actions.down(options),
     false,
   );
-  add(addOptions(new Command('invite').description('create a one-hour invitation for another machine to join')), (_, options) =>
-    actions.invite(options),
+  add(
+    addOptions(new Command('invite').description('create a one-hour invitation for another machine to join')),
+    (_, options) => actions.invite(options),
   );
   const certs = addOptions(
     new Command('certs').description('create the TLS certificate of a new cluster, or rotate it'),
-  ).argument('<folder>', 'the directory to write the certificate and key to');
+  ).argument('<directory>', 'the directory to write the certificate and key to');
   add(certs, ([folder = '.'], options) => actions.certs(folder, options), false);
   const renew = addOptions(new Command('renew').description('rotate the TLS certificate of all nodes'))
-    .option('--yes', 'finish the rotation once clients have their new secrets: serve the new certificate and stop trusting the old one')
+    .option(
+      '--yes',
+      'finish the rotation once clients have their new secrets: serve the new certificate and stop trusting the old one',
+    )
     .option('--force', 'with --yes: finish even if some users have no secret for the new certificate')
     .copyInheritedSettings(program);
   certs.addCommand(
@@ -188,14 +212,17 @@ export async function runProgram(
   program.addCommand(
     new Command('completion')
       .description('print a completion script for bash, zsh or fish')
-      .addArgument(new Argument('<shell>').choices(SHELLS))
+      .addArgument(new Argument('<shell>', 'the shell to print the script for').choices(SHELLS))
       .copyInheritedSettings(program)
       .action(async (shell: Shell) => {
         code = await print(completionScript(shell, program));
       }),
   );
-  await program.parseAsync([...words], { from: 'user' });
-  return code;
+  for (const command of program.commands) {
+    const name = command.name();
+    if (isShellOnly(name)) command.addHelpText('after', `\n${formatExamples(name)}`);
+  }
+  return { program, exitCode: () => code };
 }
 
 /** The words that select a subcommand, as in `certs renew`. */
@@ -204,8 +231,12 @@ function namesOf(command: Command): string[] {
 }
 
 const EXEC_HELP = [
-  "concord exec 'enqueue(5)' 'dequeue --wait 5s'    two commands",
-  'concord exec enqueue 5                           one command',
+  'Usage: concord exec [options] <command...>',
+  '',
+  'Run each argument as one command, in order and in one session. If the arguments',
+  'are valid only as a single command, run them as that command.',
+  '',
+  'The options are those of `concord --help`.',
 ].join('\n');
 
 /** The commands in the words of `exec`: each one by itself where all of them are commands, else all of them as one. */

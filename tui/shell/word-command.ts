@@ -10,7 +10,7 @@ export class WordCommand extends Command {
   constructor(name: string, help: string, explain: () => string) {
     super(name);
     this.#explain = explain;
-    this.description(help).argument('[words...]').allowUnknownOption().helpOption('--help');
+    this.description(help).argument('[arguments...]').allowUnknownOption().helpOption('--help');
   }
 
   override parseOptions(argv: string[]): { operands: string[]; unknown: string[] } {

@@ -42,12 +42,20 @@ export const BACKUP_WORDS = {
   backup: row({
     section: 'cluster',
     arguments: [
-      { name: 'file', kind: 'path', help: 'a local file or directory; - for standard output (with --verify: standard input)' },
+      {
+        name: 'file',
+        kind: 'path',
+        help: 'a local file or directory; - for standard output (with --verify: standard input)',
+      },
     ],
     flags: [
       { name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a backup' },
       { name: 'allow-missing-shards', kind: 'switch', help: 'leave out unavailable shards; they are restored empty' },
-      { name: 'verify', kind: 'switch', help: 'check an existing backup: restore it into a temporary directory and summarize its contents' },
+      {
+        name: 'verify',
+        kind: 'switch',
+        help: 'check an existing backup: restore it into a temporary directory and summarize its contents',
+      },
     ],
     effect: 'changes',
     returns:
@@ -70,7 +78,8 @@ export const BACKUP_WORDS = {
     },
     said(result: Written | Verified) {
       const { file, bytes, missing_shards } = result;
-      if ('date' in result) return `${file} can be restored: ${size(bytes)}, taken at ${result.date ?? 'an unknown time'}`;
+      if ('date' in result)
+        return `${file} can be restored: ${size(bytes)}, taken at ${result.date ?? 'an unknown time'}`;
       const lacks = missing_shards.length > 0 ? 'shards' : result.missing > 0 ? 'chunks' : '';
       return `backed up ${lacks === '' ? 'all data' : `everything except the missing ${lacks}`} to ${file} (${size(bytes)})`;
     },

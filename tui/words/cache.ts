@@ -41,7 +41,9 @@ export const CACHE_WORDS = {
   read: row({
     section: 'cache',
     arguments: [key],
-    flags: [{ name: 'full', kind: 'switch', help: 'also return the version, the cache state and the source of the value' }],
+    flags: [
+      { name: 'full', kind: 'switch', help: 'also return the version, the cache state and the source of the value' },
+    ],
     fenced: true,
     effect: 'reads',
     returns: 'the value; with --full {value, version, state, source}',
@@ -82,6 +84,8 @@ export const CACHE_WORDS = {
       'write stock {a: 5} --if-version 3',
       'write seat 12 --expire 5m',
     ],
+    tooMany:
+      '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
     shown: 'record',
     async run({ arguments: { key, value }, flags }, call) {
       const cluster = await call.cluster();
@@ -131,6 +135,7 @@ export const CACHE_WORDS = {
     help: 'delete a key',
     text: 'If the key does not exist, nothing changes and the JSON reply has "found": false.',
     examples: ['del city', 'del city --if-version 3'],
+    tooMany: '`del` deletes one key: run it once for each key',
     shown: 'record',
     async run({ arguments: { key }, flags }, call) {
       const cluster = await call.cluster();
@@ -169,7 +174,13 @@ export const CACHE_WORDS = {
   lines: row({
     section: 'cache',
     arguments: [
-      { name: 'state', kind: 'choice', help: 'list only keys that a node has cached in this state (default: all)', optional: true, choices: LETTERS },
+      {
+        name: 'state',
+        kind: 'choice',
+        help: 'list only keys that a node has cached in this state (default: all)',
+        optional: true,
+        choices: LETTERS,
+      },
     ],
     flags: [],
     effect: 'reads',

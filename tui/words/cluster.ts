@@ -21,7 +21,11 @@ import { record, rowsText, type TableRow, table } from './table.js';
 import { toleranceLines } from './tolerance-text.js';
 
 const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
-const group = { name: 'group', kind: 'group', help: 'the Raft group to use (default: the group selected with `focus`)' } as const;
+const group = {
+  name: 'group',
+  kind: 'group',
+  help: 'the Raft group to use (default: the group selected with `focus`)',
+} as const;
 
 export const CLUSTER_WORDS = {
   status: row({
@@ -91,7 +95,7 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}]',
     help: 'list the nodes with their state and Raft role',
-    text: "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.",
+    text: "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.",
     examples: ['nodes', 'nodes --group c'],
     shown: { is: 'a table', text: (rows: readonly NodeRow[]) => rowsText(zonesIfAny(rows)) },
     async run({ flags }, call) {
@@ -120,7 +124,14 @@ export const CLUSTER_WORDS = {
   groups: row({
     section: 'cluster',
     otherNames: ['shards', 'partitions'],
-    arguments: [{ name: 'group', kind: 'group', help: 'a Raft group, or a queue stored in it (default: all groups)', optional: true }],
+    arguments: [
+      {
+        name: 'group',
+        kind: 'group',
+        help: 'a Raft group, or a queue stored in it (default: all groups)',
+        optional: true,
+      },
+    ],
     flags: [],
     effect: 'reads',
     returns: '[{group, replicas, learners, leader, term, commit, applied, bytes, doing}]',
@@ -136,7 +147,14 @@ export const CLUSTER_WORDS = {
   }),
   ring: row({
     section: 'cluster',
-    arguments: [{ name: 'name', kind: 'queue', help: 'a queue whose placement to explain (default: show all nodes)', optional: true }],
+    arguments: [
+      {
+        name: 'name',
+        kind: 'queue',
+        help: 'a queue whose placement to explain (default: show all nodes)',
+        optional: true,
+      },
+    ],
     flags: [],
     effect: 'reads',
     returns: '{nodes: [{id, share, replicas, leads}]} or {name, group, replicas, leader, epoch, why}',
@@ -183,7 +201,12 @@ export const CLUSTER_WORDS = {
     section: 'cluster',
     otherNames: ['stats', 'top'],
     arguments: [
-      { name: 'pattern', kind: 'metric', help: 'a substring of a metric name, or a glob with * and ? (default: all metrics)', optional: true },
+      {
+        name: 'pattern',
+        kind: 'metric',
+        help: 'a substring of a metric name, or a glob with * and ? (default: all metrics)',
+        optional: true,
+      },
     ],
     flags: [],
     effect: 'reads',
@@ -238,7 +261,13 @@ export const CLUSTER_WORDS = {
     section: 'cluster',
     otherNames: ['leave', 'forget'],
     arguments: [node],
-    flags: [{ name: 'force', kind: 'switch', help: 'remove a node that does not respond, without waiting for it; a local node is killed first' }],
+    flags: [
+      {
+        name: 'force',
+        kind: 'switch',
+        help: 'remove a node that does not respond, without waiting for it; a local node is killed first',
+      },
+    ],
     effect: 'destroys',
     returns: '{node, state, moved}',
     help: 'permanently remove a node from the cluster',

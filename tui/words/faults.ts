@@ -11,7 +11,8 @@ import { table } from './table.js';
 const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
 
 const FAULTS = { is: 'a table, or `no faults`', text: faultsText } as const;
-const NEEDS_FAULTS = 'Requires nodes started with --faults, as those of --temp are. The fault lasts until `heal`, or until the node exits.';
+const NEEDS_FAULTS =
+  'Requires nodes started with --faults, as those of --temp are. The fault lasts until `heal`, or until the node exits.';
 
 export const FAULT_WORDS = {
   partition: row({
@@ -44,7 +45,9 @@ export const FAULT_WORDS = {
     },
     said(_, { arguments: { sides }, flags }) {
       const [left, right] = [listOf(sides.left), listOf(sides.right)];
-      const cut = flags['one-way'] ? `messages from ${left} to ${right} are dropped` : `${left} partitioned from ${right}`;
+      const cut = flags['one-way']
+        ? `messages from ${left} to ${right} are dropped`
+        : `${left} partitioned from ${right}`;
       return `${cut} until \`heal\``;
     },
   }),
@@ -52,7 +55,13 @@ export const FAULT_WORDS = {
     section: 'nodes',
     otherNames: ['lag', 'latency'],
     arguments: [node, { name: 'time', kind: 'duration', help: 'the delay; 0 removes the fault' }],
-    flags: [{ name: 'disk', kind: 'switch', help: 'slow the disk instead of the network: every fsync takes at least this long' }],
+    flags: [
+      {
+        name: 'disk',
+        kind: 'switch',
+        help: 'slow the disk instead of the network: every fsync takes at least this long',
+      },
+    ],
     effect: 'changes',
     returns: '{faults}',
     help: "add latency to a node's network or disk",
@@ -67,7 +76,15 @@ export const FAULT_WORDS = {
   }),
   lose: row({
     section: 'nodes',
-    arguments: [node, { name: 'part', kind: 'percent', help: 'the percentage of messages to drop, 0% to 100%; 0% removes the fault' }],
+    arguments: [
+      node,
+      {
+        name: 'part',
+        kind: 'percent',
+        shown: 'percent',
+        help: 'the percentage of messages to drop, 0% to 100%; 0% removes the fault',
+      },
+    ],
     flags: [],
     effect: 'changes',
     returns: '{faults}',
@@ -115,7 +132,13 @@ export const FAULT_WORDS = {
   heal: row({
     section: 'nodes',
     otherNames: ['reconnect', 'unpartition', 'mend'],
-    arguments: [{ ...node, help: 'remove only the faults of this node and of the links to it (default: all nodes)', optional: true }],
+    arguments: [
+      {
+        ...node,
+        help: 'remove only the faults of this node and of the links to it (default: all nodes)',
+        optional: true,
+      },
+    ],
     flags: [],
     effect: 'changes',
     returns: '{faults}',
@@ -246,7 +269,10 @@ function requireFaults(member: Surveyed | undefined): void {
   if (member === undefined) throw new ConcordError('UNREACHABLE');
   const { id, condition, state } = member;
   const details = { node: id };
-  if (state === null) throw new ConcordError('UNREACHABLE', `cannot inject or list faults on ${id}: the node is ${condition}`, { details });
+  if (state === null)
+    throw new ConcordError('UNREACHABLE', `cannot inject or list faults on ${id}: the node is ${condition}`, {
+      details,
+    });
   if (state.faults === undefined)
     throw new ConcordError('FAULTS_OFF', `${id} was started without --faults`, { details });
 }

@@ -8,7 +8,8 @@ import { row } from './row.js';
 
 const path = { name: 'path', kind: 'file', help: 'check only this file (default: all files)', optional: true } as const;
 
-const FOUND = '\n`checked`: the number of chunks checked.\n`bad`: the number of missing or corrupt chunks.\n`repaired`: the number of chunks restored from another node.';
+const FOUND =
+  '\n`checked`: the number of chunks checked.\n`bad`: the number of missing or corrupt chunks.\n`repaired`: the number of chunks restored from another node.';
 const UNWELL = 'a chunk is still missing or corrupt, or a node could not be reached';
 const RETURNS = '[{node, checked, bad, repaired, bytes}]';
 
@@ -67,7 +68,7 @@ export const FILE_CARE_WORDS = {
     returns: RETURNS,
     unwell: UNWELL,
     help: 'scan all files on every node and repair them',
-    text: FOUND,
+    text: FOUND.trimStart(),
     examples: ['scrub', 'scrub light @n2'],
     shown: 'rows',
     run: ({ arguments: { how } }, call) => cared('scrub', { deep: how !== 'light' }, call),

@@ -13,6 +13,7 @@ import { write } from '../grammar/write.js';
 import { inOrder, listOf } from '../names.js';
 import { type Answer, type Call, receipted } from '../session/call.js';
 import { size } from '../spelling.js';
+import { withReadAdvice, withWriteAdvice } from './key-advice.js';
 import { destinationOf, save } from './local-file.js';
 import { Meter } from './meter.js';
 import { row } from './row.js';
@@ -24,9 +25,17 @@ const STANDARD_OUTPUT: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/
 /** Most bytes of a file that an answer shows. */
 const SHOWN_BYTES_MAX = 1_000_000;
 
-const path = { name: 'path', kind: 'file', help: 'the path of the file in the cluster, such as docs/notes.txt' } as const;
+const path = {
+  name: 'path',
+  kind: 'file',
+  help: 'the path of the file in the cluster, such as docs/notes.txt',
+} as const;
 const local = { name: 'local', kind: 'path', help: 'the local file to upload; - for standard input' } as const;
-const version = { name: 'version', kind: 'version', help: 'the version to read, as listed by `versions` (default: the newest)' } as const;
+const version = {
+  name: 'version',
+  kind: 'version',
+  help: 'the version to read, as listed by `versions` (default: the newest)',
+} as const;
 const ifVersion = {
   name: 'if-version',
   kind: 'version',
@@ -69,10 +78,14 @@ export const FILE_WORDS = {
       'put logo.png img/logo.png --if-version 3',
       'put logo.png img/logo.png --content-type image/png --metadata {owner: "ada"}',
     ],
+    badPathAdvice: '`put` uploads a file; to set a key, use `write <key> <value>`',
     shown: 'record',
     async run({ arguments: { local, path }, flags }, call) {
       if (flags.create && flags['if-version'] !== undefined)
-        throw new ConcordError('USAGE', '--create cannot be combined with --if-version: it is the same as --if-version 0');
+        throw new ConcordError(
+          'USAGE',
+          '--create cannot be combined with --if-version: it is the same as --if-version 0',
+        );
       const ifVersion = flags.create ? 0 : flags['if-version'];
       const options = {
         ...copiesIn(flags.w),
@@ -83,7 +96,9 @@ export const FILE_WORDS = {
       };
       const answer = await written(local, call, async (source, more) =>
         (await call.cluster()).files.put(path, source, { ...options, ...more }),
-      );
+      ).catch((error: unknown) => {
+        throw withWriteAdvice(error, local);
+      });
       const lost = await emptied(answer.result, call);
       return lost === null ? answer : { ...answer, notes: [lost] };
     },
@@ -110,7 +125,12 @@ export const FILE_WORDS = {
     section: 'files',
     arguments: [
       path,
-      { name: 'local', kind: 'path', help: 'the local file or directory to write to; - for standard output', optional: true },
+      {
+        name: 'local',
+        kind: 'path',
+        help: 'the local file or directory to write to; - for standard output',
+        optional: true,
+      },
     ],
     flags: [version],
     fenced: true,
@@ -119,9 +139,14 @@ export const FILE_WORDS = {
     help: 'download a file from the cluster',
     text: 'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.',
     examples: ['get img/logo.png', 'get img/logo.png old.png --version 3', 'get backup/shop.sql -'],
+    badPathAdvice: '`get` downloads a file; to get the value of a key, use `read <key>`',
     shown: 'text',
-    run: ({ arguments: { path, local }, flags }, call) =>
-      STANDARD_OUTPUT.has(local ?? '') ? printed(path, flags.version, call) : saved(path, local, flags.version, call),
+    run({ arguments: { path, local }, flags: { version } }, call) {
+      if (STANDARD_OUTPUT.has(local ?? '')) return printed(path, version, call);
+      return saved(path, local, version, call).catch((error: unknown) => {
+        throw local === undefined && version === undefined ? withReadAdvice(error, path) : error;
+      });
+    },
     values: contentIn,
     said: ({ size: bytes, from, to }) =>
       to === undefined ? '' : `downloaded ${size(bytes)} to ${to}${from === null ? '' : ` from ${from}`}`,
@@ -142,7 +167,14 @@ export const FILE_WORDS = {
   }),
   ls: row({
     section: 'files',
-    arguments: [{ name: 'prefix', kind: 'text', help: 'list only paths that start with this prefix (default: all files)', optional: true }],
+    arguments: [
+      {
+        name: 'prefix',
+        kind: 'text',
+        help: 'list only paths that start with this prefix (default: all files)',
+        optional: true,
+      },
+    ],
     flags: [],
     effect: 'reads',
     returns: '[{path, version, size, on, missing, at, sha256}]',
@@ -198,7 +230,8 @@ export const FILE_WORDS = {
       );
       return answer({ path, version: entry });
     },
-    said: ({ path }) => `deleted ${path}; for 24 hours, \`revert\` can restore a version listed by \`versions ${write(path)}\``,
+    said: ({ path }) =>
+      `deleted ${path}; for 24 hours, \`revert\` can restore a version listed by \`versions ${write(path)}\``,
   }),
   mv: row({
     section: 'files',
@@ -206,7 +239,9 @@ export const FILE_WORDS = {
       { name: 'from', kind: 'file', help: 'the current path' },
       { name: 'to', kind: 'file', help: 'the new path' },
     ],
-    flags: [{ ...ifVersion, help: 'apply only if the file at the new path has this version; 0: only if no file is there' }],
+    flags: [
+      { ...ifVersion, help: 'apply only if the file at the new path has this version; 0: only if no file is there' },
+    ],
     fenced: true,
     effect: 'changes',
     returns: '{path, version}',
@@ -241,7 +276,7 @@ export const FILE_WORDS = {
   }),
   revert: row({
     section: 'files',
-    arguments: [path, version],
+    arguments: [path, { ...version, help: 'the version to restore, as listed by `versions`' }],
     flags: [],
     fenced: true,
     effect: 'changes',

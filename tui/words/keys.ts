@@ -11,7 +11,14 @@ export const KEY_WORDS = {
   keys: row({
     section: 'cache',
     otherNames: ['scan'],
-    arguments: [{ name: 'prefix', kind: 'text', help: 'list only keys that start with this prefix (default: all keys)', optional: true }],
+    arguments: [
+      {
+        name: 'prefix',
+        kind: 'text',
+        help: 'list only keys that start with this prefix (default: all keys)',
+        optional: true,
+      },
+    ],
     flags: [
       { name: 'n', kind: 'count', help: `the maximum number of keys to list (default: ${ROWS})` },
       { name: 'after', kind: 'key', help: 'start after this key, to continue an earlier listing' },
@@ -35,6 +42,8 @@ export const KEY_WORDS = {
         return keys;
       });
       const told = answer(entry.slice(0, n).map((key) => ({ key })));
+      if (entry.length === 0 && prefix.includes('*'))
+        return listing.finish({ ...told, notes: ['`keys` takes a prefix, not a pattern: omit the *'] });
       if (entry.length <= n) return listing.finish(told);
       const on = ['keys', ...(prefix === '' ? [] : [write(prefix)]), '--after', write(entry[n - 1])].join(' ');
       return listing.finish({ ...told, notes: [`more keys exist: continue with \`${on}\``] });

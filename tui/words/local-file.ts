@@ -102,7 +102,11 @@ export async function save<S extends Readable>(
     return stream;
   } catch (error) {
     await rm(part, { force: true });
-    throw unwritable(file, error, there === undefined ? '; no partial file was left' : '; the existing file is unchanged');
+    throw unwritable(
+      file,
+      error,
+      there === undefined ? '; no partial file was left' : '; the existing file is unchanged',
+    );
   }
 }
 
@@ -132,7 +136,8 @@ async function opened({ file, there }: Destination, signal: AbortSignal | undefi
     for (;;) {
       const fd = await openNumber(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(unlessUnread);
       if (fd !== undefined) return new Socket({ fd, readable: false, writable: true });
-      if (signal?.aborted) throw new ConcordError('CANCELLED', `no process is reading from the pipe ${file}`, { definite: true });
+      if (signal?.aborted)
+        throw new ConcordError('CANCELLED', `no process is reading from the pipe ${file}`, { definite: true });
       await sleep(LOOK_MS);
     }
   } catch (error) {

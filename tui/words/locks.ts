@@ -11,7 +11,7 @@ import { modeOf, spelled } from '../session/lock-modes.js';
 import { findLock, type LockRow, listLocks, listWaits } from '../session/lock-pages.js';
 import { tellingPlace } from '../session/lock-place.js';
 import { clientsBySession } from '../session/sessions.js';
-import { spell } from '../spelling.js';
+import { some, spell } from '../spelling.js';
 import { row } from './row.js';
 import { record, type TableRow, table } from './table.js';
 import { chainLines, type Edge, type Party } from './wait-chains.js';
@@ -32,7 +32,11 @@ const HOLD_FLAGS = [
     help: 'x (exclusive), u (update) or s (shared), or one mode per lock, as in s,x (default: x)',
   },
   { name: 'hold', kind: 'duration', help: 'release the lock automatically after this time (default: no limit)' },
-  { name: 'delay', kind: 'duration', help: 'if this session expires, keep the lock unavailable for this long (default: 0)' },
+  {
+    name: 'delay',
+    kind: 'duration',
+    help: 'if this session expires, keep the lock unavailable for this long (default: 0)',
+  },
   { name: 'note', kind: 'text', help: 'attach a note, which `lock` shows next to the holder' },
 ] as const;
 
@@ -103,12 +107,16 @@ export const LOCK_WORDS = {
         return { lock, held: call.locks.times(lock) };
       });
     },
-    said: ({ lock, held }) => (held === 0 ? `released ${lock}` : `you still hold ${lock}: release it ${some(held, 'more time')}`),
+    said: ({ lock, held }) =>
+      held === 0 ? `released ${lock}` : `you still hold ${lock}: release it ${some(held, 'more time')}`,
   }),
   convert: row({
     section: 'locks',
     otherNames: ['upgrade', 'downgrade'],
-    arguments: [lock, { name: 'mode', kind: 'mode', shown: 's|u|x', help: 'the new mode: s (shared), u (update) or x (exclusive)' }],
+    arguments: [
+      lock,
+      { name: 'mode', kind: 'mode', shown: 's|u|x', help: 'the new mode: s (shared), u (update) or x (exclusive)' },
+    ],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for an upgrade (default: 30s)' }],
     fenced: true,
     effect: 'changes',
@@ -158,7 +166,9 @@ export const LOCK_WORDS = {
   }),
   locks: row({
     section: 'locks',
-    arguments: [{ name: 'glob', kind: 'glob', help: 'a glob for lock names, with * and ? (default: all locks)', optional: true }],
+    arguments: [
+      { name: 'glob', kind: 'glob', help: 'a glob for lock names, with * and ? (default: all locks)', optional: true },
+    ],
     flags: [],
     fenced: true,
     effect: 'reads',
@@ -189,6 +199,8 @@ export const LOCK_WORDS = {
     help: 'show the holders and waiters of a lock',
     text: "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
     examples: ['lock build'],
+    tooMany:
+      '`lock <name>` only shows a lock. To take it, use `acquire <name>`; to run a program under it, use `concord with-lock <name> -- <program>`',
     shown: { is: 'one line, a table of holders and a table of waiters', text: lockText },
     async run({ arguments: { lock } }, call) {
       const cluster = await call.cluster();
@@ -241,7 +253,13 @@ export const LOCK_WORDS = {
     section: 'locks',
     otherNames: ['steal', 'break'],
     arguments: [lock],
-    flags: [{ name: 'after', kind: 'duration', help: 'ask the holders to release the lock, and revoke it only after this grace period (default: 0)' }],
+    flags: [
+      {
+        name: 'after',
+        kind: 'duration',
+        help: 'ask the holders to release the lock, and revoke it only after this grace period (default: 0)',
+      },
+    ],
     fenced: true,
     effect: 'destroys',
     returns: '{lock, burnt, holders}',
@@ -257,9 +275,7 @@ export const LOCK_WORDS = {
     },
     said({ lock, holders }, { flags: { after } }) {
       if (holders === 0) return `lock ${lock} was not held`;
-      return after
-        ? `asked the holders to release ${lock}; it will be revoked in ${spell(after)}`
-        : `revoked ${lock}`;
+      return after ? `asked the holders to release ${lock}; it will be revoked in ${spell(after)}` : `revoked ${lock}`;
     },
   }),
   fence: row({
@@ -282,7 +298,9 @@ export const LOCK_WORDS = {
       return valid ? answer : { ...answer, unwell: true };
     },
     said: ({ lock, token, valid }) =>
-      valid ? `${lock}:${token} is valid: the lock is held with this token` : `${lock}:${token} is not valid: the lock is not held with this token`,
+      valid
+        ? `${lock}:${token} is valid: the lock is held with this token`
+        : `${lock}:${token} is not valid: the lock is not held with this token`,
   }),
 } as const;
 
@@ -303,7 +321,10 @@ async function take(
   const { mode: modes = ['x'], hold, delay, note } = flags;
   const [first = 'x'] = modes;
   if (modes.length > 1 && modes.length !== locks.length)
-    throw new ConcordError('USAGE', `got ${modes.length} modes for ${some(locks.length, 'lock')}: specify one mode for all locks, or one per lock`);
+    throw new ConcordError(
+      'USAGE',
+      `got ${modes.length} modes for ${some(locks.length, 'lock')}: specify one mode for all locks, or one per lock`,
+    );
   const wanted = locks.map((lock, i) => [lock, modes[i] ?? first] as const);
   const cluster = await call.cluster();
   const options = {

@@ -79,7 +79,9 @@ function nextName(taken: ReadonlySet<string>): string {
 function refuseKnown(node: string, state: string | undefined): void {
   const details = { node };
   if (state === 'removed')
-    throw new ConcordError('NAME_TAKEN', `${node} was removed from the cluster, and a node ID cannot be reused`, { details });
+    throw new ConcordError('NAME_TAKEN', `${node} was removed from the cluster, and a node ID cannot be reused`, {
+      details,
+    });
   if (state !== undefined) throw new ConcordError('ALREADY', `${node} is already a member`, { details });
 }
 
@@ -87,7 +89,10 @@ function refuseKnown(node: string, state: string | undefined): void {
 function byHand(node: string, address: string, cluster: Cluster): ConcordError {
   const member = cluster.members.find(({ connected }) => connected)?.address ?? 'host:port';
   const command = `concord-node --id ${node} --listen ${address || 'host:port'} --data ${node} --join ${member}`;
-  return new ConcordError('NO_KEEPER', `\`add\` works only for a local cluster. On the new node's machine, run: ${command}`);
+  return new ConcordError(
+    'NO_KEEPER',
+    `\`add\` works only for a local cluster. On the new node's machine, run: ${command}`,
+  );
 }
 
 /** Time for a node to show that it answers, ms. */

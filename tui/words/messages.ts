@@ -106,7 +106,10 @@ function check(delivery: Delivery, cluster: Cluster): void {
   const group = cluster.groupOf(delivery.queue);
   if (group === delivery.group) return;
   const text = receiptText(delivery);
-  throw new ConcordError('INVALID', `receipt ${text} belongs to another cluster: in this cluster, queue ${delivery.queue} is in shard ${group}`);
+  throw new ConcordError(
+    'INVALID',
+    `receipt ${text} belongs to another cluster: in this cluster, queue ${delivery.queue} is in shard ${group}`,
+  );
 }
 
 /** The first `n` messages in that state, '' for any state. An answer has limited room, so large messages take several questions. */

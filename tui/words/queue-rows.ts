@@ -144,7 +144,8 @@ function settingsIn(what: readonly string[]): Partial<QueueSettings> {
     if (value > DURATION_MS_MAX) throw new ConcordError('USAGE', `the duration in ${one} is too long (maximum: 49d)`);
     settings[setting] = value;
   }
-  if (what.length === 0) throw new ConcordError('USAGE', `expected at least one queue setting, such as ${SETTINGS_RULE}`);
+  if (what.length === 0)
+    throw new ConcordError('USAGE', `expected at least one queue setting, such as ${SETTINGS_RULE}`);
   return settings;
 }
 

@@ -34,8 +34,8 @@ const ROWS = 20;
 export const QUEUE_WORDS = {
   enqueue: row({
     section: 'queue',
-    otherNames: ['push', 'send', 'offer', 'rpush', 'lpush'],
-    arguments: [{ name: 'x', kind: 'value', help: 'the message body', insteadFlag: 'file' }],
+    otherNames: ['push', 'send', 'offer'],
+    arguments: [{ name: 'x', kind: 'value', shown: 'value', help: 'the message body', insteadFlag: 'file' }],
     flags: [file],
     fenced: true,
     effect: 'changes',
@@ -56,7 +56,7 @@ export const QUEUE_WORDS = {
   }),
   dequeue: row({
     section: 'queue',
-    otherNames: ['pop', 'take', 'receive', 'poll', 'lpop', 'rpop'],
+    otherNames: ['pop', 'take', 'receive', 'poll'],
     arguments: [],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait if the queue is empty (default: 0)' }],
     fenced: true,
@@ -106,14 +106,26 @@ export const QUEUE_WORDS = {
     flags: [
       { name: 'delay', kind: 'span', help: 'deliver the message only after this time (default: 0)' },
       { name: 'priority', kind: 'priority', help: 'set the priority, from 0 (lowest) to 9 (highest) (default: 4)' },
-      { name: 'dedup', kind: 'text', help: "set a deduplication ID: a repeat within the queue's dedup-window, 5m by default, adds nothing" },
-      { name: 'expire', kind: 'span', help: 'discard the message if it is not delivered within this time after its delay (default: never)' },
+      {
+        name: 'dedup',
+        kind: 'text',
+        help: "set a deduplication ID: a repeat within the queue's dedup-window, 5m by default, adds nothing",
+      },
+      {
+        name: 'expire',
+        kind: 'span',
+        help: 'discard the message if it is not delivered within this time after its delay (default: never)',
+      },
       {
         name: 'every',
         kind: 'span',
         help: 'repeat the message at this interval until `queue <queue> remove <id>`; replaces a recurring message with the same --dedup ID',
       },
-      { name: 'group', kind: 'text', help: 'add the message to a message group, whose messages are delivered one at a time, in order' },
+      {
+        name: 'group',
+        kind: 'text',
+        help: 'add the message to a message group, whose messages are delivered one at a time, in order',
+      },
       file,
     ],
     fenced: true,
@@ -131,7 +143,10 @@ export const QUEUE_WORDS = {
     async run({ arguments: { queue, body }, flags }, call) {
       const { delay = 0, priority = PRIORITY.normal, dedup = '', expire = 0, every = 0, group } = flags;
       if (group !== undefined && delay + every > 0)
-        throw new ConcordError('USAGE', '--group cannot be combined with --delay or --every, because a message group is delivered in order');
+        throw new ConcordError(
+          'USAGE',
+          '--group cannot be combined with --delay or --every, because a message group is delivered in order',
+        );
       const messages: ArgumentOf<'queue.line'>[1] = [[await bodyOf(body, flags.file), delay, priority, dedup, expire]];
       const cluster = await call.cluster();
       const options = { ...call.asking(call.node), queue };
@@ -159,7 +174,11 @@ export const QUEUE_WORDS = {
         kind: 'duration',
         help: "the visibility timeout, after which an unacknowledged message is redelivered (default: the queue's setting, initially 30s)",
       },
-      { name: 'auto-ack', kind: 'switch', help: 'acknowledge each message on delivery, so that it is never redelivered' },
+      {
+        name: 'auto-ack',
+        kind: 'switch',
+        help: 'acknowledge each message on delivery, so that it is never redelivered',
+      },
     ],
     fenced: true,
     effect: 'changes',
@@ -184,8 +203,10 @@ export const QUEUE_WORDS = {
   }),
   ack: row({
     section: 'queue',
-    otherNames: ['acknowledge', 'commit', 'complete', 'done'],
-    arguments: [{ name: 'receipts', kind: 'receipts', help: 'one or more receipts that `consume` returned', shown: 'receipt...' }],
+    otherNames: ['acknowledge', 'commit', 'complete', 'done', 'xack'],
+    arguments: [
+      { name: 'receipts', kind: 'receipts', help: 'one or more receipts that `consume` returned', shown: 'receipt...' },
+    ],
     flags: [
       {
         name: 'produce',
@@ -236,7 +257,12 @@ export const QUEUE_WORDS = {
     otherNames: ['touch', 'renew'],
     arguments: [
       receipt,
-      { name: 'time', kind: 'duration', help: "the new timeout, counted from now (default: the queue's visibility timeout)", optional: true },
+      {
+        name: 'time',
+        kind: 'duration',
+        help: "the new timeout, counted from now (default: the queue's visibility timeout)",
+        optional: true,
+      },
     ],
     flags: [],
     fenced: true,
@@ -256,7 +282,10 @@ export const QUEUE_WORDS = {
   reject: row({
     section: 'queue',
     otherNames: ['bury', 'term', 'discard'],
-    arguments: [receipt, { name: 'reason', kind: 'text', help: 'the reason for the rejection, which `dead` shows', optional: true }],
+    arguments: [
+      receipt,
+      { name: 'reason', kind: 'text', help: 'the reason for the rejection, which `dead` shows', optional: true },
+    ],
     flags: [],
     fenced: true,
     effect: 'changes',
@@ -277,7 +306,13 @@ export const QUEUE_WORDS = {
     section: 'queue',
     arguments: [
       queue,
-      { name: 'state', kind: 'choice', help: 'list only messages in this state (default: all states)', optional: true, choices: STATES },
+      {
+        name: 'state',
+        kind: 'choice',
+        help: 'list only messages in this state (default: all states)',
+        optional: true,
+        choices: STATES,
+      },
       { name: 'n', kind: 'count', help: 'the maximum number of messages to list', optional: true, default: ROWS },
     ],
     flags: [],
@@ -292,7 +327,10 @@ export const QUEUE_WORDS = {
   }),
   dead: row({
     section: 'queue',
-    arguments: [queue, { name: 'n', kind: 'count', help: 'the maximum number of messages to list', optional: true, default: ROWS }],
+    arguments: [
+      queue,
+      { name: 'n', kind: 'count', help: 'the maximum number of messages to list', optional: true, default: ROWS },
+    ],
     flags: [],
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
@@ -305,10 +343,16 @@ export const QUEUE_WORDS = {
   }),
   redrive: row({
     section: 'queue',
-    otherNames: ['kick', 'replay'],
+    otherNames: ['kick'],
     arguments: [
       queue,
-      { name: 'n', kind: 'index', help: 'the maximum number of dead letters to retry (default: all)', optional: true, also: ['all'] },
+      {
+        name: 'n',
+        kind: 'index',
+        help: 'the maximum number of dead letters to retry (default: all)',
+        optional: true,
+        also: ['all'],
+      },
     ],
     flags: [],
     effect: 'changes',
@@ -323,7 +367,16 @@ export const QUEUE_WORDS = {
   }),
   purge: row({
     section: 'queue',
-    arguments: [queue, { name: 'state', kind: 'choice', help: 'delete only messages in this state (default: all states except taken)', optional: true, choices: STATES }],
+    arguments: [
+      queue,
+      {
+        name: 'state',
+        kind: 'choice',
+        help: 'delete only messages in this state (default: all states except taken)',
+        optional: true,
+        choices: STATES,
+      },
+    ],
     flags: [],
     effect: 'destroys',
     returns: '{queue, count}',
@@ -340,7 +393,14 @@ export const QUEUE_WORDS = {
   queues: row({
     section: 'queue',
     otherNames: ['topics'],
-    arguments: [{ name: 'glob', kind: 'glob', help: 'a glob for queue names, with * and ? (default: all queues)', optional: true }],
+    arguments: [
+      {
+        name: 'glob',
+        kind: 'glob',
+        help: 'a glob for queue names, with * and ? (default: all queues)',
+        optional: true,
+      },
+    ],
     flags: [],
     effect: 'reads',
     returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
@@ -377,7 +437,13 @@ export const QUEUE_WORDS = {
           delete: { help: 'delete all messages, settings and schedules', effect: 'destroys' },
         },
       },
-      { name: 'what', kind: 'texts', help: 'the settings for `set`, or the message ID for `remove`', optional: true, shown: 'what...' },
+      {
+        name: 'what',
+        kind: 'texts',
+        help: 'the settings for `set`, or the message ID for `remove`',
+        optional: true,
+        shown: 'argument...',
+      },
     ],
     flags: [],
     effect: 'reads',
@@ -393,7 +459,8 @@ export const QUEUE_WORDS = {
     shown: 'record',
     run: ({ arguments: { queue, action, what = [] } }, call) => changeQueue(queue, action, what, call),
     said({ queue, deletedSchedules }, { arguments: { action, what = [] } }) {
-      if (action === 'pause') return `paused queue ${queue}: no messages are delivered until \`queue ${write(queue)} resume\``;
+      if (action === 'pause')
+        return `paused queue ${queue}: no messages are delivered until \`queue ${write(queue)} resume\``;
       if (action === 'resume') return `resumed queue ${queue}`;
       if (action === 'set') return `set ${listOf(what)} on queue ${queue}`;
       if (action === 'remove') return `deleted message ${what[0]} from queue ${queue}`;

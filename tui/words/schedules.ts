@@ -37,7 +37,11 @@ export const SCHEDULE_WORDS = {
     otherNames: ['cron'],
     arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'the message body', insteadFlag: 'file' }],
     flags: [
-      { name: 'cron', kind: 'text', help: 'run at the times of this cron expression, such as "0 3 * * *" or @daily; an optional first field sets the seconds' },
+      {
+        name: 'cron',
+        kind: 'text',
+        help: 'run at the times of this cron expression, such as "0 3 * * *" or @daily; an optional first field sets the seconds',
+      },
       {
         name: 'timezone',
         kind: 'text',
@@ -68,7 +72,11 @@ export const SCHEDULE_WORDS = {
     shown: 'record',
     async run({ arguments: { queue, schedule, body }, flags }, call) {
       const { cron, timezone, every, missed, priority, file } = flags;
-      if (!cron === !every) throw new ConcordError('INVALID', 'specify exactly one of --cron and --every; the interval must be greater than 0');
+      if (!cron === !every)
+        throw new ConcordError(
+          'INVALID',
+          'specify exactly one of --cron and --every; the interval must be greater than 0',
+        );
       const value = file === undefined ? body : await bytesOfFile(file);
       const times = {
         ...(cron === undefined ? {} : { cron }),

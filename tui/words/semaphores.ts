@@ -41,7 +41,8 @@ export const SEMAPHORE_WORDS = {
       const { owner } = call.locks.owner(cluster);
       switch (action) {
         case 'set':
-          if (n === undefined) throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
+          if (n === undefined)
+            throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
           return counted(await cluster.command('sem.set', [name, n], asking), name);
         case 'acquire': {
           const taking = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], asking);

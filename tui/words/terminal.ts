@@ -28,7 +28,14 @@ export const TERMINAL_WORDS = {
   }),
   focus: row({
     section: 'terminal',
-    arguments: [{ name: 'group', kind: 'group', help: 'a Raft group such as `c` or `s0`, a queue name, or `auto`', also: ['auto'] }],
+    arguments: [
+      {
+        name: 'group',
+        kind: 'group',
+        help: 'a Raft group such as `c` or `s0`, a queue name, or `auto`',
+        also: ['auto'],
+      },
+    ],
     flags: [],
     effect: 'none',
     returns: '{group}',
@@ -60,12 +67,21 @@ export const TERMINAL_WORDS = {
       await savePrivate(() => Readable.from([bytes]), destination, options);
       return { result: { file: destination.file, bytes: bytes.length } };
     },
-    said: ({ file, bytes }) => `saved the recording to ${file} (${size(bytes)}): view it with \`concord replay ${file}\``,
+    said: ({ file, bytes }) =>
+      `saved the recording to ${file} (${size(bytes)}): view it with \`concord replay ${file}\``,
   }),
   help: row({
     section: 'terminal',
     otherNames: ['man', 'usage', 'commands', 'list', 'show', '?'],
-    arguments: [{ name: 'word', kind: 'word', help: 'a word', optional: true }],
+    arguments: [
+      {
+        name: 'word',
+        kind: 'word',
+        shown: 'command',
+        help: 'the command to explain (default: list all commands)',
+        optional: true,
+      },
+    ],
     flags: [],
     effect: 'none',
     returns: '{word, usage, text}',
@@ -83,7 +99,7 @@ export const TERMINAL_WORDS = {
     flags: [],
     effect: 'none',
     returns: 'nothing',
-    help: 'leave',
+    help: 'end the session and exit',
     text: 'Exit codes: 0 success, 1 a command failed, 2 usage error or missing --yes, 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several apply, the highest is used.',
     examples: ['exit', '-1'],
     shown: { is: 'nothing', text: () => '' },

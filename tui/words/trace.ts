@@ -15,7 +15,9 @@ export const TRACE_WORDS = {
   trace: row({
     section: 'cluster',
     otherNames: ['why', 'profile', 'explain', 'time'],
-    arguments: [{ name: 'command', kind: 'command', shown: 'command...', help: 'the command to trace, with its arguments' }],
+    arguments: [
+      { name: 'command', kind: 'command', shown: 'command...', help: 'the command to trace, with its arguments' },
+    ],
     flags: [{ name: 'otlp', kind: 'path', help: 'also write the spans to this file as OpenTelemetry (OTLP) JSON' }],
     effect: 'none',
     returns: '{reply, spans: [{where, what, who, at_us, us, waited}]}',
@@ -73,7 +75,9 @@ export const TRACE_WORDS = {
           const { ms, command, client, node, group, index, since_ms: age } = slow;
           return { ms, command, client, waits: waitedFor(slow), node, group, index, age };
         }),
-        ...(silent.length === 0 ? {} : { notes: [`no data from ${listOf(silent)}: unreachable, or running an earlier release`] }),
+        ...(silent.length === 0
+          ? {}
+          : { notes: [`no data from ${listOf(silent)}: unreachable, or running an earlier release`] }),
       };
     },
     said: (rows) =>

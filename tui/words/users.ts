@@ -57,16 +57,33 @@ export const USER_WORDS = {
         kind: 'choice',
         help: 'the permission to grant, or the action to apply',
         choices: {
-          read: { help: 'grant read access to resources', effect: 'changes', needs: 'resources, such as queue=jobs* or all' },
-          write: { help: 'grant read and write access to resources', effect: 'changes', needs: 'resources, such as queue=jobs* or all' },
-          operate: { help: "grant full access, including members, faults, users and other clients' locks", effect: 'changes' },
+          read: {
+            help: 'grant read access to resources',
+            effect: 'changes',
+            needs: 'resources, such as queue=jobs* or all',
+          },
+          write: {
+            help: 'grant read and write access to resources',
+            effect: 'changes',
+            needs: 'resources, such as queue=jobs* or all',
+          },
+          operate: {
+            help: "grant full access, including members, faults, users and other clients' locks",
+            effect: 'changes',
+          },
           backup: { help: 'allow taking backups, which contain all data', effect: 'changes' },
           secret: { help: 'issue a new secret; the previous one stays valid until `forget`', effect: 'changes' },
           forget: { help: "revoke the user's older secret", effect: 'changes' },
           remove: { help: 'delete the user', effect: 'destroys' },
         },
       },
-      { name: 'what', kind: 'texts', help: 'resources: `queue=`, `lock=`, `sem=`, `key=` or `file=` followed by a name with * as a wildcard, or `all`', optional: true, shown: 'what...' },
+      {
+        name: 'what',
+        kind: 'texts',
+        help: 'resources: `queue=`, `lock=`, `sem=`, `key=` or `file=` followed by a name with * as a wildcard, or `all`',
+        optional: true,
+        shown: 'resource...',
+      },
     ],
     flags: [
       {

@@ -1,0 +1,101 @@
+/** How a new user finds a command: help grouped by topic, and hints for commands of Redis and etcdctl. */
+import { expect } from 'chai';
+import { HABITS } from '../../tui/grammar/habits.js';
+import { help, parse } from '../../tui/grammar/index.js';
+import { SHELL_ONLY, TOPICS } from '../../tui/grammar/topics.js';
+import { entries, wordName } from '../../tui/grammar/words.js';
+import { type Actions, createProgram, runProgram } from '../../tui/shell/program.js';
+import { failureOf } from './failure.js';
+
+const { program } = createProgram(String, {} as Actions, String);
+
+/** The command line that `concord` runs for these shell arguments. */
+async function lineFromShell(args: readonly string[]): Promise<string> {
+  const lines: string[] = [];
+  const run: Actions['run'] = async (given) => lines.push(...given);
+  await runProgram(args, String, { run } as Actions);
+  return lines.join('\n');
+}
+
+describe('help topics', () => {
+  it('list every subcommand exactly once', () => {
+    expect(Object.values(TOPICS).flat()).to.have.members(program.commands.map((command) => command.name()));
+    expect(Object.values(TOPICS).flat()).to.have.members([...entries().map(([name]) => name), ...SHELL_ONLY]);
+  });
+
+  it('appear in the same order in `concord --help` and at the prompt', () => {
+    const titlesIn = (text: string) => text.split('\n').filter((line) => line.slice(0, -1) in TOPICS);
+    const titles = Object.keys(TOPICS).map((title) => `${title}:`);
+    expect(titlesIn(program.helpInformation())).to.deep.equal(titles);
+    expect(titlesIn(help())).to.deep.equal(titles.filter((title) => title !== 'Scripts and benchmarks:'));
+  });
+});
+
+describe('concord --help', () => {
+  const lines = program.helpInformation().split('\n');
+
+  it('fits in 80 columns', () => {
+    expect(lines.filter((line) => line.length > 80)).to.deep.equal([]);
+  });
+
+  it('shows the common commands and the way to more help in the first 24 rows', () => {
+    const screen = lines.slice(0, 24).join('\n');
+    for (const name of ['up', 'status', 'doctor', 'produce', 'consume', 'read', 'write', 'with-lock', 'put', 'get'])
+      expect(screen).to.match(new RegExp(`^  ${name}  +\\w`, 'm'));
+    expect(screen).to.contain('concord <command> --help');
+  });
+
+  it('lists every global option', () => {
+    for (const { flags } of program.options) expect(lines.join('\n')).to.contain(flags);
+  });
+});
+
+describe('a command of Redis or etcdctl', () => {
+  const cases = [
+    ['set city Oslo', 'UNKNOWN_WORD', '`write <key> <value>`'],
+    ['SET city Oslo', 'UNKNOWN_WORD', '`write <key> <value>`'],
+    ['GET city', 'UNKNOWN_WORD', '`read <key>`'],
+    ['PUT city Oslo', 'UNKNOWN_WORD', '`write <key> <value>`'],
+    ['DEL city', 'UNKNOWN_WORD', 'did you mean del?'],
+    ['incr visits', 'UNKNOWN_WORD', '`cas <key> <old> <new>`'],
+    ['setex city 60 Oslo', 'UNKNOWN_WORD', '--expire 60s'],
+    ['lpush jobs 5', 'UNKNOWN_WORD', '`produce <queue> <body>`'],
+    ['rpop jobs', 'UNKNOWN_WORD', '`consume <queue> --auto-ack`'],
+    ['members', 'UNKNOWN_WORD', 'did you mean nodes?'],
+    ['member list', 'UNKNOWN_WORD', '`nodes`'],
+    ['endpoint health', 'UNKNOWN_WORD', '`health`'],
+    ['lease grant 60', 'UNKNOWN_WORD', '--expire 60s'],
+    ['snapshot save a.db', 'UNKNOWN_WORD', '`backup <file>`'],
+    ['get /config/port', 'USAGE', '`read <key>`'],
+    ['put config {a:1}', 'USAGE', '`write <key> <value>`'],
+    ['write city Oslo EX 60', 'USAGE', '--expire 60s'],
+    ['del a b', 'USAGE', 'one key'],
+    ['lock build make all', 'USAGE', 'concord with-lock'],
+  ] as const;
+
+  for (const [line, code, advice] of cases)
+    it(`gets a hint at the prompt and in a shell: ${line}`, async () => {
+      for (const typed of [line, await lineFromShell(line.split(' '))]) {
+        const error = failureOf(() => parse(typed));
+        expect(error.code).to.equal(code);
+        expect(error.message).to.contain(advice);
+      }
+    });
+
+  it('keeps its meaning if Concord has a command of that name', () => {
+    const lines = ['get a', 'put a b', 'del a', 'lock a', 'keys', 'exit', 'quit'];
+    expect(lines.map((line) => parse(line).word)).to.deep.equal(['get', 'put', 'del', 'lock', 'keys', 'exit', 'exit']);
+  });
+
+  it('is directed only to commands that exist', () => {
+    for (const { advice } of HABITS)
+      for (const [, name = ''] of advice.matchAll(/`([a-z]+)[^`]*`/g)) expect(wordName(name), advice).to.equal(name);
+  });
+});
+
+describe('a shell-only command at the prompt', () => {
+  it('fails with a hint to run it in a shell', () => {
+    expect(failureOf(() => parse('doctor')).message).to.contain('`concord doctor --help`');
+    expect(failureOf(() => help('with-lock')).message).to.contain('`concord with-lock --help`');
+  });
+});

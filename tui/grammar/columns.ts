@@ -1,0 +1,27 @@
+/** Lays out help text in a fixed width. */
+
+/** Breaks one paragraph between words. A word that is longer than `width` gets a line of its own. */
+export function wrapParagraph(text: string, width: number): string[] {
+  const lines: string[] = [];
+  for (const word of text.split(' ')) {
+    const line = `${lines.at(-1)} ${word}`;
+    if (lines.length > 0 && line.length <= width) lines[lines.length - 1] = line;
+    else lines.push(word);
+  }
+  return lines;
+}
+
+/** Indented terms with their descriptions. A description wraps within its own column. */
+export function formatTerms(
+  rows: readonly (readonly [term: string, description: string])[],
+  width: number,
+  termWidth = Math.max(0, ...rows.map(([term]) => term.length)),
+): string {
+  const indent = termWidth + 4;
+  return rows
+    .map(([term, description]) => {
+      const lines = wrapParagraph(description, width - indent);
+      return `  ${term.padEnd(termWidth)}  ${lines.join(`\n${' '.repeat(indent)}`)}`;
+    })
+    .join('\n');
+}

@@ -1,0 +1,73 @@
+/** The text of `concord --help`, and the examples of the commands that exist only in a shell. */
+import type { Command } from 'commander';
+import { formatTerms, wrapParagraph } from '../grammar/columns.js';
+import { type CommandName, type ShellOnlyName, TOPICS } from '../grammar/topics.js';
+import { wordOf } from '../grammar/words.js';
+
+const WIDTH = 80;
+
+/** With the lines around them, these must fit in a terminal of 24 rows. */
+const COMMON: readonly CommandName[] = [
+  'up',
+  'down',
+  'status',
+  'doctor',
+  'produce',
+  'consume',
+  'queues',
+  'read',
+  'write',
+  'with-lock',
+  'locks',
+  'put',
+  'get',
+  'backup',
+];
+
+export const SHELL_EXAMPLES: Readonly<Record<ShellOnlyName, readonly string[]>> = {
+  'with-lock': ['concord with-lock build --wait 30s -- echo "holding the lock"'],
+  doctor: ['concord doctor'],
+  dashboard: ['concord dashboard'],
+  invite: ['concord invite'],
+  certs: ['concord certs ./certs', 'concord certs renew'],
+  up: ['concord up', 'concord up --faults'],
+  down: ['concord down'],
+  drill: ['concord drill configs/drills/leader-killed.yaml'],
+  exec: ["concord exec 'enqueue(5)' 'dequeue --wait 5s'", 'concord exec enqueue 5'],
+  run: ['concord run configs/batches/tour.yaml --check'],
+  bench: ['concord bench queue --seconds 3'],
+  replay: ['concord replay outage.recording'],
+  completion: ['source <(concord completion bash)', 'concord completion fish | source'],
+};
+
+export function formatExamples(name: ShellOnlyName): string {
+  return ['Examples:', ...SHELL_EXAMPLES[name].map((example) => `  ${example}`)].join('\n');
+}
+
+/** The most common commands first, then all commands by topic, then the options and exit codes. */
+export function formatProgramHelp(program: Command): string {
+  const descriptions = new Map(program.commands.map((command) => [command.name(), command.description()]));
+  const nameWidth = Math.max(...[...descriptions.keys()].map((name) => name.length));
+  const list = (title: string, names: readonly string[]) => {
+    const rows = names.map((name) => [name, descriptions.get(name) ?? ''] as const);
+    return `${title}:\n${formatTerms(rows, WIDTH, nameWidth)}`;
+  };
+  const options = program
+    .createHelp()
+    .visibleOptions(program)
+    .map(({ flags, description }) => [flags, description] as const);
+  const sections = [
+    'Usage: concord [options] [command] [arguments]',
+    paragraph(program.description()),
+    list('Common commands', COMMON),
+    'All commands and options follow. For details, run `concord <command> --help`.',
+    ...Object.entries(TOPICS).map(([title, names]) => list(title, names)),
+    `Options:\n${formatTerms(options, WIDTH)}`,
+    paragraph(wordOf('exit').text),
+  ];
+  return `${sections.join('\n\n')}\n`;
+}
+
+function paragraph(text: string): string {
+  return wrapParagraph(text, WIDTH).join('\n');
+}
