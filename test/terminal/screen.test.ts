@@ -276,7 +276,7 @@ describe('the screen', () => {
         .output({ do: 'note', text: 'the lock docs is lost: it was revoked (token 90)', tone: 'warn' });
       const text = await shown.text();
       expectGolden(`locks-${name}`, text);
-      expect(text).to.include('✓ you hold build exclusively until `release build`, or until you exit');
+      expect(text).to.include('✓ you hold build exclusively until `release build` or exit');
     });
   }
 

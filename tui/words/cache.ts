@@ -114,7 +114,7 @@ export const CACHE_WORDS = {
     returns: '{key, version}',
     help: 'compare and swap: set a key if it has the expected value',
     text: 'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.',
-    examples: ['cas seat 11 12', 'cas seat null 11'],
+    examples: ['cas seat null 11', 'cas seat 11 12'],
     shown: 'record',
     async run({ arguments: { key, old, new: next } }, call) {
       const cluster = await call.cluster();

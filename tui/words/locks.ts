@@ -359,7 +359,7 @@ function heldText(
     ? [`you hold ${listOf(locks)}`, 'you release them']
     : [modeText(first, held.mode), `\`release ${write(first)}\``];
   if (flags.hold) return `${what} for ${spell(flags.hold)}, or until ${release}`;
-  return `${what} until ${release}, or until you exit`;
+  return `${what} until ${release} or exit`;
 }
 
 function modeText(lock: string, mode: LockMode | null): string {

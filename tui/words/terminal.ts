@@ -57,7 +57,7 @@ export const TERMINAL_WORDS = {
     effect: 'none',
     returns: '{file, bytes}',
     help: 'save the last ten minutes of the screen as a recording',
-    text: 'The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.',
+    text: 'Works only on the interactive screen. The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.',
     examples: ['save outage.recording'],
     shown: 'record',
     async run({ arguments: { file }, flags }, call) {
