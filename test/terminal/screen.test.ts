@@ -276,7 +276,7 @@ describe('the screen', () => {
         .output({ do: 'note', text: 'lost the lock docs: it was revoked (token 90)', tone: 'warn' });
       const text = await shown.text();
       expectGolden(`locks-${name}`, text);
-      expect(text).to.include('✓ build is yours until `release build`, or until you leave');
+      expect(text).to.include('✓ you hold build exclusively until `release build` or exit');
     });
   }
 

@@ -60,7 +60,7 @@ steps:
     const { clients, notes } = read(text);
     const { commit, code, v } = Object.fromEntries(clients[0]?.variables ?? []);
     expect([commit, code, v]).to.deep.equal(['72225e2', '0150', 3.1]);
-    expect(notes).to.deep.equal(['b.yaml:2:40: 3.10 is stored as the number 3.1; in quotes, "3.10", it stays text']);
+    expect(notes).to.deep.equal(['b.yaml:2:40: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"']);
     expect(clients[0]?.steps[0], 'where a number is wanted').to.have.nested.property('repeat.times', 1000);
     const json = read('{"version": 1, "vars": {"n": [1e3, 1e21]}, "steps": ["size"]}', 'b.json');
     expect(json.clients[0]?.variables.get('n'), 'in JSON a number is one').to.deep.equal([1000, 1e21]);
@@ -101,7 +101,7 @@ steps:
     const batch = read(text, 'b.json');
     expect(batch).to.deep.include({ name: 'j', target: { kind: 'temp', nodes: 5 } });
     expect(mistakes(text.replace('"size"', '"sise"'), 'b.json')).to.deep.equal([
-      '9:12 there is no word "sise"; did you mean size?',
+      '9:12 unknown command "sise"; did you mean size?',
     ]);
   });
 
@@ -115,8 +115,8 @@ steps:
     ]);
     expect(client?.steps[0]).to.deep.include({ place: { line: 3, column: 3 } });
     expect(mistakes('size\n  log x\nenqueu 5\n', 'b.txt')).to.deep.equal([
-      '2:7 n is a whole number of 1 to 500, not "x"',
-      '3:1 there is no word "enqueu"; did you mean enqueue?',
+      '2:7 n must be an integer from 1 to 500, got "x"',
+      '3:1 unknown command "enqueu"; did you mean enqueue?',
     ]);
     expect(() => read('size\n', 'b.txt', { x: 1 })).to.throw(ConcordError, 'has no variables');
   });
@@ -184,9 +184,7 @@ steps:
     const capture = ['- run: groups s0', '  capture: {x: result.s0.leader, y: result.s0.term, z: ms}'];
     const uses = [`- kill \${x}`, `- log \${y} --timeout \${z} @\${x}`, `- dequeue --wait \${z}`, `- enqueue(a-\${x})`];
     expect(mistakes(steps(...capture, ...uses))).to.be.empty;
-    expect(mistakes(steps(...capture, `- kil \${x}`))).to.deep.equal([
-      '5:5 there is no word "kil"; did you mean kill?',
-    ]);
+    expect(mistakes(steps(...capture, `- kil \${x}`))).to.deep.equal(['5:5 unknown command "kil"; did you mean kill?']);
     expect(mistakes(steps(...capture, `- enqueue(\${x}) \${x}`))).to.have.length(1);
   });
 
@@ -239,14 +237,10 @@ describe('the mistakes of a batch file', () => {
       '3:17 unexpected key timeout: add --timeout 5s to the command instead',
     ],
     ['a key twice', 'version: 1\nversion: 1\n', '2:1 Map keys must be unique'],
-    ['an unknown word', steps('- size', '- enqueu(5)'), '4:5 there is no word "enqueu"; did you mean enqueue?'],
-    ['a wrong argument', steps('- run: log 3x'), '3:14 n is a whole number of 1 to 500, not "3x"'],
-    ['the same in quotes', steps('- run: "log 3x"'), '3:15 n is a whole number of 1 to 500, not "3x"'],
-    [
-      'an unknown flag',
-      steps('- run: size --timeot 5s'),
-      '3:15 there is no flag --timeot here; did you mean --timeout?',
-    ],
+    ['an unknown word', steps('- size', '- enqueu(5)'), '4:5 unknown command "enqueu"; did you mean enqueue?'],
+    ['a wrong argument', steps('- run: log 3x'), '3:14 n must be an integer from 1 to 500, got "3x"'],
+    ['the same in quotes', steps('- run: "log 3x"'), '3:15 n must be an integer from 1 to 500, got "3x"'],
+    ['an unknown flag', steps('- run: size --timeot 5s'), '3:15 unknown flag --timeot; did you mean --timeout?'],
     ['what destroys', steps('- session 4 kill'), '3:5 this session command is destructive: add --yes to confirm it'],
     ['an exit', steps('- exit'), '3:5 `exit` is not allowed here: a batch ends after its last step'],
     [
@@ -272,7 +266,7 @@ describe('the mistakes of a batch file', () => {
     ['nobody who vanishes', steps('- vanish: nobody'), '3:13 unknown client nobody; the clients are main'],
     ['two steps in one', steps('- {run: size, sleep: 1s}'), '3:5 a step can have only one of the keys run and sleep'],
     ['an empty do', steps('- do: []'), '3:9 expected at least one step'],
-    ['a mistake inside do', steps('- do:', '    - do: [sise]'), '4:14 there is no word "sise"; did you mean size?'],
+    ['a mistake inside do', steps('- do:', '    - do: [sise]'), '4:14 unknown command "sise"; did you mean size?'],
     [
       'an unknown variable',
       steps(`- enqueue(\${jobz})`),
@@ -494,7 +488,7 @@ describe('the mistakes of a batch file', () => {
     expect(mistakes(text)).to.have.length(BATCH_LIMITS.mistakes_max);
     expect(() => read(text)).to.throw(
       ConcordError,
-      `b.yaml:3:5: there is no word "sise"; did you mean size? (and ${many - 1} more)`,
+      `b.yaml:3:5: unknown command "sise"; did you mean size? (and ${many - 1} more)`,
     );
   });
 });

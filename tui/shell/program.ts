@@ -7,12 +7,14 @@ import { BENCH_DESCRIPTION, type BenchKind, benchCommands } from '../bench/optio
 import { DRILL_DEFAULTS, type DrillOptions, drillCommand } from '../drill/options.js';
 import { help } from '../grammar/help.js';
 import { lineOf, parse } from '../grammar/parse.js';
+import { isShellOnly } from '../grammar/topics.js';
 import { entries } from '../grammar/words.js';
 import { addOptions, DEFAULTS, type ShellOptions, withAddresses } from '../options.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { WITH_LOCK_DEFAULTS, type WithLockOptions, withLockCommand } from '../with-lock/options.js';
 import { reportFailure } from './answered.js';
 import { completionScript, SHELLS, type Shell } from './completion.js';
+import { formatExamples, formatProgramHelp } from './shell-help.js';
 import { WordCommand } from './word-command.js';
 
 /** What `concord` can be asked to do; each resolves with the exit code. */
@@ -54,9 +56,28 @@ export async function runProgram(
   actions: Actions,
   complain: (text: string) => void = (text) => void standardError().raw(text),
 ): Promise<number> {
+  const { program, exitCode } = createProgram(version, actions, complain);
+  await program.parseAsync([...words], { from: 'user' });
+  return exitCode();
+}
+
+class Program extends Command {
+  override helpInformation(): string {
+    return formatProgramHelp(this);
+  }
+}
+
+/** Declares all subcommands and options. `exitCode` returns the code of the action that has run. */
+export function createProgram(
+  version: () => string,
+  actions: Actions,
+  complain: (text: string) => void,
+): { program: Command; exitCode: () => number } {
   let code = 0;
-  const program = new Command('concord')
-    .description('A terminal for a cluster of Concord. Without a word: the screen, or lines from standard input.')
+  const program: Command = new Program('concord')
+    .description(
+      'Run a command on a Concord cluster. Without a command, open the interactive screen, or read commands from standard input.',
+    )
     .enablePositionalOptions()
     .helpCommand(false)
     .configureHelp({ subcommandTerm: (command) => command.name() })
@@ -65,10 +86,9 @@ export async function runProgram(
       writeOut: (text) => void standardOutput().raw(text),
       writeErr: (text) => complain(redactSecrets(text)),
     })
-    .argument('[word...]', 'a command; or one of the subcommands below')
-    .addHelpText('after', `\n${help('exit').split('\n\n')[1]}`)
+    .argument('[command...]', 'the command to run, with its arguments')
     .option('--version', 'print the version')
-    .option('--raw', 'values alone, as they are, of words that answer with some');
+    .option('--raw', 'print only the value, for commands that return one');
   addOptions(program);
 
   const act =
@@ -105,11 +125,11 @@ export async function runProgram(
     });
   }
   add(
-    new WordCommand('exec', 'run commands, each one shell word, or one spread over several', () => EXEC_HELP),
+    new WordCommand('exec', 'run several commands, each given as one quoted argument', () => EXEC_HELP),
     (given, options) => actions.run(linesIn(given), options),
   );
   add(
-    addOptions(new Command('up').description('start the local cluster and leave it running')),
+    addOptions(new Command('up').description('start the local cluster in the background')),
     (_, options) => actions.up(options),
     false,
   );
@@ -118,15 +138,19 @@ export async function runProgram(
     (_, options) => actions.down(options),
     false,
   );
-  add(addOptions(new Command('invite').description('let another machine join, within an hour')), (_, options) =>
-    actions.invite(options),
+  add(
+    addOptions(new Command('invite').description('create a one-hour invitation for another machine to join')),
+    (_, options) => actions.invite(options),
   );
   const certs = addOptions(
-    new Command('certs').description('write certificate and key of a new cluster, for containers; or renew them'),
-  ).argument('<folder>', 'where they shall be');
+    new Command('certs').description('create the TLS certificate of a new cluster, or rotate it'),
+  ).argument('<directory>', 'the directory to write the certificate and key to');
   add(certs, ([folder = '.'], options) => actions.certs(folder, options), false);
-  const renew = addOptions(new Command('renew').description('give all members a new certificate'))
-    .option('--yes', 'programs have secrets for it: show it, and forget the old one')
+  const renew = addOptions(new Command('renew').description('rotate the TLS certificate of all nodes'))
+    .option(
+      '--yes',
+      'finish the rotation once clients have their new secrets: serve the new certificate and stop trusting the old one',
+    )
     .option('--force', 'with --yes: finish even if some users have no secret for the new certificate')
     .copyInheritedSettings(program);
   certs.addCommand(
@@ -140,17 +164,17 @@ export async function runProgram(
   );
   add(
     addOptions(
-      new Command('doctor').description('what is wrong with cluster and machine, and how to mend it'),
-    ).addHelpText('after', '\nExit codes: 0 all is well, 1 something should be looked at, 3 something does not work.'),
+      new Command('doctor').description('diagnose the cluster and this machine, and suggest fixes'),
+    ).addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.'),
     (_, options) => actions.doctor(options),
   );
-  add(addOptions(new Command('dashboard').description('charts, nodes and logs of all nodes, live')), (_, options) =>
+  add(addOptions(new Command('dashboard').description('show live charts and logs of all nodes')), (_, options) =>
     actions.dashboard(options),
   );
   add(
-    addOptions(new Command('replay').description('show a recording: of `save`, or of a drill')).argument(
+    addOptions(new Command('replay').description('play back a recording made by `save` or by a drill')).argument(
       '<file>',
-      'the recording',
+      'the recording file',
     ),
     ([file = ''], options) => actions.replay(file, options),
     false,
@@ -187,15 +211,18 @@ export async function runProgram(
   );
   program.addCommand(
     new Command('completion')
-      .description('print what lets a shell complete these words: source <(concord completion bash)')
-      .addArgument(new Argument('<shell>').choices(SHELLS))
+      .description('print a completion script for bash, zsh or fish')
+      .addArgument(new Argument('<shell>', 'the shell to print the script for').choices(SHELLS))
       .copyInheritedSettings(program)
       .action(async (shell: Shell) => {
         code = await print(completionScript(shell, program));
       }),
   );
-  await program.parseAsync([...words], { from: 'user' });
-  return code;
+  for (const command of program.commands) {
+    const name = command.name();
+    if (isShellOnly(name)) command.addHelpText('after', `\n${formatExamples(name)}`);
+  }
+  return { program, exitCode: () => code };
 }
 
 /** The words that select a subcommand, as in `certs renew`. */
@@ -204,8 +231,12 @@ function namesOf(command: Command): string[] {
 }
 
 const EXEC_HELP = [
-  "concord exec 'enqueue(5)' 'dequeue --wait 5s'    two commands",
-  'concord exec enqueue 5                           one command',
+  'Usage: concord exec [options] <command...>',
+  '',
+  'Run each argument as one command, in order and in one session. If the arguments',
+  'are valid only as a single command, run them as that command.',
+  '',
+  'The options are those of `concord --help`.',
 ].join('\n');
 
 /** The commands in the words of `exec`: each one by itself where all of them are commands, else all of them as one. */
@@ -228,7 +259,7 @@ async function optionsOf(usual: boolean, ...commands: readonly Command[]): Promi
   );
   const options: ShellOptions = { ...DEFAULTS, ...Object.fromEntries(given) };
   if (options.connect.length > 0 && (options.config !== null || options.data !== null))
-    commands[0]?.error('error: --config and --data are about the local cluster, --connect names another one');
+    commands[0]?.error('error: --config and --data apply to the local cluster and cannot be combined with --connect');
   try {
     return await withAddresses(options, usual);
   } catch (error) {
