@@ -1,4 +1,4 @@
-# What all nodes in containers have in common. The rest comes by variables: CONCORD_NODE_ID, CONCORD_NODE_PEERS.
+# Settings shared by all nodes in containers. Set the rest with CONCORD_NODE_ID and CONCORD_NODE_PEERS.
 version: 1
 listen: 0.0.0.0:7101
 http: 0.0.0.0:7180

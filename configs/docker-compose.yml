@@ -15,7 +15,7 @@ x-node: &node
 x-peers: &peers n1=n1:7101,n2=n2:7101,n3=n3:7101
 
 services:
-  # Makes the certificate of the cluster, once.
+  # Creates the cluster's TLS certificate on the first start.
   certs:
     image: concord
     build: { context: .., dockerfile: configs/Dockerfile }
@@ -27,7 +27,7 @@ services:
     <<: *node
     environment: { CONCORD_NODE_ID: n1, CONCORD_NODE_PEERS: *peers }
     volumes: ["certs:/certs", "n1:/data"]
-    # One is enough: it leads programs on to the others.
+    # One published port is enough: this node proxies client connections to the other nodes.
     ports: ["127.0.0.1:7101:7101"]
   n2:
     <<: *node

@@ -1,6 +1,6 @@
 # Three nodes on Kubernetes: kubectl apply -f configs/kubernetes.yaml
-# Needed before: the image of configs/Dockerfile where the cluster finds it, and cert-manager.
-# If the cluster was created with the manifest of release 0.2.0, read "Kubernetes" in node/operating.md first.
+# Requires cert-manager, and the image from configs/Dockerfile in a registry that Kubernetes can pull from.
+# If the cluster was created with the manifest of release 0.2.0, read node/docs/containers.md first.
 
 apiVersion: cert-manager.io/v1
 kind: Issuer
@@ -45,14 +45,14 @@ kind: Service
 metadata: { name: concord, labels: { app: concord } }
 spec:
   clusterIP: None
-  # Nodes find each other before any of them is ready.
+  # Nodes must be able to resolve each other before any of them is ready.
   publishNotReadyAddresses: true
   selector: { app: concord }
   ports:
     - { name: concord, port: 7101 }
     - { name: http, port: 7180 }
 ---
-# Maintenance takes one node at a time, and the next when all are ready again.
+# Evict one node at a time, and only while all other nodes are ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: { name: concord }
@@ -66,7 +66,7 @@ metadata: { name: concord }
 spec:
   serviceName: concord
   replicas: 3
-  # A node alone is never ready: the first would wait for the second for ever.
+  # A node is not ready without its peers, so starting the pods one by one would deadlock.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: concord } }
   template:
@@ -82,7 +82,7 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
-      # Two nodes on one machine are lost together.
+      # Run each node on a different machine, so that one machine failure affects only one node.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -96,8 +96,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: CONCORD_NODE_ADVERTISE
               value: $(CONCORD_NODE_ID).concord:7101
-            # The first members, for ever. Further pods join through these, and so does a pod whose volume was lost:
-            # see "Replacing a lost volume" in node/operating.md.
+            # The initial members. Never change this list. Additional pods join through these members, and so does
+            # a pod whose volume was lost: see node/docs/containers.md.
             - name: CONCORD_NODE_PEERS
               value: concord-0=concord-0.concord:7101,concord-1=concord-1.concord:7101,concord-2=concord-2.concord:7101
           ports:
@@ -137,7 +137,7 @@ spec:
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
-        # Name a class of local disks here: every command waits for a sync.
+        # Use a storage class with local disks, because every command waits for a disk sync.
         # storageClassName: local-ssd
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: 20Gi } }

@@ -1,97 +1,99 @@
-# The first of three nodes, each on a machine of its own: start it by `concord-node --config node.yaml`.
-# Each setting is a flag too (--election-ms) and a variable (CONCORD_NODE_ELECTION_MS). Flags count before variables, variables before this file.
+# Settings for the first of three nodes on separate machines. Start it with `concord-node --config node.yaml`.
+# Settings that are commented out show their defaults.
+# Each setting is also a flag (--election-ms) and an environment variable (CONCORD_NODE_ELECTION_MS).
+# Flags override environment variables, which override this file.
 
 # Version of this file's format.
 version: 1
 
-# --- the node ---
-# its name, for example n1
+# --- Node ---
+# Unique name of this node, for example n1.
 id: n1
-# where it listens
+# Address to listen on for clients and other nodes.
 listen: 10.0.0.11:7101
-# where others reach it, if that is not where it listens
+# Address at which clients and other nodes reach this node, if it differs from the listen address.
 #advertise:
-# where it answers /metrics, /healthz and /readyz to everybody, by plain HTTP; nowhere when left out
+# Address at which to serve /metrics, /healthz and /readyz over plain HTTP, without authentication; off if unset.
 #http:
-# folder for its log and identity, on a local disk
+# Directory for the node's data, on a local disk.
 data: /var/lib/concord
-# failure domain of the node, such as a rack or an availability zone; replicas are spread over zones
+# Failure domain of the node, such as a rack or an availability zone; replicas are spread over zones.
 #zone:
 
-# --- its cluster ---
-# name of the cluster: others are refused
+# --- Cluster membership ---
+# Name of the cluster; nodes with a different cluster name are rejected.
 #cluster: concord
-# all first members: n1=host:port,n2=...; a node that is none of them joins through them
+# All initial members, as n1=host:port,n2=...; a node that is not listed joins the cluster through them.
 peers: { n1: "10.0.0.11:7101", n2: "10.0.0.12:7101", n3: "10.0.0.13:7101" }
-# instead of peers: members of a cluster that is there, one or more
+# Addresses of one or more members of an existing cluster to join; use instead of peers.
 #join:
-# let an empty data directory start a new cluster; set it to false once the cluster exists
+# Let an empty data directory start a new cluster; set it to false once the cluster exists.
 #bootstrap: true
-# after losing its data and being removed, join again as ID-r2, ID-r3 and so on
+# If the node has lost its data and was removed, join again under the name ID-r2, ID-r3 and so on.
 #rejoin: false
 
-# --- who may connect ---
-# certificate of the cluster (PEM), with those between it and its authority
+# --- Security and connections ---
+# File with the cluster's TLS certificate, followed by any intermediate certificates (PEM).
 cert: /etc/concord/cert.pem
-# its private key (PEM)
+# File with the private key of the TLS certificate (PEM).
 key: /etc/concord/key.pem
-# authorities that may vouch for the other nodes (PEM)
+# File with the CA certificates that are trusted to sign the certificates of other nodes (PEM).
 ca: /etc/concord/ca.pem
-# name for which the certificates of nodes are; else the first DNS name in cert
+# DNS name that node certificates must be valid for; if unset, the first DNS name in cert.
 #tls_name:
-# let everybody in who reaches the port, and read along: without cert, beyond this machine
+# Listen on a non-loopback address without a certificate: traffic is unencrypted, and every client has full access.
 #insecure: false
-# connections at a time, where there are descriptors for them, 80 to 65536
+# Maximum number of concurrent connections; reduced if the open file limit is too low. Range: 80 to 65536.
 #connections: 1024
 
-# --- a new cluster ---
-# parts into which queues and keys are divided, for ever, 1 to 64
+# --- New clusters ---
+# Number of shards that queues and keys are divided into; cannot be changed after bootstrap. Range: 1 to 64.
 #shards: 32
-# initial replication factor: 3 survives one node failure, 5 two; `concord replicas` changes it later, 1 to 9
+# Initial replication factor: 3 tolerates one node failure, 5 tolerates two; change it later with `concord replicas`. Range: 1 to 9.
 #replicas: 3
-# older name of replicas, 1 to 9
+# Former name of the replicas setting. Range: 1 to 9.
 #copies: 3
-# backup with which it begins, on one node; of no effect once the data folder has a node
+# Backup file to restore as a new single-node cluster; ignored if the data directory already holds a node.
 #from:
 
-# --- time ---
-# silence after which the others take over the part of a node: longer than a restart, 1s to 1d
+# --- Timing ---
+# How long a node can be unreachable before its replicas move to other nodes; must be longer than a restart. Range: 1s to 1d.
 #replace_ms: 5m
-# silence after which a new leader is elected: longer than any pause of a busy machine, 50ms to 1m
+# Election timeout: how long followers wait for the leader before they elect a new one; must be longer than any pause of a busy machine. Range: 50ms to 1m.
 #election_ms: 1s
-# interval of heartbeats, a third of election_ms at most, 5ms to 10s
+# Interval between Raft heartbeats; at most a third of election_ms. Range: 5ms to 10s.
 #heartbeat_ms: 100ms
-# interval at which the replicas of each Raft group compare their state; 0: only on demand, 0 to 7d
+# Interval at which the replicas of each Raft group compare their state; 0: only on demand. Range: 0 to 7d.
 #compare_ms: 15m
 
-# --- memory and disk ---
-# length of a log segment: small ones are given back sooner, large ones cost less, 64KiB to 1GiB
+# --- Memory and disk ---
+# Size of each write-ahead log segment; smaller segments free disk space sooner, larger ones have less overhead. Range: 64KiB to 1GiB.
 #segment_bytes: 16MiB
-# bytes of messages and of unwritten state in memory; a node takes some 100 MB beside it, 1MiB to 64GiB
+# Memory for messages and for state that is not yet checkpointed; a node needs about 100 MB in addition. Range: 1MiB to 64GiB.
 #memory_budget: 256MiB
-# bytes of log on disk, four segments at least; half is kept for members that were away for a short while, 1MiB to 1TiB
+# Disk space for the write-ahead log, at least four segments; half is retained so that members can catch up after a short outage. Range: 1MiB to 1TiB.
 #log_budget: 512MiB
-# how long the log may be behind what two caches have in memory, 10ms to 1m
+# Maximum time that a cache write stays only in the memory of two nodes before it is flushed to the Raft log. Range: 10ms to 1m.
 #cache_flush_ms: 1s
-# keys that its cache holds, 1 to 10000000
+# Maximum number of keys in this node's cache. Range: 1 to 10000000.
 #cache_lines: 50000
-# bytes of these keys and their values, 1MiB to 64GiB
+# Maximum total size of the keys and values in this node's cache. Range: 1MiB to 64GiB.
 #cache_bytes: 64MiB
 
-# --- monitoring ---
-# lowest level that is logged: info, warn or error; audit records are logged at every level
+# --- Monitoring ---
+# Lowest level that is logged: info, warn or error; audit records are logged at every level.
 #log_level: info
-# log file, or stdout; by default stdout under systemd and in a container, else node.log in data
+# Log file, or stdout; if unset, stdout under systemd and in a container, otherwise node.log in the data directory.
 #log_file:
-# size at which the log file is renamed to NAME.old, which replaces the previous one, 1MiB to 1TiB
+# Size at which the log file is renamed to NAME.old, which replaces the previous one. Range: 1MiB to 1TiB.
 #log_file_bytes: 64MiB
-# maximum number of queues for which this node reports metrics by name, 0 to 500
+# Maximum number of queues for which this node reports metrics by name. Range: 0 to 500.
 #queue_metrics: 100
-# show queue names on /metrics, which has no authentication; on by default only if the client port is as open
+# Show queue names on /metrics, which has no authentication; if unset, on only if the node has no certificate and its client port is at least as exposed as its HTTP port.
 #public_queue_metrics: false
 
-# --- tests ---
-# take faults on order: whoever may operate it may break this node
+# --- Testing ---
+# Enable fault injection: any user with the operate permission can then break this node.
 #faults: false
-# as faults, and hold every write back until its sync: kill -9 is a power cut
+# Enable fault injection and buffer every disk write until its sync, so that kill -9 simulates a power failure.
 #faults_hold_writes: false

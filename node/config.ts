@@ -88,10 +88,10 @@ export function readTold(argv: readonly string[], version: string, { variables, 
   const stored = fileOf(file);
   const mistakes = new Mistakes(file);
   for (const name of Object.keys(stored))
-    if (name !== 'version' && !Object.hasOwn(SETTINGS, name)) mistakes.add(`${name}: is no setting`);
+    if (name !== 'version' && !Object.hasOwn(SETTINGS, name)) mistakes.add(`${name}: unknown setting`);
   if (stored['version'] === String(CONFIG_VERSION)) mistakes.add(`version: write ${CONFIG_VERSION} without quotes`);
   else if ((stored['version'] ?? CONFIG_VERSION) !== CONFIG_VERSION)
-    mistakes.add(`version: has to be ${CONFIG_VERSION}: run the version of Concord that this file was written for`);
+    mistakes.add(`version: must be ${CONFIG_VERSION}: run the version of Concord that this file was written for`);
 
   const values: Partial<Record<SettingName, unknown>> = {};
   const origins: Partial<Record<SettingName, string>> = {};
@@ -123,14 +123,16 @@ export function readTold(argv: readonly string[], version: string, { variables, 
   // `copies` is the name that releases up to 0.2.0 have for `replicas`.
   const replicas = origins.replicas === 'default' ? config.copies : config.replicas;
   if (origins.copies !== 'default' && config.copies !== replicas)
-    addConflict(`copies: is the older name of replicas, which is ${replicas}: remove copies`);
+    addConflict(`copies: conflicts with its newer name replicas, which is ${replicas}: remove copies`);
   if (typeof config.listen === 'string' && isAddress(config.listen)) openTo(config).forEach(addConflict);
   // These rules need valid settings.
   if (mistakes.isEmpty) contradictions(config).forEach(addConflict);
   const advertise = mistakes.isEmpty ? advertised(config, addresses) : '';
   if (advertise === null) {
     const choices = advertiseChoices(config.listen, addresses).join(', ');
-    mistakes.add(`advertise: say which address others reach: ${choices || 'there is none'}`);
+    mistakes.add(
+      `advertise: set it to the address at which other machines reach this node: ${choices || 'this machine has no external address'}`,
+    );
   }
   if (!mistakes.isEmpty) throw mistakes.toError();
   const known = new Set([...ALL_SETTINGS.map(([name]) => variableOf(name)), variableOf('config')]);
@@ -169,16 +171,18 @@ function shownValue(value: SettingValues[SettingName]): string {
 function readFlags(argv: readonly string[], version: string): ReadonlyMap<string, string> {
   const given = new Map<string, string>();
   const program = new Command('concord-node')
-    .description('One node of a Concord cluster. Flags count before variables, variables before the file.')
+    .description(
+      'Run one node of a Concord cluster. Flags override environment variables, which override the configuration file.',
+    )
     .version(version)
-    .option('--config <file>', 'YAML file with version: 1 and settings, by their names in --check')
-    .option('--check', 'print each setting and where it comes from, and start nothing');
+    .option('--config <file>', 'read settings from a YAML file with "version: 1" and the names that --check prints')
+    .option('--check', 'validate the settings, print each value and its source, and exit');
   for (const [name, setting] of ALL_SETTINGS) {
     const word = setting.kind === 'yes' ? '' : ` <${wordOf(name, setting.kind)}>`;
     program.option(`${flagOf(name)}${word}`, meaningOf(name, setting));
   }
   program
-    .option('--keeper-fd <fd>', 'descriptor of the process that started this node')
+    .option('--keeper-fd <fd>', "internal: file descriptor of the connection to the local cluster's supervisor")
     .addHelpText('after', HELP)
     .configureOutput({ writeErr: () => {} })
     .exitOverride((error) => {
@@ -207,19 +211,19 @@ function wordOf(name: SettingName, kind: keyof typeof WORDS): string {
 
 function meaningOf(name: SettingName, { meaning, default: standard }: Setting): string {
   if (standard === undefined || standard === '' || standard === false) return meaning;
-  return `${meaning} (default ${typeof standard === 'number' ? formatQuantity(standard, unitOf(name)) : standard})`;
+  return `${meaning} (default: ${typeof standard === 'number' ? formatQuantity(standard, unitOf(name)) : standard})`;
 }
 
 const HELP = `
-Each flag is also a variable, --election-ms for example ${variableOf('election_ms')}, and a setting of the file, election_ms.
+Each setting has three forms: --election-ms, ${variableOf('election_ms')}, and election_ms in the configuration file.
 A duration is a number of milliseconds or has a unit: 500ms, 2s, 5m. A size is a number of bytes or has a unit: 512Mi, 1GiB.
-A relative path in the file counts from the file; in a flag or a variable, from the working directory.
+A relative path in the file is relative to that file. In a flag or a variable, it is relative to the working directory.
 
-Example: three nodes on this machine, each in a terminal of its own
+Example: run three nodes on this machine, each in its own terminal
   concord-node --id n1 --listen 127.0.0.1:7101 --data data/n1 --peers n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103
-  (n2 and n3 alike)
+  (repeat for n2 and n3, changing --id, --listen and --data)
 
-Exit codes: 0 stopped as asked, 1 could not start or go on, 2 wrong settings or lost data, 3 removed from its cluster.
+Exit codes: 0 graceful shutdown, 1 startup or runtime failure, 2 invalid settings or lost data, 3 removed from the cluster.
 
 Commands, each with its own --help:
   concord-node setup     set up this machine as a node of a cluster
@@ -281,7 +285,7 @@ function fileOf(path: string | undefined): Record<string, unknown> {
   } catch (error) {
     throw badConfig(path, (error as Error).message.trimEnd() + hintAtUnquotedAddress(text).replace('; ', '\n'));
   }
-  throw badConfig(path, 'has to be a map of settings');
+  throw badConfig(path, 'the file must contain a YAML map of settings');
 }
 
 /** Collects mistakes by the place where the operator must correct them. */
@@ -327,14 +331,16 @@ function contradictions(config: NodeConfig): string[] {
   const wrong = wrongPeers(config);
   return [
     ...(wrong === null ? [] : [`peers: ${wrong}`]),
-    ...(config.http === config.listen ? ['http: needs another port than listen'] : []),
-    ...(heartbeat_ms * 3 > election_ms ? ['heartbeat_ms has to be at most a third of election_ms'] : []),
+    ...(config.http === config.listen ? ['http: must use a different port than listen'] : []),
+    ...(heartbeat_ms * 3 > election_ms ? ['heartbeat_ms must be at most a third of election_ms'] : []),
     ...(segment_bytes * SEGMENTS_MIN > log_budget
-      ? [`log_budget has to be at least ${SEGMENTS_MIN} times segment_bytes`]
+      ? [`log_budget must be at least ${SEGMENTS_MIN} times segment_bytes`]
       : []),
-    ...(files.length === 1 || files.length === 2 ? ['cert, key and ca belong together: name all three, or none'] : []),
+    ...(files.length === 1 || files.length === 2
+      ? ['cert, key and ca must be set together: set all three, or none']
+      : []),
     ...(cert !== '' && insecure
-      ? ['insecure: with cert everybody is asked who they are; take one of the two away']
+      ? ['insecure: cannot be combined with cert, which enables authentication; remove one of the two']
       : []),
   ];
 }
@@ -342,8 +348,11 @@ function contradictions(config: NodeConfig): string[] {
 /** Without certificates anybody may connect, so only the loopback is allowed, unless `insecure` is set. */
 function openTo({ listen, cert, insecure }: NodeConfig): string[] {
   if (cert || insecure || isLoopback(listen)) return [];
-  const ways = '`concord-node setup` makes them, or say --insecure if everybody who reaches it may do everything';
-  return [`listen: ${listen} is open to others. Without cert, key and ca a node listens on the loopback only: ${ways}`];
+  const ways =
+    'run `concord-node setup` to create them, or pass --insecure to give full access to any client that can reach the port';
+  return [
+    `listen: ${listen} is reachable by other machines. Without cert, key and ca, a node listens only on loopback: ${ways}`,
+  ];
 }
 
 /** True if a program that reaches /metrics could also list the queues as a client, without a secret. */
@@ -354,11 +363,14 @@ function isOpenToScrapers({ http, listen, cert }: NodeConfig): boolean {
 function wrongPeers({ peers, join, from, id }: NodeConfig): string | null {
   const ids = [...peers.keys()];
   if (from !== '' && (join.length > 0 || ids.some((other) => other !== id)))
-    return `with a backup begins one node, and all others join it: name only ${id}`;
+    return `a backup is restored on a single node, and the others join it afterwards: list only ${id}`;
   if (ids.length > LIMITS.members_max) return `at most ${LIMITS.members_max} members are allowed`;
   if (ids.length === 0 && from === '')
-    return join.length > 0 ? null : 'name all first members, or with --join a member of a cluster that is there';
-  if (join.length > 0) return 'a node that joins a cluster is none of its first members';
+    return join.length > 0
+      ? null
+      : 'list all initial members, or use --join with the address of a member of an existing cluster';
+  if (join.length > 0)
+    return 'cannot be combined with join: a node is either an initial member or joins an existing cluster';
   for (const [i, id] of ids.entries()) {
     const twin = ids.slice(0, i).find((other) => peers.get(other) === peers.get(id));
     if (twin !== undefined) return `${twin} and ${id} have the same address ${peers.get(id)}`;
@@ -392,7 +404,7 @@ export function advertiseChoices(listen: string, addresses: readonly string[]): 
 
 function numberIn(word: string | undefined): number | null {
   if (word === undefined) return null;
-  if (!/^\d+$/.test(word)) throw badConfig(undefined, '--keeper-fd: write a whole number');
+  if (!/^\d+$/.test(word)) throw badConfig(undefined, '--keeper-fd: must be an integer');
   return Number(word);
 }
 

@@ -551,11 +551,14 @@ export class Node {
   #unfit(): ConcordError | null {
     if (this.#stopping) return new ConcordError('STOPPING', `${this.#options.id} is stopping`);
     if (!this.#bootstrapped)
-      return new ConcordError('NO_LEADER', `${this.#options.id} waits to meet every first member of its cluster`);
+      return new ConcordError(
+        'NO_LEADER',
+        `${this.#options.id} is waiting for all initial members to connect, to bootstrap the cluster`,
+      );
     const { suspended, stopped, raft } = this.groups.coordination;
     if (!suspended) return null;
     if (stopped !== null) return stoppedError(raft.id, stopped, true);
-    return new ConcordError('NO_LEADER', `${this.#options.id} is getting the state of the cluster`);
+    return new ConcordError('NO_LEADER', `${this.#options.id} is loading the cluster state from a snapshot`);
   }
 
   // Other nodes have the same files. One that catches up after its start answers late: a file takes several answers.
@@ -564,7 +567,7 @@ export class Node {
     if (unfit !== null) return unfit;
     const { members } = this.#network;
     if (this.files.isOpen && !(members.isBehind && members.ready().length > 0)) return null;
-    return new ConcordError('NO_LEADER', `${this.#options.id} has just been started, and is catching up`);
+    return new ConcordError('NO_LEADER', `${this.#options.id} has just started and is catching up`);
   }
 
   #recheck(users: ReadonlySet<string> | null): void {

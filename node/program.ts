@@ -51,7 +51,8 @@ async function main(words: readonly string[]): Promise<void> {
   }
   const { strange } = told;
   let { config } = told;
-  if (strange.length > 0) process.stderr.write(`concord-node: no settings, and of no effect: ${strange.join(', ')}\n`);
+  if (strange.length > 0)
+    process.stderr.write(`concord-node: ignoring environment variables that match no setting: ${strange.join(', ')}\n`);
   for (const warning of told.warnings) process.stderr.write(`concord-node: ${warning}\n`);
   if (told.check) {
     process.stdout.write(toldText(told) + (credentials === null ? '' : certificateText(credentials)));
@@ -74,7 +75,7 @@ async function main(words: readonly string[]): Promise<void> {
     const error = keeper === null ? explainLostData(cause, config) : cause;
     // Somebody removed the node on purpose, so this is no error.
     if (error instanceof ConcordError && error.code === 'REMOVED') log.event('removed', { reason: error.message });
-    else log.error(error, 'the node cannot go on');
+    else log.error(error, 'fatal error');
     log.flush();
     process.stderr.write(`concord-node ${config.id}: ${error.message}\n`);
     keeper?.tell({
@@ -105,7 +106,7 @@ async function main(words: readonly string[]): Promise<void> {
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const) process.on(signal, () => stopOnce(signal));
   // Sent when a terminal is closed, or by programs that rotate logs: the node goes on.
   for (const signal of ['SIGHUP', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});
-  keeper?.onEnd(() => stopOnce('the keeper is gone'));
+  keeper?.onEnd(() => stopOnce('the supervisor exited'));
 
   const { election_ms, heartbeat_ms, memory_budget, log_budget, faults, faults_hold_writes: hold, ...rest } = config;
   const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max } = config;
@@ -144,8 +145,10 @@ async function main(words: readonly string[]): Promise<void> {
     if (config.http !== '') {
       const { serveHttp } = await import('./observe/http.js');
       serveHttp(config.http, () => (stopping ? null : (node?.node ?? null))).on('error', (error) => {
-        log.event('no http', { address: config.http, error: error.message });
-        process.stderr.write(`concord-node ${config.id}: no /metrics, /healthz and /readyz: ${error.message}\n`);
+        log.event('http server failed', { address: config.http, error: error.message });
+        process.stderr.write(
+          `concord-node ${config.id}: cannot serve /metrics, /healthz and /readyz: ${error.message}\n`,
+        );
       });
     }
     const certified = credentials && (await certifiedOf(credentials));
@@ -192,10 +195,13 @@ async function main(words: readonly string[]): Promise<void> {
       const { restoreBackup, restoredText } = await import('./startup/restore-backup.js');
       const address = config.advertise || config.listen;
       const restored = await restoreBackup(outside, { id, cluster, data, from, address });
-      log.event(restored === null ? 'backup not restored: there is a node already' : 'backup restored', { from });
+      log.event(
+        restored === null ? 'backup not restored: the data directory already holds a node' : 'backup restored',
+        { from },
+      );
       if (restored !== null) process.stderr.write(`concord-node ${id}: ${restoredText(restored)}\n`);
       if (!recordRestore(config)) {
-        const risk = `if ${data} is lost, ${from} is restored again as a second cluster`;
+        const risk = `otherwise, if ${data} is lost, ${from} will be restored again as a second cluster`;
         process.stderr.write(`concord-node ${id}: replace the setting \`from\` with \`join\` now: ${risk}\n`);
       }
       start();
@@ -214,7 +220,7 @@ async function main(words: readonly string[]): Promise<void> {
 
 /** The line of `--check` about a valid certificate. */
 function certificateText(credentials: Credentials): string {
-  return `\nThe certificate is for ${credentials.name}, good for servers and clients, and ends on ${dayOf(credentials)}.\n`;
+  return `\nThe certificate is valid for ${credentials.name}, as server and client, and expires on ${dayOf(credentials)}.\n`;
 }
 
 function dayOf({ ends_at }: Credentials): string {
@@ -253,8 +259,8 @@ class KeeperPipe {
 }
 
 function folderError(folder: string): Error {
-  const advice = 'stop that one, which may run in another container, or name another folder with --data';
-  return new ConcordError('START_FAILED', `${folder} is in use by another process of concord-node: ${advice}`);
+  const advice = 'stop that process (it may be in another container), or choose another directory with --data';
+  return new ConcordError('START_FAILED', `${folder} is in use by another concord-node process: ${advice}`);
 }
 
 /** Resolves to null when the port is free, else to the error. */
@@ -268,7 +274,7 @@ function tryPort(address: string): Promise<Error | null> {
 
 function portError(listen: string, error: Error): Error {
   return codeOf(error) === 'EADDRINUSE'
-    ? new ConcordError('PORT_TAKEN', `${listen} is in use by another program`)
+    ? new ConcordError('PORT_TAKEN', `${listen} is in use by another process`)
     : new ConcordError('START_FAILED', `cannot listen on ${listen}: ${error.message}`);
 }
 

@@ -32,7 +32,7 @@ export function resolvePath(name: SettingName, path: string, file: string | unde
   if (fromFile === fromCwd || !RELEASED.has(name) || !isInUse(name, fromCwd)) return { path: fromFile };
   const [inCwd, inFile] = [fromCwd, fromFile].map((one) => `${name}: ${quoteForPasting(one)}`);
   if (!isInUse(name, fromFile)) {
-    const reason = `${path} was found in the working directory, but a relative path counts from the file`;
+    const reason = `${path} was found in the working directory, but a relative path is resolved against the configuration file`;
     return { path: fromCwd, warning: `${file}: ${name}: ${reason}; to start from any directory, write \`${inCwd}\`` };
   }
   if (realpathSync(fromFile) === realpathSync(fromCwd)) return { path: fromFile };

@@ -30,20 +30,20 @@ export function settingOf(setting: Setting, word: string | undefined, source: st
   switch (setting.kind) {
     case 'number': {
       const unit = unitOfSetting(setting);
-      if (unit === null) return /^\d+$/.test(text) ? Number(text) : wrong('write a whole number');
-      return parseQuantity(text, unit) ?? wrong(`write a whole number${orWithUnit(setting)}`);
+      if (unit === null) return /^\d+$/.test(text) ? Number(text) : wrong('expected an integer');
+      return parseQuantity(text, unit) ?? wrong(`expected an integer${orWithUnit(setting)}`);
     }
     case 'yes':
-      return ownValue(YES, text) ?? wrong('write true or false');
+      return ownValue(YES, text) ?? wrong('expected true or false');
     case 'addresses':
       return text === '' ? [] : text.split(',').map((address) => address.trim());
     case 'peers': {
       const peers = new Map<string, string>();
       for (const part of text === '' ? [] : text.split(',')) {
         const at = part.indexOf('=');
-        if (at < 1) return wrong('write name=host:port, separated by commas');
+        if (at < 1) return wrong('expected name=host:port pairs, separated by commas');
         const name = part.slice(0, at).trim();
-        if (peers.has(name)) return wrong(`${name} is there twice`);
+        if (peers.has(name)) return wrong(`${name} is listed twice`);
         peers.set(name, part.slice(at + 1).trim());
       }
       return peers;
@@ -56,25 +56,25 @@ export function settingOf(setting: Setting, word: string | undefined, source: st
 /** What is wrong with a value, or null. A mistake in a part of the value begins with the name of that part: `.n2: ...`. */
 export function checkSetting(setting: Setting, value: unknown): string | null {
   const { kind, min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
-  if (value === undefined) return 'is missing';
+  if (value === undefined) return 'is required';
   // An empty value is allowed where the default is empty.
   if (value === '' && setting.default === '') return null;
   switch (kind) {
     case 'number':
       if (Number.isInteger(value) && Number(value) >= min && Number(value) <= max) return null;
-      return `has to be a whole number from ${min} to ${max}${orWithUnit(setting)}`;
+      return `must be an integer from ${min} to ${max}${orWithUnit(setting)}`;
     case 'yes':
-      return typeof value === 'boolean' ? null : 'has to be true or false';
+      return typeof value === 'boolean' ? null : 'must be true or false';
     case 'address':
       return wrongAddress(value);
     case 'addresses':
       if (!Array.isArray(value) || value.length > LIMITS.members_max)
-        return `has to be a list of host:port, ${LIMITS.members_max} at most`;
+        return `must be a list of at most ${LIMITS.members_max} host:port addresses`;
       return value.map(wrongAddress).find((wrong) => wrong !== null) ?? null;
     case 'peers':
-      if (!(value instanceof Map)) return 'has to be a map, with a line "name: host:port" for each';
+      if (!(value instanceof Map)) return 'must be a map with one "name: host:port" entry per node';
       for (const [name, address] of value) {
-        const wrong = NODE_ID.test(String(name)) ? wrongAddress(address) : `is ${NODE_ID_RULE}`;
+        const wrong = NODE_ID.test(String(name)) ? wrongAddress(address) : `must be ${NODE_ID_RULE}`;
         if (wrong !== null) return `.${name}: ${wrong}`;
       }
       return null;
@@ -95,14 +95,14 @@ function orWithUnit(setting: Setting): string {
 
 function wrongAddress(value: unknown): string | null {
   const fits = typeof value === 'string' && value.length <= LIMITS.address_length_max && isAddress(value);
-  return fits ? null : 'has to be host:port';
+  return fits ? null : 'must be host:port';
 }
 
 function wrongText(setting: Setting, value: unknown): string | null {
-  if (typeof value !== 'string' || value === '') return 'has to be text';
+  if (typeof value !== 'string' || value === '') return 'must be a non-empty string';
   if (setting.choices?.includes(value) === false) return `must be one of ${setting.choices.join(', ')}`;
-  if (setting === SETTINGS.id && !NODE_ID.test(value)) return `is ${NODE_ID_RULE}`;
+  if (setting === SETTINGS.id && !NODE_ID.test(value)) return `must be ${NODE_ID_RULE}`;
   if (setting === SETTINGS.zone && !ZONE.test(value)) return `must be ${ZONE_RULE}`;
-  if (setting === SETTINGS.cluster && !CLUSTER.test(value)) return 'is 1 to 64 characters, no # among them';
+  if (setting === SETTINGS.cluster && !CLUSTER.test(value)) return 'must be 1 to 64 characters, without #';
   return null;
 }

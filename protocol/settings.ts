@@ -1,5 +1,5 @@
 /**
- * What a node can be told, in one table. Flags, variables, the file, `--help` and the list of configs/README.md all follow from it, so a
+ * What a node can be told, in one table. Flags, variables, the file, `--help` and node/docs/settings.md all follow from it, so a
  * setting that stands here is there everywhere, and one that does not is nowhere.
  */
 import { LIMITS } from './limits.js';
@@ -34,164 +34,174 @@ export interface Setting<K extends keyof Kinds = keyof Kinds> {
   readonly meaning: string;
   /** Where it belongs on a page. */
   readonly part:
-    | 'the node'
-    | 'its cluster'
-    | 'who may connect'
-    | 'a new cluster'
-    | 'time'
+    | 'node'
+    | 'cluster membership'
+    | 'security and connections'
+    | 'new clusters'
+    | 'timing'
     | 'memory and disk'
     | 'monitoring'
-    | 'tests';
+    | 'testing';
 }
 
 const MIB = 2 ** 20;
 
 /** All settings, in the order in which they are told. Their names are those of the file. */
 export const SETTINGS = {
-  id: { kind: 'text', part: 'the node', meaning: 'its name, for example n1' },
-  listen: { kind: 'address', part: 'the node', meaning: 'where it listens' },
+  id: { kind: 'text', part: 'node', meaning: 'unique name of this node, for example n1' },
+  listen: { kind: 'address', part: 'node', meaning: 'address to listen on for clients and other nodes' },
   advertise: {
     kind: 'address',
     default: '',
-    part: 'the node',
-    meaning: 'where others reach it, if that is not where it listens',
+    part: 'node',
+    meaning: 'address at which clients and other nodes reach this node, if it differs from the listen address',
   },
   http: {
     kind: 'address',
     default: '',
-    part: 'the node',
-    meaning: 'where it answers /metrics, /healthz and /readyz to everybody, by plain HTTP; nowhere when left out',
+    part: 'node',
+    meaning:
+      'address at which to serve /metrics, /healthz and /readyz over plain HTTP, without authentication; off if unset',
   },
-  data: { kind: 'path', part: 'the node', meaning: 'folder for its log and identity, on a local disk' },
+  data: { kind: 'path', part: 'node', meaning: "directory for the node's data, on a local disk" },
   zone: {
     kind: 'text',
     default: '',
-    part: 'the node',
+    part: 'node',
     meaning: 'failure domain of the node, such as a rack or an availability zone; replicas are spread over zones',
   },
   cluster: {
     kind: 'text',
     default: 'concord',
-    part: 'its cluster',
-    meaning: 'name of the cluster: others are refused',
+    part: 'cluster membership',
+    meaning: 'name of the cluster; nodes with a different cluster name are rejected',
   },
   peers: {
     kind: 'peers',
     default: '',
-    part: 'its cluster',
-    meaning: 'all first members: n1=host:port,n2=...; a node that is none of them joins through them',
+    part: 'cluster membership',
+    meaning: 'all initial members, as n1=host:port,n2=...; a node that is not listed joins the cluster through them',
   },
   join: {
     kind: 'addresses',
     default: '',
-    part: 'its cluster',
-    meaning: 'instead of peers: members of a cluster that is there, one or more',
+    part: 'cluster membership',
+    meaning: 'addresses of one or more members of an existing cluster to join; use instead of peers',
   },
   bootstrap: {
     kind: 'yes',
     default: true,
-    part: 'its cluster',
+    part: 'cluster membership',
     meaning: 'let an empty data directory start a new cluster; set it to false once the cluster exists',
   },
   rejoin: {
     kind: 'yes',
     default: false,
-    part: 'its cluster',
-    meaning: 'after losing its data and being removed, join again as ID-r2, ID-r3 and so on',
+    part: 'cluster membership',
+    meaning: 'if the node has lost its data and was removed, join again under the name ID-r2, ID-r3 and so on',
   },
   cert: {
     kind: 'path',
     default: '',
-    part: 'who may connect',
-    meaning: 'certificate of the cluster (PEM), with those between it and its authority',
+    part: 'security and connections',
+    meaning: "file with the cluster's TLS certificate, followed by any intermediate certificates (PEM)",
   },
-  key: { kind: 'path', default: '', part: 'who may connect', meaning: 'its private key (PEM)' },
+  key: {
+    kind: 'path',
+    default: '',
+    part: 'security and connections',
+    meaning: 'file with the private key of the TLS certificate (PEM)',
+  },
   ca: {
     kind: 'path',
     default: '',
-    part: 'who may connect',
-    meaning: 'authorities that may vouch for the other nodes (PEM)',
+    part: 'security and connections',
+    meaning: 'file with the CA certificates that are trusted to sign the certificates of other nodes (PEM)',
   },
   tls_name: {
     kind: 'text',
     default: '',
-    part: 'who may connect',
-    meaning: 'name for which the certificates of nodes are; else the first DNS name in cert',
+    part: 'security and connections',
+    meaning: 'DNS name that node certificates must be valid for; if unset, the first DNS name in cert',
   },
   insecure: {
     kind: 'yes',
     default: false,
-    part: 'who may connect',
-    meaning: 'let everybody in who reaches the port, and read along: without cert, beyond this machine',
+    part: 'security and connections',
+    meaning:
+      'listen on a non-loopback address without a certificate: traffic is unencrypted, and every client has full access',
   },
   connections: {
     kind: 'number',
     default: LIMITS.connections_max,
     min: LIMITS.members_max + 16,
     max: 65_536,
-    part: 'who may connect',
-    meaning: 'connections at a time, where there are descriptors for them',
+    part: 'security and connections',
+    meaning: 'maximum number of concurrent connections; reduced if the open file limit is too low',
   },
   shards: {
     kind: 'number',
     default: SHARDS_DEFAULT,
     min: 1,
     max: LIMITS.shards_max,
-    part: 'a new cluster',
-    meaning: 'parts into which queues and keys are divided, for ever',
+    part: 'new clusters',
+    meaning: 'number of shards that queues and keys are divided into; cannot be changed after bootstrap',
   },
   replicas: {
     kind: 'number',
     default: REPLICAS_DEFAULT,
     min: 1,
     max: REPLICAS_MAX,
-    part: 'a new cluster',
-    meaning: 'initial replication factor: 3 survives one node failure, 5 two; `concord replicas` changes it later',
+    part: 'new clusters',
+    meaning:
+      'initial replication factor: 3 tolerates one node failure, 5 tolerates two; change it later with `concord replicas`',
   },
   copies: {
     kind: 'number',
     default: REPLICAS_DEFAULT,
     min: 1,
     max: REPLICAS_MAX,
-    part: 'a new cluster',
-    meaning: 'older name of replicas',
+    part: 'new clusters',
+    meaning: 'former name of the replicas setting',
   },
   from: {
     kind: 'path',
     default: '',
-    part: 'a new cluster',
-    meaning: 'backup with which it begins, on one node; of no effect once the data folder has a node',
+    part: 'new clusters',
+    meaning: 'backup file to restore as a new single-node cluster; ignored if the data directory already holds a node',
   },
   replace_ms: {
     kind: 'number',
     default: 300_000,
     min: 1000,
     max: 86_400_000,
-    part: 'time',
-    meaning: 'silence after which the others take over the part of a node: longer than a restart',
+    part: 'timing',
+    meaning:
+      'how long a node can be unreachable before its replicas move to other nodes; must be longer than a restart',
   },
   election_ms: {
     kind: 'number',
     default: 1000,
     min: 50,
     max: 60_000,
-    part: 'time',
-    meaning: 'silence after which a new leader is elected: longer than any pause of a busy machine',
+    part: 'timing',
+    meaning:
+      'election timeout: how long followers wait for the leader before they elect a new one; must be longer than any pause of a busy machine',
   },
   heartbeat_ms: {
     kind: 'number',
     default: 100,
     min: 5,
     max: 10_000,
-    part: 'time',
-    meaning: 'interval of heartbeats, a third of election_ms at most',
+    part: 'timing',
+    meaning: 'interval between Raft heartbeats; at most a third of election_ms',
   },
   compare_ms: {
     kind: 'number',
     default: 900_000,
     min: 0,
     max: 604_800_000,
-    part: 'time',
+    part: 'timing',
     meaning: 'interval at which the replicas of each Raft group compare their state; 0: only on demand',
   },
   segment_bytes: {
@@ -200,7 +210,8 @@ export const SETTINGS = {
     min: MIB / 16,
     max: 1024 * MIB,
     part: 'memory and disk',
-    meaning: 'length of a log segment: small ones are given back sooner, large ones cost less',
+    meaning:
+      'size of each write-ahead log segment; smaller segments free disk space sooner, larger ones have less overhead',
   },
   memory_budget: {
     kind: 'number',
@@ -208,7 +219,7 @@ export const SETTINGS = {
     min: MIB,
     max: 2 ** 36,
     part: 'memory and disk',
-    meaning: 'bytes of messages and of unwritten state in memory; a node takes some 100 MB beside it',
+    meaning: 'memory for messages and for state that is not yet checkpointed; a node needs about 100 MB in addition',
   },
   log_budget: {
     kind: 'number',
@@ -216,7 +227,8 @@ export const SETTINGS = {
     min: MIB,
     max: 2 ** 40,
     part: 'memory and disk',
-    meaning: 'bytes of log on disk, four segments at least; half is kept for members that were away for a short while',
+    meaning:
+      'disk space for the write-ahead log, at least four segments; half is retained so that members can catch up after a short outage',
   },
   cache_flush_ms: {
     kind: 'number',
@@ -224,7 +236,8 @@ export const SETTINGS = {
     min: 10,
     max: 60_000,
     part: 'memory and disk',
-    meaning: 'how long the log may be behind what two caches have in memory',
+    meaning:
+      'maximum time that a cache write stays only in the memory of two nodes before it is flushed to the Raft log',
   },
   cache_lines: {
     kind: 'number',
@@ -232,7 +245,7 @@ export const SETTINGS = {
     min: 1,
     max: 10_000_000,
     part: 'memory and disk',
-    meaning: 'keys that its cache holds',
+    meaning: "maximum number of keys in this node's cache",
   },
   cache_bytes: {
     kind: 'number',
@@ -240,7 +253,7 @@ export const SETTINGS = {
     min: MIB,
     max: 2 ** 36,
     part: 'memory and disk',
-    meaning: 'bytes of these keys and their values',
+    meaning: "maximum total size of the keys and values in this node's cache",
   },
   log_level: {
     kind: 'text',
@@ -253,7 +266,8 @@ export const SETTINGS = {
     kind: 'path',
     default: '',
     part: 'monitoring',
-    meaning: 'log file, or stdout; by default stdout under systemd and in a container, else node.log in data',
+    meaning:
+      'log file, or stdout; if unset, stdout under systemd and in a container, otherwise node.log in the data directory',
   },
   log_file_bytes: {
     kind: 'number',
@@ -276,19 +290,20 @@ export const SETTINGS = {
     default: false,
     part: 'monitoring',
     meaning:
-      'show queue names on /metrics, which has no authentication; on by default only if the client port is as open',
+      'show queue names on /metrics, which has no authentication; if unset, on only if the node has no certificate and its client port is at least as exposed as its HTTP port',
   },
   faults: {
     kind: 'yes',
     default: false,
-    part: 'tests',
-    meaning: 'take faults on order: whoever may operate it may break this node',
+    part: 'testing',
+    meaning: 'enable fault injection: any user with the operate permission can then break this node',
   },
   faults_hold_writes: {
     kind: 'yes',
     default: false,
-    part: 'tests',
-    meaning: 'as faults, and hold every write back until its sync: kill -9 is a power cut',
+    part: 'testing',
+    meaning:
+      'enable fault injection and buffer every disk write until its sync, so that kill -9 simulates a power failure',
   },
 } as const satisfies Readonly<Record<string, Setting>>;
 

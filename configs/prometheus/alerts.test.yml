@@ -12,7 +12,7 @@ tests:
       - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="1", group="c"}', values: "1x80" }
       - { series: 'concord_leads{job="concord", cluster="a", node="n2", instance="2", group="c"}', values: "0x80" }
       - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="1", group="c"}', values: "1x80" }
-      # A follower without links of its own says little.
+      # Only the leader's value counts: a follower may lack connections while the group is healthy.
       - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n2", instance="2", group="c"}', values: "-1x80" }
       - { series: 'concord_disk_log_bytes{job="concord", cluster="a", node="n1", instance="1"}', values: "100x80" }
       - { series: 'concord_disk_log_bytes_limit{job="concord", cluster="a", node="n1", instance="1"}', values: "100x80" }
@@ -90,8 +90,8 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: a, severity: critical }
             exp_annotations:
-              summary: One more failure stops a part of a
-              description: n3 does not answer. Bring back the missing node before you restart another; concord health names it.
+              summary: One more node failure would make part of a unavailable
+              description: n3 is unreachable. Run concord health to find the missing node, and bring it back before you restart any other node.
 
   - name: nodes of release 0.2.0 lose the quorum, by two failures and by a partition
     interval: 1m

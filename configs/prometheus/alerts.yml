@@ -1,21 +1,22 @@
-# Critical alerts are worth waking an operator; warnings can wait for the morning. Each says what to do.
+# Critical alerts should page an operator; warnings can wait for working hours. Each description gives the next step.
 # Every target needs the labels cluster and node. One cause raises one alert: state that replicas share is aggregated by
 # cluster, and `unless ALERTS` inhibits an alert while a more severe one above it fires.
 groups:
   - name: concord
     rules:
-      # Nodes that are down report nothing, not even a missing leader.
+      # If all nodes are down, there are no metrics from which the other alerts could fire.
       - alert: ConcordDown
         expr: max by (cluster) (up{job="concord"}) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "No node of {{ $labels.cluster }} answers Prometheus"
+          summary: "Prometheus cannot scrape any node of {{ $labels.cluster }}"
           description: >-
-            Run concord health. If the cluster answers, check the http setting of the nodes and the network from Prometheus. Otherwise start
-            the nodes: they resume with everything that was acknowledged as soon as a majority is up.
+            Run concord health. If the cluster responds, check the nodes' http setting and the network between
+            Prometheus and the nodes. Otherwise start the nodes: the cluster resumes with all acknowledged data as soon
+            as a majority is up.
 
-      # A leader that is not scraped is not missing, so the other nodes must confirm the loss. Release 0.2.0 has no
+      # A leader that cannot be scraped may still be working, so the other nodes must confirm the loss. Release 0.2.0 has no
       # concord_has_leader; the last two alternatives cover it.
       - alert: ConcordGroupWithoutLeader
         expr: >-
@@ -34,8 +35,8 @@ groups:
         annotations:
           summary: "{{ $value }} Raft groups of {{ $labels.cluster }} have no leader: their data is unavailable"
           description: >-
-            A majority of each group's voters must be up and connected. concord health names the missing nodes: start them, or repair the
-            network between them. Nothing that was acknowledged is lost.
+            A majority of each Raft group's voters must be up and connected. Run concord health to find the missing
+            nodes, then start them or repair the network between them. No acknowledged data is lost.
 
       # A cluster with spare nodes starts to replace a failed one after replace_ms (default: 5 minutes). Keep `for` above that.
       - alert: ConcordNothingToSpare
@@ -50,10 +51,10 @@ groups:
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "One more failure stops a part of {{ $labels.cluster }}"
+          summary: "One more node failure would make part of {{ $labels.cluster }} unavailable"
           description: >-
-            {{ range query (printf `up{job="concord", cluster=%q} == 0` $labels.cluster) }}{{ .Labels.node }} does not answer. {{ end }}Bring
-            back the missing node before you restart another; concord health names it.
+            {{ range query (printf `up{job="concord", cluster=%q} == 0` $labels.cluster) }}{{ .Labels.node }} is unreachable. {{ end }}Run
+            concord health to find the missing node, and bring it back before you restart any other node.
 
       - alert: ConcordNodeDown
         expr: >-
@@ -62,10 +63,11 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.cluster }} does not answer Prometheus"
+          summary: "Prometheus cannot scrape node {{ $labels.node }} of {{ $labels.cluster }}"
           description: >-
-            Run concord health. If it shows the node as up, check the node's http setting and the network from Prometheus. Otherwise read the
-            end of the node's log and start it. If its machine is gone for good, replace the node and take it out of nodes.yml.
+            Run concord health. If it shows the node as up, check the node's http setting and the network between
+            Prometheus and the node. Otherwise read the end of the node's log and start the node. If its machine is
+            permanently lost, replace the node (see node/docs/maintenance.md) and remove it from nodes.yml.
 
       # On an idle node, a single slow sync is the 99th percentile for the whole window, so `for` is longer than that.
       - alert: ConcordDiskSlow
@@ -74,20 +76,20 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One sync in a hundred takes {{ $value | humanizeDuration }} on {{ $labels.node }}"
+          summary: "The p99 disk sync latency on {{ $labels.node }} is {{ $value | humanizeDuration }}"
           description: >-
-            Every command waits for the disks of a majority. See what else writes there, and whether the disk is a remote one or fails; put
-            the data folder on a local SSD.
+            Every command waits for a disk sync on a majority of replicas. Check whether other processes write to this
+            disk, and whether the disk is network storage or is failing. Put the data directory on a local SSD.
 
       - alert: ConcordDiskFull
         expr: concord_disk_space{job="concord", state="ok"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The disk of {{ $labels.node }} is full or nearly so"
+          summary: "The disk of {{ $labels.node }} is full or nearly full"
           description: >-
-            Others lead in its place as long as they have room. Free or add space for the data folder, but delete nothing inside it: the node
-            goes on by itself.
+            Other nodes take over leadership as long as they have free space. Free or add space on the data directory's
+            file system, but do not delete anything inside the data directory. The node resumes automatically.
 
       - alert: ConcordDiskLow
         expr: >-
@@ -98,16 +100,18 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.node }} of {{ $labels.cluster }} has only {{ $value | humanize1024 }}B free"
           description: >-
-            Less than 10% and less than 50 GiB are left. Free or add space for the data directory, but delete nothing inside it.
+            Less than 10% and less than 50 GiB are free. Free or add space on the data directory's file system, but do
+            not delete anything inside the data directory.
 
       - alert: ConcordRepairing
         expr: max by (cluster, node, instance) (concord_repairing{job="concord"}) == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} has been getting back lost data for 15 minutes"
+          summary: "{{ $labels.node }} has been resyncing lost or corrupt data from its peers for 15 minutes"
           description: >-
-            It needs the others for that: start those that are down. If they are all up, see in its log for whom it waits, and test its disk.
+            The repair needs the other replicas, so start any node that is down. If all nodes are up, check this node's
+            log to see which peer it is waiting for, and test its disk.
 
       - alert: ConcordReplicaStopped
         expr: count by (cluster) (concord_replica_stopped{job="concord"} == 1)
@@ -116,8 +120,9 @@ groups:
         annotations:
           summary: "A software fault has stopped {{ $value }} replicas in {{ $labels.cluster }}"
           description: >-
-            Run concord health: it names the log entry and the operation. If every replica is stopped, the group is unavailable until
-            you run the skip command that health prints. See node/software-faults.md.
+            Run concord health to see the log entry and the operation that caused the fault. If every replica of a Raft
+            group is stopped, the group is unavailable until you run the skip command that health prints. See
+            node/docs/troubleshooting.md.
 
       - alert: ConcordReplicasDiffer
         expr: count by (cluster) (max by (cluster, group) (concord_replicas_differ{job="concord"}) == 1)
@@ -126,8 +131,8 @@ groups:
         annotations:
           summary: "The replicas of {{ $value }} Raft groups in {{ $labels.cluster }} have different state"
           description: >-
-            The difference was not repaired automatically. Run concord health: it names the replicas and the next step. See
-            node/software-faults.md.
+            The replicas have diverged and were not repaired automatically. Run concord health to see the affected
+            replicas and the next step. See node/docs/troubleshooting.md.
 
       # An automatic repair can finish between two scrapes, but the bug behind it remains.
       - alert: ConcordSoftwareFault
@@ -146,12 +151,14 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} messages of {{ $labels.cluster }} are dead"
+          summary: "{{ $value }} messages are in the dead-letter queues of {{ $labels.cluster }}"
           description: >-
-            Their workers failed too often, or rejected them. concord queues says where, dead shows why; once the workers are mended, redrive
-            has them tried again, and purge removes them.
+            These messages failed too many times, or a worker rejected them. Run concord queues to find the affected
+            queues and concord dead to see the reasons. After fixing the workers, use concord redrive to retry the
+            messages, or concord purge to delete them.
 
-      # Left out is what fills up in good order: logs, caches and checkpoints make room by themselves, and senders wait for each other.
+      # Excludes limits that are reached in normal operation: logs, caches and checkpoints free space automatically, and
+      # senders apply backpressure.
       - alert: ConcordNearLimit
         expr: >-
           max by (cluster, of) (label_replace({job="concord", __name__=~"concord_.+", __name__!~"concord_(disk_log_bytes|log_runs|log_cache_bytes|dirty_bytes|message_memory_bytes|appends_in_flight|messages_held|snapshots_sending|snapshots_receiving|snapshot_chunks|client_requests|client_request_bytes)|.+_(limit|bucket|sum|count|total)"}, "of", "$1", "__name__", "concord_(.+)")
@@ -163,8 +170,9 @@ groups:
         annotations:
           summary: "{{ $labels.of }} in {{ $labels.cluster }} is at {{ $value | humanizePercentage }} of its limit"
           description: >-
-            At the limit more is refused or has to wait. concord metrics {{ $labels.of }} shows the numbers, the list of metrics in
-            node/README.md what they count. Find the program that makes so many, or spread its work.
+            At the limit, further requests are rejected or delayed. Run concord metrics {{ $labels.of }} to see the
+            values; node/docs/metrics.md describes the metric. Find the client that causes the load, and reduce or
+            spread that load.
 
       - alert: ConcordLoginsFailed
         expr: max by (cluster) (increase(concord_logins_failed_total{job="concord"}[10m])) > 5
@@ -172,8 +180,9 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} logins failed on a node of {{ $labels.cluster }} within 10 minutes"
           description: >-
-            A program with an old secret says LOGIN_FAILED itself: concord user NAME secret draws another one. If none does, somebody guesses,
-            and the firewall should keep others from the port.
+            A client with an outdated secret fails with LOGIN_FAILED; create a new secret for it with concord user NAME
+            secret. If none of your clients reports that error, an attacker may be guessing secrets: restrict access to
+            the port with a firewall.
 
       - alert: ConcordCertificateEnds
         expr: min by (cluster) (concord_certificate_end_time_seconds{job="concord"}) - time() < 7 * 86400
@@ -181,9 +190,10 @@ groups:
         annotations:
           summary: "A node certificate of {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}"
           description: >-
-            After that no new connection comes up. Put a renewed one into the files that cert and key name: they are read every minute.
+            After the certificate expires, no new connections can be established. Write a renewed certificate to the
+            files that the cert and key settings name; nodes reload them every minute. See node/docs/certificates.md.
 
-      # For daily backups. The maximum, because a restarting node reports 0 until it has loaded its state.
+      # Assumes daily backups. Uses the maximum over all nodes, because a restarting node reports 0 until it has loaded its state.
       - alert: ConcordBackupOld
         expr: time() - (max by (cluster) (concord_last_backup_time_seconds{job="concord"}) > 0) > 26 * 3600
         for: 5m

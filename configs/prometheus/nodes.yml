@@ -1,4 +1,4 @@
-# Where Prometheus asks: the setting `http` of each node. These are the nodes of the local cluster.
+# Scrape targets: the `http` address of each node. These are the local cluster's nodes; replace them with yours.
 - labels: { cluster: local, node: n1 }
   targets: ["127.0.0.1:17101"]
 - labels: { cluster: local, node: n2 }

@@ -1,4 +1,4 @@
-# Prometheus for Concord. Where it finds the nodes stands in nodes.yml.
+# Prometheus configuration for Concord. The scrape targets are listed in nodes.yml.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -8,5 +8,5 @@ rule_files: [alerts.yml]
 scrape_configs:
   - job_name: concord
     file_sd_configs:
-      # Read anew whenever it changes.
+      # Prometheus reloads this file whenever it changes.
       - files: [nodes.yml]

@@ -138,7 +138,11 @@ export class NodeCache implements HostHandlers<Request> {
     const { correlation, cache, key } = message;
     const { id } = this.host.session;
     if (cache !== 0 && cache !== id) {
-      fail(client, correlation, new ConcordError('TIMEOUT', 'the cache that was asked has lost its session since'));
+      fail(
+        client,
+        correlation,
+        new ConcordError('TIMEOUT', 'the node cache that received this request has since lost its session'),
+      );
       return;
     }
     let change: ReturnType<typeof readChange>;
@@ -151,19 +155,26 @@ export class NodeCache implements HostHandlers<Request> {
     const request = this.#wait(client, message);
     const known = this.#writers.begin(message, request, this.host.alarms.now());
     if (known === undefined && change.value !== null && this.#lacksSpace())
-      this.failed(request, new ConcordError('NO_SPACE', 'the disks of the cluster are nearly full'));
+      this.failed(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
     else if (known === undefined) this.host.write(key, change, request);
     else if (known === 'full')
       this.#answer(request, {
         kind: 'failure',
         correlation,
-        ...failureOf(new ConcordError('RETRY', 'this node remembers as many writes as it may; this one was not done')),
+        ...failureOf(
+          new ConcordError(
+            'RETRY',
+            'the write was not executed: this node tracks too many unconfirmed writes; retry shortly',
+          ),
+        ),
       });
     else if (known === null)
       this.#answer(request, {
         kind: 'failure',
         correlation,
-        ...failureOf(new ConcordError('LANE_FORGOTTEN', 'what became of this write is not remembered any more')),
+        ...failureOf(
+          new ConcordError('LANE_FORGOTTEN', 'the outcome of this write is no longer stored: read the key to check it'),
+        ),
       });
     else if ('kind' in known) this.#answer(request, known);
     else this.#leave(known);
@@ -230,7 +241,10 @@ export class NodeCache implements HostHandlers<Request> {
   }
 
   refused(request: Request, { value, version }: LineRecord): void {
-    const message = value === null ? 'there is no such key' : `the key has another value, of version ${version}`;
+    const message =
+      value === null
+        ? 'the key does not exist'
+        : `the key does not have the expected value or version (current version: ${version})`;
     const result = encode(['CONFLICT', message, { version: value === null ? 0 : version, value }]);
     this.#settle(request, { ...replyTo(request.correlation, result), ok: false });
   }
@@ -323,17 +337,17 @@ export class NodeCache implements HostHandlers<Request> {
   }
 
   #late(request: Request): void {
-    let error = new ConcordError('TIMEOUT', 'the write was not safe in time; it may take effect');
+    let error = new ConcordError('TIMEOUT', 'the write timed out before it was replicated; it may still take effect');
     if (request.writer === 0)
       error = this.host.isSure()
-        ? new ConcordError('DEADLINE', 'no copy of the key was to be had in time')
+        ? new ConcordError('DEADLINE', 'timed out waiting for the current value of the key')
         : outOfTouch();
     this.#answer(request, { kind: 'failure', correlation: 0, ...failureOf(error) });
   }
 }
 
 function outOfTouch(): ConcordError {
-  return new ConcordError('NO_LEADER', 'the cache of this node is out of touch with its cluster');
+  return new ConcordError('NO_LEADER', "this node's cache has lost contact with the cluster");
 }
 
 function replyTo(correlation: number, result: Buffer): MessageOf<'reply'> {

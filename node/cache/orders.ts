@@ -46,7 +46,7 @@ export function orderOf<R>(word: string, argument: Readonly<Record<string, unkno
   const next = argument['policy'] === undefined ? undefined : (policy.check(argument['policy']) as PolicyName);
   const key = flush === undefined || flush === true ? undefined : keyText.check(flush);
   const most = capacity === undefined ? undefined : u53.check(capacity);
-  if (most === 0) throw new FieldError('a capacity of at least 1');
+  if (most === 0) throw new FieldError('the cache capacity must be at least 1');
   return {
     run(controller, now_ms) {
       if (flush !== undefined) controller.flush(key, now_ms);

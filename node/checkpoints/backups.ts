@@ -62,7 +62,11 @@ export class Backups {
   begin(group: GroupId, index: number, done: (error: ConcordError | null, id: number, head: Buffer) => void): void {
     this.#checkpoints.want(group, index, (head) => {
       if (this.#readings.size >= READING_MAX) {
-        done(new ConcordError('OVERLOADED', 'other backups are being made here'), 0, NOTHING);
+        done(
+          new ConcordError('OVERLOADED', 'too many backups are in progress on this node: retry when one has finished'),
+          0,
+          NOTHING,
+        );
         return;
       }
       this.#readings.set(++this.#last, {
@@ -81,10 +85,11 @@ export class Backups {
    */
   next(id: number, part: number | null = null): BackupPart {
     const reading = this.#readings.get(id);
-    if (reading === undefined) throw new ConcordError('INVALID', 'the backup was given up here: begin it anew');
+    if (reading === undefined)
+      throw new ConcordError('INVALID', 'this node has aborted the backup: run `backup` again');
     // A resent request, or a request of another client, would otherwise leave a gap in a backup with a valid checksum.
     if (part !== null && part !== reading.parts)
-      throw new ConcordError('INVALID', 'a part of the backup was lost on its way: run `backup` again');
+      throw new ConcordError('INVALID', 'a part of the backup was lost in transit: run `backup` again');
     reading.parts++;
     reading.heardAt = this.#host.now();
     try {
@@ -92,7 +97,10 @@ export class Backups {
     } catch (error) {
       if (isContainable(error)) throw error;
       this.#host.fatal(error as Error);
-      throw new ConcordError('STOPPING', 'what this node has stored is damaged, and it begins anew');
+      throw new ConcordError(
+        'STOPPING',
+        'this node found corrupt data during the backup and is restarting to repair it',
+      );
     }
   }
 

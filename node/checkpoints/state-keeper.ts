@@ -360,7 +360,7 @@ export class StateKeeper {
     // A rebuild replaces only the state: the log already has all entries that the snapshot covers.
     if (leaderTerm === REBUILD_TERM) replica.raft.applied(index);
     else if (!replica.raft.install({ index, term, time, configuration, leaderTerm }, now))
-      throw new Error(`a snapshot of ${group} as of ${index} came into the state store and is not wanted`);
+      throw new Error(`a snapshot of ${group} at index ${index} was written to the state store, but Raft rejected it`);
     this.#groups.empty(replica);
     this.checkpoints.installed(group, head);
     const { stopped } = replica;

@@ -85,7 +85,7 @@ export class FaultyFiles implements Files {
   }
 
   #refuse(done: Done): void {
-    const error = Object.assign(new Error('ENOSPC: no space left on device, by a fault that is on'), {
+    const error = Object.assign(new Error('ENOSPC: no space left on device (injected fault)'), {
       code: 'ENOSPC',
     });
     this.#scheduler.defer(() => done(error));

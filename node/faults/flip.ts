@@ -20,7 +20,7 @@ const NONE: Flipped = { before: 0, after: 0 };
 function flip(file: File, offset: number, bit: number, done: Done<Flipped>): void {
   file.read(offset, 1, (readError, bytes) => {
     const [before] = readError ? [] : bytes;
-    if (before === undefined) return done(readError ?? new Error('the file ends before it'), NONE);
+    if (before === undefined) return done(readError ?? new Error('the offset is past the end of the file'), NONE);
     const after = before ^ (1 << bit);
     file.write(offset, Buffer.from([after]), (writeError) => {
       if (writeError) return done(writeError, NONE);

@@ -55,7 +55,9 @@ export class HeldFile {
   /** @throws FileError ENOBUFS */
   write(offset: number, data: Buffer): void {
     if (this.#held_bytes + data.length > HELD_BYTES_MAX)
-      throw Object.assign(new Error(`more than ${HELD_BYTES_MAX} bytes wait for a sync`), { code: 'ENOBUFS' });
+      throw Object.assign(new Error(`more than ${HELD_BYTES_MAX} bytes of held writes are waiting for a sync`), {
+        code: 'ENOBUFS',
+      });
     this.#held.push({ offset, data: Buffer.from(data) });
     this.#held_bytes += data.length;
     this.#length = Math.max(this.#length, offset + data.length);

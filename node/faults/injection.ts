@@ -107,7 +107,7 @@ export class FaultInjection {
 
   #slow(argument: Argument): void {
     const ms = named('ms', u32, argument);
-    if (ms > DELAY_MS_MAX) throw new FieldError(`ms is at most ${DELAY_MS_MAX}`);
+    if (ms > DELAY_MS_MAX) throw new FieldError(`ms must be at most ${DELAY_MS_MAX}`);
     if (named('disk', flag, argument)) this.#disk.sync_ms = ms;
     else for (const peer of this.#peers(argument)) this.links.set(peer, { delay_ms: ms });
   }
@@ -120,7 +120,7 @@ export class FaultInjection {
   #throw(argument: Argument): void {
     const name = named('operation', text(LIMITS.name_length_max), argument);
     if (!Object.hasOwn(OPERATIONS, name))
-      throw new FieldError(`there is no operation ${name}; expected a name such as queue.produce or lock.acquire`);
+      throw new FieldError(`unknown operation ${name}; expected a name such as queue.produce or lock.acquire`);
     this.#throwing = operationOf(OPERATIONS[name as OperationName].number);
   }
 
@@ -138,8 +138,8 @@ export class FaultInjection {
     const bit = named('bit', u32, argument);
     const inside = normalize(file);
     if (file === '' || isAbsolute(file) || inside.startsWith('..'))
-      throw new FieldError('file is a path inside the data folder');
-    if (bit > 7) throw new FieldError('bit is 0 to 7');
+      throw new FieldError('file must be a relative path inside the data directory');
+    if (bit > 7) throw new FieldError('bit must be 0 to 7');
     flipBit(this.#files, join(this.#data, inside), offset, bit, (error, flipped) => {
       if (error !== null) answer(new ConcordError('INVALID', `flip: ${file}, byte ${offset}: ${error.message}`), null);
       else answer(null, { file: inside, offset, ...flipped });
@@ -153,7 +153,7 @@ export class FaultInjection {
     const peers = named('peers', PEERS, argument);
     const stranger = peers.find((peer) => !all.includes(peer));
     if (stranger === undefined) return peers;
-    throw new ConcordError('UNKNOWN_NODE', `${stranger} is no other member: there are ${all.join(', ')}`);
+    throw new ConcordError('UNKNOWN_NODE', `${stranger} is not a peer of this node; its peers are ${all.join(', ')}`);
   }
 
   #linkFaults(peer: string): Fault[] {
@@ -178,7 +178,7 @@ const WAY: Field<'both' | 'out' | 'in'> = {
 };
 
 const PERCENT: Field<number> = {
-  holds: 'a number of 0 to 100',
+  holds: 'a number from 0 to 100',
   check(value) {
     if (typeof value === 'number' && value >= 0 && value <= 100) return value;
     throw new FieldError(`expected ${this.holds}`);

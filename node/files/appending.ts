@@ -65,7 +65,7 @@ export class Appending {
       const second = data.subarray(first.length);
       this.#grow(before, first, (chunk) => {
         if (chunk === null)
-          done(new ConcordError('NO_COPY', 'no node that could be asked has the end of the file'), null);
+          done(new ConcordError('NO_COPY', "cannot append: no reachable node has the file's last chunk"), null);
         else if (!hasIndex(size)) {
           const { chunk: root } = chunk;
           done(null, { root, size, sha256: '', hashState: '', chunks: [root], made: [chunk] });

@@ -214,7 +214,7 @@ export class ChunkStore {
         else {
           this.damaged++;
           last.place.isRotten = true;
-          done(Object.assign(new Error(`the chunk ${shown(chunk)} has rotted`), { code: 'ROT' }), null);
+          done(Object.assign(new Error(`chunk ${shown(chunk)} is corrupt`), { code: 'ROT' }), null);
         }
       });
     });
@@ -384,11 +384,11 @@ export class ChunkStore {
 }
 
 function closed(): FileError {
-  return Object.assign(new Error('it is closed'), { code: 'EBADF' });
+  return Object.assign(new Error('the chunk store is closed'), { code: 'EBADF' });
 }
 
 function gone(chunk: ChunkName): FileError {
-  return Object.assign(new Error(`the chunk ${shown(chunk)} is not here`), { code: 'ENOENT' });
+  return Object.assign(new Error(`chunk ${shown(chunk)} is not stored on this node`), { code: 'ENOENT' });
 }
 
 /** The next chunks from index `from` on that fit into one pack. */

@@ -104,7 +104,7 @@ export class Fetching {
   #ask(chunk: ChunkName, nodes: readonly string[]): void {
     const [node, ...left] = nodes;
     if (node === undefined) {
-      this.#end(chunk, new ConcordError('NO_COPY', `no node that could be asked has the chunk ${shown(chunk)}`), null);
+      this.#end(chunk, new ConcordError('NO_COPY', `no reachable node has file chunk ${shown(chunk)}`), null);
       return;
     }
     const message = (correlation: number, deadline_ms: number) =>

@@ -166,7 +166,10 @@ export class NodeFiles {
       this.#spreading.areThere(
         chunks.filter((chunk) => !this.store.knows(chunk)),
         members,
-        (areThere) => done(areThere ? null : new ConcordError('RESTAGE', `no node has the bytes of ${path}`)),
+        (areThere) =>
+          done(
+            areThere ? null : new ConcordError('RESTAGE', `no node has the contents of ${path}: upload the file again`),
+          ),
       );
     this.#chunksOf(root, size, (error, chunks) => {
       if (error?.code === 'INVALID') done(error);
@@ -287,7 +290,12 @@ export class NodeFiles {
   /** Runs `task` with bytes that arrived, unless too many bytes are being written already. */
   #take(data: Buffer, way: 'here' | 'spread', answer: Answer, refuse: Refuse, task: (end: End) => void): void {
     if (this.#taking[way] + data.length > TAKING_BYTES_MAX) {
-      refuse(new ConcordError('OVERLOADED', `${this.#host.self} is writing as many bytes of files as it may`));
+      refuse(
+        new ConcordError(
+          'OVERLOADED',
+          `${this.#host.self} has too much file data waiting to be written: retry shortly`,
+        ),
+      );
       return;
     }
     this.#taking[way] += data.length;
@@ -332,8 +340,8 @@ export class NodeFiles {
       };
       if (isOver()) over(null);
       else if (names === null || names.last < least)
-        over(new ConcordError('RETRY', 'this node has yet to hear of changes'));
-      else if (isTooBig) over(new ConcordError('TOO_BIG', `${path} would have more bytes than a file may have`));
+        over(new ConcordError('RETRY', 'this node has not yet applied the latest changes to the file: retry shortly'));
+      else if (isTooBig) over(new ConcordError('TOO_BIG', `${path} would exceed the maximum file size`));
       else
         this.#appending.append(version, data, (error, appended) => {
           if (appended === null) over(error, null);
@@ -364,7 +372,7 @@ export class NodeFiles {
   #inTime(deadline_ms: number, answer: Answer, refuse: Refuse, task: (limit: Limit) => void): void {
     // Without a leader, the cluster time as known here may be long past.
     if (!this.#host.isLed()) {
-      refuse(new ConcordError('NO_LEADER', `${this.#host.self} does not know who leads the cluster`));
+      refuse(new ConcordError('NO_LEADER', `${this.#host.self} cannot store the file because it knows of no leader`));
       return;
     }
     let isOver = false;
@@ -375,7 +383,9 @@ export class NodeFiles {
       if (error === null) answer(value);
       else refuse(error);
     };
-    const late = new Reminder(() => end(new ConcordError('DEADLINE', 'not enough nodes had the file in time')));
+    const late = new Reminder(() =>
+      end(new ConcordError('DEADLINE', 'timed out before enough nodes had stored the file')),
+    );
     this.#others.alarms.set(late, deadline_ms);
     task({ end, isOver: () => isOver });
   }
@@ -395,7 +405,12 @@ export class NodeFiles {
         const chunks = index === null ? null : chunksIn(index, size);
         if (chunks !== null) done(null, [root, ...chunks]);
         else
-          done(index === null ? error : new ConcordError('INVALID', `${shown(root)} is no index of ${size} bytes`), []);
+          done(
+            index === null
+              ? error
+              : new ConcordError('INVALID', `${shown(root)} is not a valid chunk index for a file of ${size} bytes`),
+            [],
+          );
       });
   }
 }
@@ -412,9 +427,9 @@ type Answer = (value: unknown) => void;
 type Refuse = (error: ConcordError) => void;
 
 function wrongBytes(chunk: ChunkName): ConcordError {
-  return new ConcordError('INVALID', `these are not the bytes of the chunk ${shown(chunk)}`);
+  return new ConcordError('INVALID', `the data does not match the hash of file chunk ${shown(chunk)}`);
 }
 
 function noCopy(chunk: ChunkName): ConcordError {
-  return new ConcordError('NO_COPY', `the chunk ${shown(chunk)} is not here, or not what it was`);
+  return new ConcordError('NO_COPY', `file chunk ${shown(chunk)} is missing or corrupt on this node`);
 }

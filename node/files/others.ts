@@ -115,7 +115,10 @@ export class Others implements LinksWatcher {
     else if (outgoing.waiting_bytes + bytes <= WAITING_BYTES_MAX) {
       outgoing.waiting_bytes += bytes;
       outgoing.waiting.push({ bytes, send });
-    } else this.alarms.defer(() => done(new ConcordError('OVERLOADED', `${node} takes chunks slowly`), null));
+    } else
+      this.alarms.defer(() =>
+        done(new ConcordError('OVERLOADED', `too many file chunks are waiting to be sent to ${node}`), null),
+      );
   }
 
   #outgoingTo(node: string): Outgoing {

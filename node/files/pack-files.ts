@@ -110,7 +110,13 @@ export class PackFiles {
     const look = () =>
       this.#files.room(this.#folder, (error, room) => {
         const isFull = error === null && room < RESERVE_BYTES && !useReserve;
-        done(isFull ? Object.assign(new Error('the rest of the disk is for the log'), { code: 'ENOSPC' }) : null);
+        done(
+          isFull
+            ? Object.assign(new Error('the remaining disk space is reserved for the write-ahead log'), {
+                code: 'ENOSPC',
+              })
+            : null,
+        );
       });
     if (this.#hasFolder) look();
     else

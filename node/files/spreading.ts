@@ -77,7 +77,7 @@ export class Spreading {
           end(
             new ConcordError(
               'TOO_FEW_COPIES',
-              `${had} of ${members.length} nodes took the chunk: ${reasons.join('; ')}`,
+              `only ${had} of ${members.length} nodes stored the file chunk: ${reasons.join('; ')}`,
             ),
           );
       });
@@ -108,7 +108,7 @@ export class Spreading {
       if (times.size >= needed && quorum.isMetBy([...times.keys()])) end(null);
       else if (left === 0) {
         const zones = quorum.zones > 1 ? ` in at least ${quorum.zones} zones` : '';
-        const message = `${times.size} of ${members.length} nodes have the file, ${needed} are wanted${zones}: ${reasons.join('; ')}`;
+        const message = `${times.size} of ${members.length} nodes have the file, but ${needed} are required${zones}: ${reasons.join('; ')}`;
         end(new ConcordError('TOO_FEW_COPIES', message, { details: { nodes: [...times.keys()], needed } }));
       }
     };
@@ -147,7 +147,7 @@ export class Spreading {
   }
 
   get #unknown(): string {
-    return `${this.#host.self} has just been started, and does not know the members yet`;
+    return `${this.#host.self} has just started and has not loaded the list of members yet`;
   }
 
   /** The cluster time since which a node has all of the chunks; undefined unless it has confirmed each since `from`. */
@@ -181,7 +181,8 @@ export class Spreading {
     const ask = (from: number) => {
       const some = unsure.slice(from, from + HASHES_MAX);
       if (some.length === 0) {
-        if (since < fresh) done(new ConcordError('NO_LEADER', `${node} has not heard of the leader for long`), since);
+        if (since < fresh)
+          done(new ConcordError('NO_LEADER', `${node} has had no recent contact with the leader`), since);
         else this.#bring(node, missing, made, (error) => done(error, since));
         return;
       }

@@ -90,7 +90,7 @@ export class FileWords {
   #locate(path: string): unknown {
     const [newest] = this.#versionsOf(path);
     const place = this.#store.locate(newest.root);
-    if (place === undefined) throw new ConcordError('NO_COPY', `no byte of ${path} is on this node`);
+    if (place === undefined) throw new ConcordError('NO_COPY', `this node stores no data of ${path}`);
     return { ...place, file: `files/${place.file}` };
   }
 
@@ -113,7 +113,7 @@ export class FileWords {
   /** @throws ConcordError NO_SUCH_FILE; RETRY while this node cannot tell whether the file exists */
   #versionsOf(path: string): readonly [Version, ...Version[]] {
     const names = this.#names();
-    if (names === null) throw new ConcordError('RETRY', 'this node is getting the names of all files anew');
+    if (names === null) throw new ConcordError('RETRY', 'this node is reloading the file metadata: retry shortly');
     const [newest, ...others] = names.versionsOf(path) ?? [];
     if (newest === undefined) throw noSuchFile(path);
     return [newest, ...others];
@@ -125,5 +125,5 @@ export class FileWords {
 }
 
 function noSuchFile(path: string): ConcordError {
-  return new ConcordError('NO_SUCH_FILE', `there is no file ${path}`, { details: { path } });
+  return new ConcordError('NO_SUCH_FILE', `file ${path} does not exist`, { details: { path } });
 }

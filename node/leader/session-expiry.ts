@@ -63,7 +63,7 @@ export class SessionWatch {
       if (!this.#directory.sessions.alive(session))
         done(new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
       else if (this.#ending.has(session) || this.#directory.sessions.isLeaving(session))
-        done(new ConcordError('RETRY', `the end of session ${session} is on its way`));
+        done(new ConcordError('RETRY', `session ${session} is being closed`));
       else {
         this.#renewed.set(session, Math.max(arrived, this.#renewed.get(session) ?? 0));
         this.#told.add(session);

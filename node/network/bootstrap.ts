@@ -145,7 +145,7 @@ export class Bootstrap {
     if (!expected.includes(peer.id))
       return refuse(
         'UNKNOWN_MEMBER',
-        `${peer.id} is not another one of the members ${[...expected, own.node].sort().join(', ')}`,
+        `${peer.id} is not an expected peer; the members are ${[...expected, own.node].sort().join(', ')}`,
       );
     if (clusterName(own.cluster) !== clusterName(peer.cluster)) return otherCluster(own, peer);
     const known = ownValue(own.members, peer.id) ?? '';
@@ -153,7 +153,8 @@ export class Bootstrap {
       return refuse('UNKNOWN_MEMBER', lostData(peer.id, known, peer.incarnation));
     if (!isComplete(peer)) return this.#change(acquainted(own, peer));
     if (isComplete(own) && own.cluster !== peer.cluster) return otherCluster(own, peer);
-    if (peer.recorded === '') return refuse('UNKNOWN_MEMBER', `${peer.id} has a cluster without ${own.node}`);
+    if (peer.recorded === '')
+      return refuse('UNKNOWN_MEMBER', `${peer.id} belongs to a cluster that does not include ${own.node}`);
     if (peer.recorded !== own.incarnation)
       return { verdict: 'stop', error: unknown(lostData(own.node, peer.recorded, own.incarnation)) };
     this.#met.set(peer.id, { cluster: peer.cluster, bootstrapped: peer.bootstrapped });
@@ -223,7 +224,10 @@ function acquainted(own: Identity, peer: Introduction): Identity {
 }
 
 function otherCluster(own: Identity, peer: Introduction): Meeting {
-  return refuse('WRONG_CLUSTER', `this is a node of cluster ${own.cluster}, the caller is of ${peer.cluster}`);
+  return refuse(
+    'WRONG_CLUSTER',
+    `this node belongs to cluster ${own.cluster}, but the connecting node belongs to ${peer.cluster}`,
+  );
 }
 
 function refuse(code: 'UNKNOWN_MEMBER' | 'WRONG_CLUSTER', message: string): Meeting {
@@ -235,5 +239,5 @@ function unknown(message: string): ConcordError {
 }
 
 function lostData(id: string, remembered: string, now: string): string {
-  return `${id} is known as incarnation ${remembered} and came as ${now}: its data folder was lost or replaced`;
+  return `${id} connected as incarnation ${now} instead of ${remembered}: its data directory was lost or replaced`;
 }

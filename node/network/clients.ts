@@ -247,7 +247,10 @@ export class ClientConnection implements Client {
 
 // The request has been carried out, and would not be carried out again.
 function tooMuch(correlation: number): Message {
-  const error = new ConcordError('OVERLOADED', `${RESULTS_BYTES_MAX} bytes of other answers wait to be sent`);
+  const error = new ConcordError(
+    'OVERLOADED',
+    `the response was dropped: ${RESULTS_BYTES_MAX} bytes of other responses are waiting to be sent`,
+  );
   return { kind: 'failure', correlation, ...failureOf(error), definite: false };
 }
 

@@ -333,7 +333,10 @@ export class Members {
   /** An error when an injected fault cuts this node off from the member, else null. */
   cutOff(peer: string): ConcordError | null {
     if (this.#faulty?.isCut(peer) !== true) return null;
-    return new ConcordError('UNREACHABLE', `a fault cuts ${this.#options.id} off from ${peer}: \`heal\` ends it`);
+    return new ConcordError(
+      'UNREACHABLE',
+      `an injected fault partitions ${this.#options.id} from ${peer}: run \`heal\` to end it`,
+    );
   }
 
   /** The data of a group is no longer damaged. `done` is called when that is recorded. */
@@ -380,10 +383,16 @@ export class Members {
     }
     const self = this.#options.id;
     const error = bootstrapped
-      ? new OlderCopyError(`${id} has met a later start of ${self} than its data folder knows`)
-      : new ConcordError('START_FAILED', `the data folder of ${self} is a copy from before it was a member: remove it`);
+      ? new OlderCopyError(`${id} has seen a more recent start of ${self} than the data directory records`)
+      : new ConcordError(
+          'START_FAILED',
+          `the data directory of ${self} is a copy from before the node became a member: delete it`,
+        );
     this.#handlers.stop(error);
-    return new ConcordError('STOPPING', `${self} runs on an older copy of its data folder, and begins anew`);
+    return new ConcordError(
+      'STOPPING',
+      `${self} was started on an outdated copy of its data directory and is restarting to resync`,
+    );
   }
 
   // Note the start of a member only after the member has learned which start this node met before: that may be what shows the member that its data folder is an
@@ -429,7 +438,7 @@ export class Members {
     const error =
       welcome.id === peer
         ? (this.#meet(welcome) ?? this.#hear(welcome))
-        : new ConcordError('WRONG_NODE', `expected ${peer}, this is ${welcome.id}`);
+        : new ConcordError('WRONG_NODE', `expected node ${peer} at this address, but found ${welcome.id}`);
     if (error === null) {
       this.#keepStart(peer);
       return true;
@@ -460,7 +469,7 @@ export class Members {
         return new ConcordError(meeting.error.code, meeting.error.message, { details });
       case 'stop':
         this.#handlers.stop(meeting.error);
-        return new ConcordError('STOPPING', `${this.#options.id} lost its data and stops`);
+        return new ConcordError('STOPPING', `${this.#options.id} has lost its data and is stopping`);
     }
   }
 

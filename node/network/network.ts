@@ -179,12 +179,17 @@ export class Network {
       if (hello.to === '' || hello.to === id) return this.#judge(hello);
       if (hello.role === 'client') return this.#lead(hello, connection, login);
       // What the sender knows of the member that it wanted says nothing about this one.
-      return new ConcordError('WRONG_NODE', `expected ${hello.to}, this is ${id}`, { details: { id } });
+      return new ConcordError('WRONG_NODE', `expected node ${hello.to} at this address, but found ${id}`, {
+        details: { id },
+      });
     };
     const judge = (hello: MessageOf<'hello'>, connection: Connection) => {
       if (socket.certified !== false) return admit(hello, connection);
       if (hello.role === 'peer') {
-        const error = new ConcordError('LOGIN_FAILED', 'a node has to show the certificate of the cluster');
+        const error = new ConcordError(
+          'LOGIN_FAILED',
+          "a node must present the cluster's TLS certificate to connect as a peer",
+        );
         this.#handlers.audit?.loginFailed(socket.remote, hello.auth, error);
         return error;
       }
@@ -201,7 +206,10 @@ export class Network {
           // The connection has ended during the login, so there is nothing to welcome or to relay.
           return;
         } else if (this.clients.of(found.user) >= this.clients_max / 2) {
-          answer = new ConcordError('TOO_MANY_CONNECTIONS', `${found.user} has half of all connections already`);
+          answer = new ConcordError(
+            'TOO_MANY_CONNECTIONS',
+            `connection limit reached for user ${found.user}: one user can have at most half of a node's client connections`,
+          );
         } else {
           login = found;
           answer = admit(hello, connection);
@@ -287,7 +295,8 @@ export class Network {
     const { id } = this.#options;
     if (this.#closing) return new ConcordError('STOPPING', `${id} is stopping`);
     const address = this.peers.addressOf(hello.to);
-    if (address === '') return new ConcordError('UNKNOWN_NODE', `${id} knows no member ${hello.to}`);
+    if (address === '')
+      return new ConcordError('UNKNOWN_NODE', `${id} cannot proxy the connection: ${hello.to} is not a known member`);
     const error = this.members.cutOff(hello.to) ?? this.#crowded();
     if (error !== null) return error;
     this.#handlers.audit?.relayed(login?.user ?? null, connection.remote, hello.to);
@@ -298,13 +307,19 @@ export class Network {
   #unwelcome(hello: MessageOf<'hello'>): ConcordError | null {
     const crowded = this.#crowded();
     if (crowded !== null || this.#isMeant(hello.cluster)) return crowded;
-    return new ConcordError('WRONG_CLUSTER', `this is cluster ${this.members.identity.cluster}, not ${hello.cluster}`);
+    return new ConcordError(
+      'WRONG_CLUSTER',
+      `this node belongs to cluster ${this.members.identity.cluster}, not ${hello.cluster}`,
+    );
   }
 
   #crowded(): ConcordError | null {
     const { clients_max } = this;
     if (this.clients.size + this.relays.size < clients_max) return null;
-    return new ConcordError('TOO_MANY_CONNECTIONS', `${this.#options.id} has ${clients_max} clients`);
+    return new ConcordError(
+      'TOO_MANY_CONNECTIONS',
+      `connection limit reached on ${this.#options.id} (${clients_max} clients)`,
+    );
   }
 
   // A client may name no cluster, the name that people gave it, or the full name of the cluster that it met before.

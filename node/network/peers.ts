@@ -288,8 +288,8 @@ export class Peers {
     timer?.cancel();
     dialling?.destroy();
     if (connection === null) return;
-    connection.refuse('REMOVED', `${id} is no member any more`, { as_of: asOf });
-    this.#handlers.down(id, { by: 'us', error: null, message: 'no member any more' });
+    connection.refuse('REMOVED', `${id} is no longer a member of the cluster`, { as_of: asOf });
+    this.#handlers.down(id, { by: 'us', error: null, message: 'no longer a member' });
   }
 
   #dials(peer: Peer): boolean {

@@ -57,7 +57,7 @@ export class Relays {
       },
       drain: () => here.resume(),
       close: (error) => {
-        const message = `${hello.to} at ${address} cannot be reached from here: ${error?.message ?? 'no answer'}`;
+        const message = `cannot proxy the connection to ${hello.to} at ${address}: ${error?.message ?? 'no response'}`;
         if (!answered) here.write(frameOf({ kind: 'refused', code: 'UNREACHABLE', message, details: {} }));
         this.#leave(here);
       },

@@ -40,7 +40,10 @@ export class Silence {
       const heard = this.#heard.get(client);
       if (heard?.bytes !== bytes) this.#heard.set(client, { bytes, since: now });
       else if (now - heard.since >= LIMITS.silence_ms_max)
-        client.connection.refuse('SILENT', `nothing came for ${LIMITS.silence_ms_max / 60_000} minutes`);
+        client.connection.refuse(
+          'SILENT',
+          `the connection was closed after being idle for ${LIMITS.silence_ms_max / 60_000} minutes`,
+        );
     }
     return isLeft;
   }

@@ -12,9 +12,9 @@ export interface Reached {
 
 /** What a node still lacks, in words; null when it is nothing. */
 export function behind(isRepairing: boolean, replicas: readonly Reached[]): string | null {
-  if (isRepairing) return 'it gets back from the others what was damaged here';
+  if (isRepairing) return 'the node is rebuilding corrupt data from its peers';
   const lacking = replicas.filter(({ applied, told, installing }) => installing || told === 0 || applied < told);
   const [first, ...others] = lacking.map(({ group }) => group);
   if (first === undefined) return null;
-  return `it is catching up in ${first}${others.length === 0 ? '' : ` and ${others.length} other groups`}`;
+  return `the node is catching up in Raft group ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`;
 }

@@ -23,7 +23,7 @@ export function* exposition(series: readonly Series[]): Generator<string> {
       const isValue = ([rowName]: MetricRow) => rowName === own;
       yield family(own, 'gauge', help, rows.filter(isValue));
       const limits = rows.filter((row) => !isValue(row));
-      yield family(`${own}_limit`, 'gauge', `The greatest value that ${own} may have.`, limits);
+      yield family(`${own}_limit`, 'gauge', `Limit of ${own}.`, limits);
     }
   }
 }

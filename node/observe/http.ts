@@ -26,7 +26,12 @@ export function serveHttp(address: string, node: () => Watched | null): Server {
   const server = createServer(limits, ({ method = '', url = '' }, response) => {
     const watched = node();
     if (method === 'GET' || method === 'HEAD') guarded(watched, response, () => answer(url, watched, response));
-    else tell(response.setHeader('allow', 'GET, HEAD').setHeader('connection', 'close'), 405, 'only GET and HEAD');
+    else
+      tell(
+        response.setHeader('allow', 'GET, HEAD').setHeader('connection', 'close'),
+        405,
+        'method not allowed: use GET or HEAD',
+      );
   });
   server.maxConnections = CONNECTIONS_MAX;
   return server.listen({ ...parseAddress(address), exclusive: true });
@@ -34,12 +39,12 @@ export function serveHttp(address: string, node: () => Watched | null): Server {
 
 function answer(url: string, node: Watched | null, response: ServerResponse): void {
   const path = url.split('?', 1)[0];
-  const unready = node === null ? 'it is starting or stopping' : node.unready();
+  const unready = node === null ? 'the node is starting or stopping' : node.unready();
   // The answer itself shows that the node's only thread is not stuck.
   if (path === '/healthz') tell(response, 200, 'ok');
   else if (path === '/readyz')
     tell(response, unready === null ? 200 : 503, unready === null ? 'ok' : `not ready: ${unready}`);
-  else if (path !== '/metrics') tell(response, 404, 'there are /metrics, /healthz and /readyz');
+  else if (path !== '/metrics') tell(response, 404, 'not found: use /metrics, /healthz or /readyz');
   else if (node === null) tell(response, 503, `no metrics: ${unready}`);
   else tellInSlices(node, response.setHeader('content-type', CONTENT_TYPE), exposition(node.metrics.series));
 }

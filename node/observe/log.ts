@@ -28,7 +28,7 @@ const WARNINGS: ReadonlySet<string> = new Set([
   'damaged',
   'disk full',
   'entry skipped',
-  'no http',
+  'http server failed',
   'peer down',
   'peer refused',
   'peer unreachable',

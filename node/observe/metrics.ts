@@ -147,7 +147,7 @@ export class Metrics {
     // The number of queues must not break a client that cannot ask for pages.
     const others = parts.flatMap(({ series, rows }) => (series.isPerQueue ? [] : rows));
     if (others.length > 0 && others.length <= ROWS_MAX) return others;
-    const message = `${found.length} values are more than one answer holds (${ROWS_MAX}): name fewer with a pattern`;
+    const message = `${found.length} metric values do not fit in one response (maximum: ${ROWS_MAX}): select fewer with a pattern`;
     throw new ConcordError('INVALID', message);
   }
 
@@ -168,7 +168,7 @@ export class Metrics {
   }
 
   #add(series: Series): void {
-    if (this.#series.length === SERIES_MAX) throw new Error(`more than ${SERIES_MAX} series of metrics`);
+    if (this.#series.length === SERIES_MAX) throw new Error(`more than ${SERIES_MAX} metric series`);
     this.#series.push(series);
   }
 }

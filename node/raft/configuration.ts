@@ -19,11 +19,11 @@ function decodeConfiguration(payload: Buffer): Configuration {
   try {
     value = Object(JSON.parse(payload.toString('utf8')));
   } catch {
-    throw new RunError('a configuration that is not JSON');
+    throw new RunError('the Raft configuration is not valid JSON');
   }
   const { voters, outgoing, learners } = value;
   if (!isIds(voters) || !isIds(outgoing) || !isIds(learners) || voters.length === 0)
-    throw new RunError('a configuration without voters, or not of ids');
+    throw new RunError('the Raft configuration has no voters, or has invalid node IDs');
   return { voters, outgoing, learners };
 }
 

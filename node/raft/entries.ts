@@ -16,8 +16,8 @@ export function append(s: State, run: Run): void {
 
 /** Removes the entries from `index` on. */
 export function truncate(s: State, index: number): void {
-  invariant(index > s.commit, `entry ${index} is committed (${s.commit}) and must not be cut`);
-  invariant(index > s.verified, `entry ${index} is the leader's own (${s.verified}) and must not be cut`);
+  invariant(index > s.commit, `entry ${index} is committed (${s.commit}) and must not be truncated`);
+  invariant(index > s.verified, `entry ${index} matches the leader's log (${s.verified}) and must not be truncated`);
   s.log.truncate(index);
   s.appended.cut(index);
   s.saved.cut(index);

@@ -21,46 +21,50 @@ export function checkInvariants(s: State): void {
     s.configurations[0] !== undefined && s.configurations[0].index <= s.snapshot,
     'no configuration before the log',
   );
-  invariant((s.configurations[1]?.index ?? log.first) >= log.first, 'configurations that are never in force again');
+  invariant((s.configurations[1]?.index ?? log.first) >= log.first, 'obsolete configurations must be dropped');
   invariant(
     s.saves.every(({ last }) => last <= log.last),
-    'a save proves entries that are no more',
+    'a pending write refers to entries that no longer exist',
   );
   if (s.role === 'leader') checkLeader(s);
   else {
     invariant(s.progress.size === 0 && s.reads.length === 0, 'only a leader has progress and reads');
-    invariant(s.transfer === null, 'only a leader hands over');
+    invariant(s.transfer === null, 'only a leader transfers leadership');
     invariant(s.out.snapshots.length === 0, 'only a leader sends snapshots');
-    invariant(s.electionAt < Number.POSITIVE_INFINITY, 'everyone else waits for an election');
+    invariant(s.electionAt < Number.POSITIVE_INFINITY, 'a non-leader must have an election timer');
   }
-  invariant((s.role === 'learner') !== isVoter(configurationOf(s), s.self), `a ${s.role} and its vote`);
+  invariant(
+    (s.role === 'learner') !== isVoter(configurationOf(s), s.self),
+    `the role ${s.role} does not match the list of voters`,
+  );
   if (s.role === 'candidate') invariant(s.vote === s.self, 'a candidate voted for itself');
   if (s.repair !== null)
-    invariant(s.role === 'follower' || s.role === 'learner', 'who is under repair stands for nothing');
-  if (s.role === 'candidate' || s.role === 'precandidate') invariant(s.leader === '', 'who runs knows of no leader');
+    invariant(s.role === 'follower' || s.role === 'learner', 'a replica under repair must not campaign');
+  if (s.role === 'candidate' || s.role === 'precandidate')
+    invariant(s.leader === '', 'a candidate must not have a leader');
 }
 
 function checkLeader(s: State): void {
-  invariant(s.leader === s.self, 'a leader knows who leads');
+  invariant(s.leader === s.self, 'a leader must record itself as the leader');
   invariant(s.vote === s.self, 'a leader voted for itself');
-  invariant(s.electionAt === Number.POSITIVE_INFINITY, 'a leader waits for no election');
-  invariant(isVoter(configurationOf(s), s.self), 'a leader has a vote');
+  invariant(s.electionAt === Number.POSITIVE_INFINITY, 'a leader must not have an election timer');
+  invariant(isVoter(configurationOf(s), s.self), 'a leader must be a voter');
   invariant(
     s.termStart <= s.log.start.index || s.log.termAt(s.termStart) === s.term,
     'the no-op begins the term, or is purged',
   );
-  invariant(s.forwarded.size === 0, 'a leader passes no reads on');
+  invariant(s.forwarded.size === 0, 'a leader must not forward reads');
   invariant(s.uncommittedBytes >= 0, 'uncommitted bytes below zero');
   const members = others(s);
   invariant(
     members.every((id) => s.progress.has(id)),
-    'a leader has to do with all members',
+    'a leader must track the progress of every member',
   );
   for (const [id, progress] of s.progress) {
-    invariant(progress.parting !== members.includes(id), `${id} is a member, or on its way out`);
+    invariant(progress.parting !== members.includes(id), `${id} must be either a member or leaving`);
     invariant(progress.match < progress.next, `${id}: match ${progress.match}, next ${progress.next}`);
     invariant(progress.match <= s.log.last, `${id}: match ${progress.match} beyond ${s.log.last}`);
-    invariant(progress.inFlight <= s.settings.appends_in_flight_max, `${id}: ${progress.inFlight} appends under way`);
-    invariant(progress.state !== 'snapshot' || progress.inFlight === 0, `${id}: appends beside a snapshot`);
+    invariant(progress.inFlight <= s.settings.appends_in_flight_max, `${id}: ${progress.inFlight} appends in flight`);
+    invariant(progress.state !== 'snapshot' || progress.inFlight === 0, `${id}: appends in flight during a snapshot`);
   }
 }

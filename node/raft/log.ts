@@ -76,11 +76,11 @@ export class RaftLog {
     this.#dropped = this.#runs.length;
     invariant(
       (runs[0]?.first ?? 0) <= checkpoint.index + 1,
-      `the log begins at ${runs[0]?.first}, its checkpoint ends before`,
+      `there is a gap between the checkpoint and the log, which begins at ${runs[0]?.first}`,
     );
     invariant(
       this.termAt(checkpoint.index) === checkpoint.term,
-      `entry ${checkpoint.index} of the log is not that of the checkpoint, of term ${checkpoint.term}`,
+      `log entry ${checkpoint.index} does not have the checkpoint's term ${checkpoint.term}`,
     );
   }
 
@@ -164,7 +164,7 @@ export class RaftLog {
 
   /** Removes the entries from `index` on. A run that is cut in the middle keeps its place on disk: replay cuts it in the same way. */
   truncate(index: number): void {
-    invariant(index > this.#start.index, `entry ${index} is purged (${this.#start.index}) and cannot be cut`);
+    invariant(index > this.#start.index, `entry ${index} is purged (${this.#start.index}) and cannot be truncated`);
     for (let run = this.#runs.at(-1); run !== undefined && lastOf(run) >= index; run = this.#runs.at(-1)) {
       // Entries before the start are no part of the log, so nothing is left of such a run.
       if (Math.max(run.first, this.first) < index) this.#cut(run, index);
@@ -218,7 +218,7 @@ export class RaftLog {
   /** Replaces the first run by one without entries before the start. The run must not have been handed to storage yet. */
   behead(): Run {
     const run = this.#runs[0];
-    invariant(run !== undefined && run.place === null, 'only a run that is not written yet can be beheaded');
+    invariant(run !== undefined && run.place === null, 'only an unwritten entry batch can be trimmed at its start');
     const part = sliceRun(run, this.first, lastOf(run));
     if (part === run) return run;
     this.#forget(run);
@@ -256,7 +256,7 @@ export class RaftLog {
     if (!this.holds(run)) return false;
     const read = decodeRun(bytes);
     if (read.group !== run.group || read.term !== run.term || read.first > run.first || lastOf(read) < lastOf(run))
-      throw new RunError('the record on disk is another one');
+      throw new RunError('the record on disk is not the expected entry batch');
     if (run.bytes === null) {
       const rest = sliceRun(read, run.first, lastOf(run));
       const part = rest === read ? keptRun(read) : rest;

@@ -92,7 +92,7 @@ export function settleRepair(s: State): void {
 
 /** The node has recorded that the replica is whole: from now on it is like all others. */
 export function endRepair(s: State): void {
-  invariant(s.repair?.phase === 'full', 'only a replica that holds everything again ends its repair');
+  invariant(s.repair?.phase === 'full', 'only a fully resynced replica can end its repair');
   s.repair = null;
   s.out.changed = true;
 }

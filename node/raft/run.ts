@@ -90,28 +90,29 @@ export function encodeRun(
 
 /** Reads a run's head and checks its shape. The result refers to `bytes`. @throws RunError when they are no run */
 export function decodeRun(bytes: Buffer): Run {
-  if (bytes.length < HEAD_MIN) throw new RunError('shorter than a head');
+  if (bytes.length < HEAD_MIN) throw new RunError('the entry batch is shorter than the minimum header');
   if (bytes[0] !== FORMAT)
-    throw new RunError(`format ${bytes[0]} is unknown; run the same version of Concord everywhere`);
+    throw new RunError(`unknown entry batch format ${bytes[0]}; run the same version of Concord on all nodes`);
   const head = headOf(bytes);
   let at = head + LENGTHS;
-  if (bytes.length < at) throw new RunError('shorter than its head');
+  if (bytes.length < at) throw new RunError('the entry batch is shorter than its header');
   const group = bytes.toString('latin1', 2, head);
   const term = bytes.readUIntBE(head + TERM, 6);
   const first = bytes.readUIntBE(head + FIRST, 6);
   const time = bytes.readUIntBE(head + TIME, 6);
   const version = bytes.readUInt16BE(head + VERSION);
   const count = bytes.readUInt32BE(head + COUNT);
-  if (version > ENTRIES_VERSION) throw new RunError(`entries of version ${version}; run a newer version of Concord`);
-  if (count === 0 || first === 0 || term === 0) throw new RunError('without entries, index or term');
-  if (count > (bytes.length - at) / 5) throw new RunError('claims more entries than it has bytes');
+  if (version > ENTRIES_VERSION)
+    throw new RunError(`log entries of version ${version} are not supported; run a newer version of Concord`);
+  if (count === 0 || first === 0 || term === 0) throw new RunError('the entry batch has no entries, index or term');
+  if (count > (bytes.length - at) / 5) throw new RunError('the entry batch claims more entries than fit in it');
   let end = at + 4 * count;
   for (let i = 0; i < count; i++, at += 4) {
     const length = bytes.readUInt32BE(at);
-    if (length === 0) throw new RunError('an entry without a kind');
+    if (length === 0) throw new RunError('the entry batch contains an empty entry');
     end += length;
   }
-  if (end !== bytes.length) throw new RunError('entries do not fill it');
+  if (end !== bytes.length) throw new RunError('the entries do not add up to the length of their batch');
   return { group, term, first, count, time, size: bytes.length, bytes, place: null };
 }
 
@@ -157,7 +158,7 @@ export function firstEntry(bytes: Buffer): Buffer {
 export function sliceRun(run: Run, from: number, to: number): Run {
   if (from === run.first && to === lastOf(run)) return run;
   const { bytes } = run;
-  if (bytes === null) throw new RunError('not in memory');
+  if (bytes === null) throw new RunError('the entry batch is not in memory');
   const head = headOf(bytes);
   const lengthsAt = head + LENGTHS + 4 * (from - run.first);
   const count = to - from + 1;

@@ -79,11 +79,17 @@ export function install(s: State, snapshot: Snapshot): boolean {
   if (index <= s.applied || s.durableTerm < leaderTerm || s.repair?.phase === 'asking') return false;
   invariant(term <= leaderTerm, `a snapshot of term ${leaderTerm} ends in term ${term}`);
   const agrees = s.log.begin({ index, term });
-  invariant(agrees || (s.role !== 'leader' && s.commit < index), `entry ${index} is not that of a snapshot of ${term}`);
+  invariant(
+    agrees || (s.role !== 'leader' && s.commit < index),
+    `entry ${index} conflicts with a snapshot of term ${term}`,
+  );
   if (agrees) keepSuffix(s);
   else {
     // A leader of this term has every entry that was committed before, so entries that it verified cannot be among those that are dropped.
-    invariant(s.verified < index, `entry ${index} is the leader's own (${s.verified}), and not that of the snapshot`);
+    invariant(
+      s.verified < index,
+      `entry ${index} matches the leader's log (${s.verified}), but conflicts with the snapshot`,
+    );
     s.unsaved = [];
     // Running saves no longer prove what will be at those indexes.
     for (const save of s.saves) save.last = Math.min(save.last, index);

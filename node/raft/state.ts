@@ -243,7 +243,7 @@ export function configurationOf(s: State): Configuration {
 /** Another configuration is in force: this replica may have gained or lost its vote. */
 export function reconfigured(s: State): void {
   const hasVote = isVoter(configurationOf(s), s.self);
-  invariant(hasVote || s.role !== 'leader', 'a leader keeps its vote: it hands over before it goes');
+  invariant(hasVote || s.role !== 'leader', 'a leader must transfer leadership before it stops being a voter');
   if (!hasVote) s.role = 'learner';
   else if (s.role === 'learner') s.role = 'follower';
   s.out.changed = true;
@@ -283,7 +283,7 @@ export function below(s: State, ms: number): number {
  * the term is new.
  */
 export function follow(s: State, term: number, leader: NodeId, reason: string): void {
-  invariant(term >= s.term, 'terms never go back');
+  invariant(term >= s.term, 'the term must never decrease');
   const wasLeader = s.role === 'leader';
   const role: Role = isVoter(configurationOf(s), s.self) ? 'follower' : 'learner';
   if (term > s.term || role !== s.role || leader !== s.leader) s.out.changed = true;

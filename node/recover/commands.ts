@@ -54,7 +54,9 @@ async function recoverCluster(words: readonly string[]): Promise<void> {
 /** Prints the contents of the backup as JSON. */
 async function verifyBackup(words: readonly string[]): Promise<void> {
   const program = new Command('concord-node verify-backup')
-    .description('Restore a backup on trial. Use `concord backup --verify`, which runs this command.')
+    .description(
+      'Test a backup by restoring it into an empty directory. Use `concord backup --verify`, which runs this command.',
+    )
     .argument('<file>', 'the backup; - for standard input')
     .argument('<directory>', 'an empty directory to restore into');
   const [from = '', data = ''] = parse(program, words).args;

@@ -66,7 +66,7 @@ export class ClusterRecovery {
     if (map?.facts === undefined)
       throw new ConcordError(
         'INVALID',
-        'no directory has an undamaged replica of c, which holds the cluster map, the users and the file names: add the directory of another node, or restore a backup',
+        'no directory has an intact replica of Raft group c, which holds the cluster map, the users and the file names: add the directory of another node, or restore a backup',
       );
     for (const shard of groupsOfShards(map.facts.shards)) {
       const isCurrent = ({ survivor, configuration }: SurvivingReplica) =>
@@ -79,7 +79,7 @@ export class ClusterRecovery {
     const shards = this.missingShards.map((shard) => `${shard} (on ${map.placement(shard)?.replicas.join(' ')})`);
     throw new ConcordError(
       'INVALID',
-      `these shards have no current, undamaged replica in the directories: ${shards.join(', ')}. Add the directory of one of those nodes, or pass --allow-missing-shards to give up their queues and keys`,
+      `these shards have no current, intact replica in the directories: ${shards.join(', ')}. Add the directory of one of those nodes, or pass --allow-missing-shards to discard their queues and keys`,
     );
   }
 
@@ -128,7 +128,7 @@ export class ClusterRecovery {
         return replayed;
       } catch (error) {
         if (!isContainable(error) && !isDamage(error)) throw error;
-        warn(`${survivor.directory}: the replica of ${group} is damaged, and not used: ${errorText(error)}`);
+        warn(`${survivor.directory}: the replica of ${group} is corrupt, and not used: ${errorText(error)}`);
       }
     }
     return null;

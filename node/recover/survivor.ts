@@ -96,7 +96,7 @@ export class Survivor {
     const bytes = await called<Buffer>((done) => this.#segments.read(segment, offset, length, done));
     const record = decodeRecord(bytes, segment, offset);
     if (record?.kind === RECORD.run) return record.body;
-    throw new StorageError('ROT', segmentPath(`${this.directory}/log`, segment), offset, 'a run is corrupt');
+    throw new StorageError('ROT', segmentPath(`${this.directory}/log`, segment), offset, 'an entry batch is corrupt');
   }
 
   async close(): Promise<void> {
@@ -162,7 +162,7 @@ export class Survivor {
       return log.recovered;
     } catch (error) {
       if (!isDamage(error)) throw error;
-      this.problems.push(`the log is damaged, so no replica is used: ${(error as Error).message}`);
+      this.problems.push(`the log is corrupt, so no replica is used: ${(error as Error).message}`);
       return null;
     }
   }

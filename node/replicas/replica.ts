@@ -338,7 +338,7 @@ export class Replica {
    */
   confirm(deadline: number, done: OnConfirm, isUrgent = true): void {
     if (this.readsWaiting >= READS_MAX) {
-      done(new ConcordError('OVERLOADED', `too many reads of ${this.raft.id} wait`));
+      done(new ConcordError('OVERLOADED', `too many reads are waiting in Raft group ${this.raft.id}: retry shortly`));
       return;
     }
     if (this.#stop !== null) {
@@ -347,7 +347,7 @@ export class Replica {
     }
     // A leader is asked because nobody else may answer. All others answer sooner than a state is replaced.
     if (this.suspended && !this.raft.leads) {
-      done(new ConcordError('NO_LEADER', `this node does not have the state of ${this.raft.id} yet`));
+      done(new ConcordError('NO_LEADER', `this node has not loaded the state of Raft group ${this.raft.id} yet`));
       return;
     }
     this.#came.push({ done, deadline });
@@ -417,9 +417,9 @@ export class Replica {
     this.counts.proposalsRefused += queue.length;
     const error =
       first === 'too much uncommitted'
-        ? new ConcordError('OVERLOADED', `${this.raft.id} has too many bytes proposed and not committed`)
+        ? new ConcordError('OVERLOADED', `Raft group ${this.raft.id} has too much uncommitted data: retry shortly`)
         : first === 'handing over'
-          ? new ConcordError('NO_LEADER', `${this.raft.id} is changing its leader`)
+          ? new ConcordError('NO_LEADER', `Raft group ${this.raft.id} is transferring leadership`)
           : new ConcordError('NOT_LEADER');
     for (const { waiter } of queue) if (waiter !== null) this.#giveUp(waiter, error);
     // No client retries a revocation, and later commands must not overtake it.
@@ -490,7 +490,7 @@ export class Replica {
         done(
           new ConcordError(
             isLast ? 'DEADLINE' : 'NO_LEADER',
-            `this node has not come to entry ${index} of ${this.raft.id} yet`,
+            `this node has not applied entry ${index} of Raft group ${this.raft.id} yet`,
           ),
         );
   }
@@ -668,7 +668,7 @@ export class Replica {
   #unconfirmed(deadline: number): ConcordError {
     const isLate = this.#host.now() >= deadline;
     return isLate
-      ? new ConcordError('DEADLINE', 'no majority confirmed the read in time')
+      ? new ConcordError('DEADLINE', 'the read timed out before a majority of replicas confirmed the leader')
       : new ConcordError('NOT_LEADER');
   }
 

@@ -25,7 +25,7 @@ export function whyLoggedOut({ users, known }: AccessState, login: Login): Conco
   if (row !== undefined && verified.get(login) === row) return null;
   if (row === undefined) return removed(user, known);
   if (!users.knows(user, hash))
-    return new ConcordError('STOPPING', `this secret of ${user} was forgotten: reconnect with a current secret`);
+    return new ConcordError('STOPPING', `this secret of user ${user} was revoked: reconnect with a current secret`);
   verified.set(login, row);
   return null;
 }
@@ -41,16 +41,18 @@ export function whyForbidden(
   if (principal !== null && principal !== user)
     return new ConcordError(
       'FORBIDDEN',
-      `the envelope says that ${principal || 'nobody'} has sent it, and not ${user}`,
+      `the command names ${principal || 'no user'} as its sender, but the connection is authenticated as ${user}`,
     );
   // Whose it is can be told once this node has heard of it.
   if (needs.some((need) => 'session' in need && need.session > known))
-    return new ConcordError('RETRY', 'this node has not heard of that session yet');
+    return new ConcordError('RETRY', 'this node does not know the session yet: retry shortly');
   const owns = (session: number) => !sessions.alive(session) || sessions.userOf(session) === user;
   const missing = missingOf(rights, needs, owns);
   if (missing === undefined) return null;
   const details = { user, operation: what, needs: needText(missing) };
-  return new ConcordError('FORBIDDEN', `${what}: ${user} may not ${needText(missing)}`, { details });
+  return new ConcordError('FORBIDDEN', `${what}: user ${user} lacks the permission \`${needText(missing)}\``, {
+    details,
+  });
 }
 
 function removed(user: string, known: number): ConcordError {

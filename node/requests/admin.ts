@@ -121,7 +121,7 @@ export class Admin {
       fail(
         client,
         message.correlation,
-        new ConcordError('OVERLOADED', 'too many admin requests at once: retry shortly'),
+        new ConcordError('OVERLOADED', 'too many concurrent admin requests: retry shortly'),
       );
     else this.#budget.spend(() => this.#dispatch(client, message));
   }
@@ -186,7 +186,7 @@ export class Admin {
             this.#break(client, correlation, message.word, argument);
             break;
           }
-          throw new ConcordError('UNKNOWN_COMMAND', `no admin word ${message.word}`);
+          throw new ConcordError('UNKNOWN_COMMAND', `unknown admin request ${message.word}`);
       }
     } catch (error) {
       this.#refuse(client, message, error);
@@ -259,11 +259,11 @@ export class Admin {
   #transfer(client: Client, correlation: number, argument: Record<string, unknown>, deadline_ms: number): void {
     const replica = this.#led(groupText.check(argument['group']));
     const to = idText.check(argument['to']);
-    if (to === this.#host.self) throw new ConcordError('ALREADY', `${to} leads ${replica.raft.id} already`);
+    if (to === this.#host.self) throw new ConcordError('ALREADY', `${to} is already the leader of ${replica.raft.id}`);
     if (!replica.raft.transfer(to, this.#host.now()))
       throw new ConcordError(
         'TRANSFER_FAILED',
-        `${to} cannot lead ${replica.raft.id} now: it has no vote there, is far behind or does not answer, or another transfer is under way`,
+        `${to} cannot lead ${replica.raft.id} now: it is not a voter, is lagging or is unresponsive, or another leadership transfer is in progress`,
       );
     this.#transfers.push({ replica, to, client, correlation, deadline: this.#host.now() + deadline_ms });
     this.#host.wake();
@@ -310,7 +310,7 @@ export class Admin {
   #released({ raft }: Replica): LogRow {
     const { start } = raft.log;
     const checkpoint = this.#host.checkpoint(raft.id);
-    const command = `entries up to ${start.index} were given back; the checkpoint at ${checkpoint} stands in for them`;
+    const command = `entries up to ${start.index} were compacted; the checkpoint at ${checkpoint} replaces them`;
     return { index: start.index, term: start.term, kind: 'released', session: null, command, bytes: 0, on: [] };
   }
 
@@ -341,7 +341,7 @@ export class Admin {
 
   #replica(group: string): Replica {
     const replica = this.#host.replica(group);
-    if (replica === undefined) throw new ConcordError('NO_SUCH_GROUP', `no group ${group} here`);
+    if (replica === undefined) throw new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`);
     return replica;
   }
 

@@ -47,7 +47,7 @@ export class BackupWord {
   /** `done` gets an applied index that covers every command which was acknowledged before the call. */
   #confirm(group: string, deadline: number, done: (error: Error | null, applied: number) => void): void {
     const replica = this.#host.replica(group);
-    if (replica === undefined) throw new ConcordError('NO_SUCH_GROUP', `no group ${group} here`);
+    if (replica === undefined) throw new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`);
     if (!replica.raft.leads) throw this.#host.notLeader(replica);
     replica.confirm(deadline, (refused) => done(refused, replica.applied));
   }

@@ -120,7 +120,7 @@ export class Commands {
       envelope = decodeEnvelope(bytes);
     } catch (error) {
       this.misdirected++;
-      fail(client, correlation, new ConcordError('INVALID', `the envelope: ${(error as Error).message}`));
+      fail(client, correlation, new ConcordError('INVALID', `invalid command envelope: ${(error as Error).message}`));
       return;
     }
     if (!isVerified) client = this.#host.watch?.(client, envelope) ?? client;
@@ -128,7 +128,7 @@ export class Commands {
     const replica = this.#host.replica(group);
     if (replica === undefined) {
       this.misdirected++;
-      fail(client, correlation, new ConcordError('NO_SUCH_GROUP', `no group ${group} here`));
+      fail(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
     const elsewhere = this.#host.elsewhere(envelope);
@@ -217,7 +217,13 @@ export class Commands {
       return;
     }
     if (this.#parked.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)
-      refuse(command, new ConcordError('OVERLOADED', 'too many commands wait for their sessions'));
+      refuse(
+        command,
+        new ConcordError(
+          'OVERLOADED',
+          'too many commands are waiting for this node to learn of their sessions: retry shortly',
+        ),
+      );
     // Copied, because the bytes are a slice of all that the socket read at once, which would stay in memory.
     else this.#park({ ...command, bytes: Buffer.from(bytes) }, until);
   }
@@ -229,7 +235,7 @@ export class Commands {
     const [, , , cron] = argument ?? [];
     if (argument === undefined || cron === '') return undefined;
     if (this.#cronBudget.isExhausted)
-      return new ConcordError('OVERLOADED', 'too many cron expressions to check at once: retry shortly');
+      return new ConcordError('OVERLOADED', 'too many cron expressions are being validated: retry shortly');
     const why = this.#cronBudget.spend(() => whyBadCron(replica, name, argument));
     return why === undefined ? undefined : new ConcordError('INVALID', why);
   }
@@ -316,13 +322,16 @@ export class Commands {
     const outdated = replica.outdated(version);
     if (!raft.leads) return refuse(command, notLeader());
     if (grows && this.#host.lacksSpace(replica))
-      return refuse(command, new ConcordError('NO_SPACE', `too few members of ${raft.id} have room on their disks`));
+      return refuse(
+        command,
+        new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`),
+      );
     if (outdated !== '') {
-      const message = `${outdated} is not known to understand it: update it first`;
+      const message = `this command needs a newer release than ${outdated} is known to run: upgrade that node first`;
       return refuse(command, new ConcordError('UNKNOWN_COMMAND', message));
     }
     if (left_ms < 0 || (left_ms === 0 && until > seen)) {
-      const message = `session ${Math.max(session, names)} was not known here in time`;
+      const message = `timed out waiting for this node to learn of session ${Math.max(session, names)}`;
       return refuse(command, new ConcordError('DEADLINE', message));
     }
     if (until > seen) return until;
@@ -338,7 +347,7 @@ export class Commands {
   #notOwn(session: number, user: string): ConcordError {
     if (!this.#directory.sessions.alive(session))
       return new ConcordError('SESSION_EXPIRED', `session ${session} has ended`);
-    return new ConcordError('FORBIDDEN', `session ${session} is not one of ${user}`);
+    return new ConcordError('FORBIDDEN', `session ${session} does not belong to user ${user}`);
   }
 
   /** The version of entries that it needs. */

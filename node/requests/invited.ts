@@ -45,7 +45,8 @@ export class Invited {
   answer(argument: Readonly<Record<string, unknown>>, done: (error: Error | null, value: unknown) => void): void {
     const { certificate } = this.#world;
     const { reach, id } = argument;
-    if (certificate === undefined) done(new ConcordError('INVALID', 'nodes without a certificate invite nobody'), null);
+    if (certificate === undefined)
+      done(new ConcordError('INVALID', 'cannot invite a node: this cluster has no TLS certificate'), null);
     else if (typeof id === 'string' && this.#groups.map.names().includes(id))
       done(
         new ConcordError('NAME_TAKEN', `${id} is or was a member, and ids are never reused: choose another --id`),
@@ -53,7 +54,7 @@ export class Invited {
       );
     else if (reach === undefined) done(null, this.#given(certificate));
     else if (typeof reach !== 'string' || reach.length > LIMITS.address_length_max || !isAddress(reach))
-      done(new ConcordError('INVALID', 'reach is host:port'), null);
+      done(new ConcordError('INVALID', '`reach` must be an address of the form host:port'), null);
     else this.#reach(reach, done);
   }
 

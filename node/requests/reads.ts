@@ -52,7 +52,7 @@ export class Reads {
     const replica = this.#groups.replica(group);
     if (replica === undefined) {
       this.misdirected++;
-      fail(client, correlation, new ConcordError('NO_SUCH_GROUP', `no group ${group} here`));
+      fail(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
     const refuse = (error: ConcordError) => {
@@ -78,7 +78,8 @@ export class Reads {
   #answer(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
     const { operation } = message;
     const budget = this.#budgets.get(operation);
-    if (budget?.isExhausted) return new ConcordError('OVERLOADED', 'too many expensive reads at once: retry shortly');
+    if (budget?.isExhausted)
+      return new ConcordError('OVERLOADED', 'too many concurrent expensive reads: retry shortly');
     const answer = () => replica.answer(client, message);
     try {
       this.#groups.reads.count(operation, (budget?.spend(answer) ?? answer()) ? OUTCOMES.done : OUTCOMES.refused);
@@ -113,13 +114,15 @@ export class Reads {
     // Only an entry can say what came before it: a token that a read shows has to be seen by all that comes after.
     return message.fence === ''
       ? undefined
-      : new ConcordError('INVALID', 'a fenced read is sent as a command of its session');
+      : new ConcordError('INVALID', 'a read with a fencing token must be sent as a command in a session');
   }
 
   /** Any replica can answer once there is a leader again: nobody has to go elsewhere. */
   #unconfirmed(replica: Replica, error: ConcordError): ConcordError {
     if (error.code !== 'NOT_LEADER') return error;
     const known = this.#host.notLeader(replica);
-    return known.code === 'NO_LEADER' ? known : new ConcordError('RETRY', 'the leader changed while the read waited');
+    return known.code === 'NO_LEADER'
+      ? known
+      : new ConcordError('RETRY', 'the leader changed while the read was waiting: retry the read');
   }
 }

@@ -18,7 +18,8 @@ import { askedOf } from './needs.js';
  */
 const DRAIN_MS = 300;
 
-const AMBIGUOUS = 'the user was changed while several requests shared this correlation: give each request its own';
+const AMBIGUOUS =
+  "the user's permissions changed while several requests shared this correlation ID: use a unique ID for each request";
 const SUBSCRIPTION = askedOf({ kind: 'subscribe', correlation: 0, interval_ms: 1 });
 
 export interface RecheckHost {

@@ -47,9 +47,13 @@ export class Redirects {
     const { replicas = [], leader: preferred } = this.#groups.map.placement(group) ?? {};
     const leader = preferred || replicas.find((id) => this.#network.peers.isUp(id)) || '';
     const details = { leader, address: leader === '' ? '' : this.#network.members.addressOf(leader) };
-    return new ConcordError('MOVED', `${this.#self} has no replica of ${group}: ${replicas.join(', ')} have`, {
-      details,
-    });
+    return new ConcordError(
+      'MOVED',
+      `${this.#self} has no replica of ${group}; its replicas are on ${replicas.join(', ')}`,
+      {
+        details,
+      },
+    );
   }
 
   /** Why this node does not run a command of that group. */
@@ -58,9 +62,11 @@ export class Redirects {
     if (!this.#groups.takesPart(replica)) return this.moved(group);
     const { leader } = replica.raft;
     if (leader === '' || leader === this.#self)
-      return new ConcordError('NO_LEADER', `${group} has no leader that ${this.#self} knows of`);
+      return new ConcordError('NO_LEADER', `${this.#self} knows of no leader for Raft group ${group}`);
     const address = this.#network.members.addressOf(leader);
-    return new ConcordError('NOT_LEADER', `${leader} at ${address} leads ${group}`, { details: { leader, address } });
+    return new ConcordError('NOT_LEADER', `the leader of ${group} is ${leader} at ${address}`, {
+      details: { leader, address },
+    });
   }
 }
 

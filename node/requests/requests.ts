@@ -47,7 +47,7 @@ function refusalOf(groups: Groups, login: Login, message: Message, asked: Asked)
   // catch up, and must accept `skip`.
   const { suspended, hasCaughtUp, stopped } = groups.coordination;
   if (suspended || (!hasCaughtUp && stopped === null && !isMonitoring(message)))
-    return new ConcordError('NO_LEADER', 'this node does not know yet who may do what');
+    return new ConcordError('NO_LEADER', 'this node has not loaded the users and their permissions yet');
   const state = accessStateOf(groups);
   return whyLoggedOut(state, login) ?? whyForbidden(state, login.user, asked);
 }

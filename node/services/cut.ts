@@ -36,7 +36,7 @@ export class Cut {
 
   /** All rows are durable in the state store. To be called once, after `next` has returned null. */
   flushed(): void {
-    if (this.told < this.parts.length) throw new Error('a cut is flushed before it is told to its end');
+    if (this.told < this.parts.length) throw new Error('a checkpoint view was flushed before all its rows were read');
     for (const [, part] of this.parts) part.flushed();
     this.done();
   }

@@ -43,7 +43,7 @@ export function explainEntry(bytes: Buffer): Explanation {
     case 'digest':
       return explain('digest', 0, 'compare replicas');
     case 'fences':
-      return explain('fences', 0, `tokens below ${entry.floor} are nobody's`);
+      return explain('fences', 0, `fencing tokens below ${entry.floor} are no longer held`);
     case 'date':
       return explain('date', 0, `date ${entry.wall === 0 ? 'unknown' : dateText(entry.wall)}`);
     case 'wallPlan': {
@@ -54,10 +54,10 @@ export function explainEntry(bytes: Buffer): Explanation {
       return explain(
         'plan',
         0,
-        `next come ${entry.plans.map(([, name, , at]) => `${name} ${dateText(at)}`).join(', ')}`,
+        `next runs: ${entry.plans.map(([, name, , at]) => `${name} ${dateText(at)}`).join(', ')}`,
       );
     case 'found':
-      return explain('found', 0, `found ${entry.shards} shards on ${idsOf(entry.members)}`);
+      return explain('found', 0, `bootstrap ${entry.shards} shards on ${idsOf(entry.members)}`);
     case 'place':
       return explain('place', 0, `place ${entry.moves.map(moveText).join(', ')}`);
     case 'settled':

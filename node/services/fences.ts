@@ -76,7 +76,10 @@ export class Fences {
     } else {
       this.forget(floor, FORGOTTEN_PER_NEW);
       if (this.seen.size >= this.marks_max)
-        return refusal('LOCK_LIMIT', `this group remembers the tokens of the ${this.marks_max} locks that it may`);
+        return refusal(
+          'LOCK_LIMIT',
+          `fencing limit reached: this Raft group already tracks the tokens of ${this.marks_max} locks`,
+        );
     }
     this.seen.put(lock, token);
     this.byToken.put([token, lock], true);
@@ -105,6 +108,7 @@ export class Fences {
 
 /** The refusal of a token that is too old. `seen`: the greatest token of its lock, 0 when none is remembered. */
 export function fenced(fence: Fence, seen: number, floor = 0): Outcome {
-  const why = fence.token < seen ? `${seen} was seen here` : `nobody holds a token below ${floor}`;
-  return refusal('FENCED', `${fenceText(fence)} is too old: ${why}`, { ...fence, seen });
+  const why =
+    fence.token < seen ? `the newer token ${seen} has already been used` : `tokens below ${floor} are no longer held`;
+  return refusal('FENCED', `fencing token ${fenceText(fence)} is stale: ${why}`, { ...fence, seen });
 }

@@ -69,7 +69,7 @@ const CLOSE = OPERATIONS['session.close'].number;
 const EXPIRED = refusal('SESSION_EXPIRED');
 const SKIPPED = refusal(
   'INTERNAL',
-  'the command hit a bug in Concord and an operator skipped it: it had no effect; do not send it again until the bug is fixed',
+  'the command hit a bug in Concord and an operator skipped it: it had no effect; do not retry it until the bug is fixed',
   { skipped: true },
 );
 
@@ -125,7 +125,7 @@ export class GroupMachine {
     this.operations = new Operations([this.laneOperations, ...services]);
     this.lender = services.find(({ lender }) => lender !== undefined)?.lender;
     this.directory = directory;
-    this.lanes = new Lanes(tables, limits);
+    this.lanes = new Lanes(tables, limits, () => this.rules.version);
     this.fences = fences;
     this.fencedWaits = new FencedWaits(tables);
     this.marks = tables.open('marks', stringKey, numberRow);
@@ -231,7 +231,8 @@ export class GroupMachine {
     const recorded = this.lanes.admit(lane, number, confirmed, true);
     if (recorded === undefined) this.lanes.record(lane, SKIPPED);
     // The cached response of a retried delivery is not in the lane, so the client must retry once more to get it.
-    const outcome = recorded === undefined ? SKIPPED : refusal('RETRY', 'an operator skipped this attempt');
+    const outcome =
+      recorded === undefined ? SKIPPED : refusal('RETRY', 'an operator skipped this attempt of the command: retry it');
     return { ...nothing, session, lane: number, outcome };
   }
 
@@ -407,9 +408,10 @@ export class GroupMachine {
 
   private command(envelope: Envelope, alive: number | undefined, at: Position): Outcome {
     const { session, lane: number, operation } = envelope;
-    if (envelope.group !== this.group) return refusal('INVALID', `a command for another group than ${this.group}`);
+    if (envelope.group !== this.group)
+      return refusal('INVALID', `the command was sent to Raft group ${this.group}, but names another group`);
     if (session === 0) return this.open(envelope, at);
-    if (number === 0) return refusal('INVALID', 'lane numbers begin with 1');
+    if (number === 0) return refusal('INVALID', "a command's sequence number must be at least 1");
     let lane = this.lanes.find(session);
     if (lane === undefined) {
       const reason = this.whyNoLane(session, alive);
@@ -443,8 +445,9 @@ export class GroupMachine {
     } else {
       // A session without a lane may be new or dead. Only `c` knows, and `alive` tells how far the leader knew `c`: that has to be newer than the last sweep here.
       if (alive === undefined) return EXPIRED;
-      if (alive < this.horizon) return refusal('RETRY', 'the session was last seen before the latest sweep');
-      if (this.lanes.full) return refusal('RETRY', 'the group has as many lanes as it may');
+      if (alive < this.horizon)
+        return refusal('RETRY', 'the shard must check again that the session is still open: retry the command');
+      if (this.lanes.full) return refusal('RETRY', 'this Raft group has reached its limit of sessions: retry later');
     }
     return undefined;
   }
@@ -452,7 +455,7 @@ export class GroupMachine {
   /** `session.open` is the only command without a session. Nothing records it, so sent again it opens another session. */
   private open(envelope: Envelope, at: Position): Outcome {
     if (this.directory === undefined || envelope.operation !== OPEN || envelope.lane !== 0) {
-      return refusal('INVALID', 'a command needs a session');
+      return refusal('INVALID', 'a command must be sent in a session: open one first');
     }
     const fence = this.fenceOf(envelope, at);
     return isOutcome(fence) ? fence : this.execute(envelope, at, false);

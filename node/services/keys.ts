@@ -177,7 +177,7 @@ class Reader {
   }
 
   private fail(): never {
-    throw new RangeError(`these bytes are no key of this form: ${this.bytes.toString('hex')}`);
+    throw new RangeError(`invalid encoding of a table key: ${this.bytes.toString('hex')}`);
   }
 }
 

@@ -17,6 +17,7 @@ import { type ValuesOf, valuesOf } from '../../protocol/services/service.js';
 import { numberKey, pairKey } from './keys.js';
 import { type Holdings, type Outcome, PENDING, refusal, result } from './machine.js';
 import { Replies } from './replies.js';
+import { RULES_V3, RULES_V4 } from './rules.js';
 import type { RowForm } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
@@ -34,6 +35,10 @@ export interface Lane {
   pending: number;
   /** Bytes of the outcomes in these rows. Derived. */
   outcomeBytes: number;
+  /** Number of refusals in `replies`. Derived. */
+  refusals: number;
+  /** Encoded size of the messages of these refusals. Derived. */
+  messageBytes: number;
   /** The generation of the table in which the row of the lane was last touched; 0 when it was not. */
   touched: number;
 }
@@ -46,6 +51,10 @@ const WAITED = 2;
 const NO_BYTES = Buffer.alloc(0);
 /** Bytes that a refusal counts for. */
 const REFUSAL_BYTES = 128;
+
+/** MessagePack: a short string has its length in the type byte. `str 8` is followed by `str 16` and `str 32`. */
+const FIXSTR_LENGTH_MASK = 0x1f;
+const STR_8 = 0xd9;
 
 /** Release 0.2.0 stored messages that are longer than a response may be. */
 const STORED_REFUSAL = tuple(text(32), text(Number.POSITIVE_INFINITY), any);
@@ -62,7 +71,8 @@ const OUTCOME_ROW: RowForm<unknown, Outcome> = {
 };
 
 export const FORGOTTEN = refusal('LANE_FORGOTTEN');
-export const VOIDED = refusal('VOID');
+/** Recorded for every delivery. Under RULES_V3 its size counts towards the limits, so the text is that of release 0.2.0. */
+export const VOIDED = refusal('VOID', 'The command was closed before it ran.');
 const VOIDED_RECORD = encode([VOIDED.code, VOIDED.message, VOIDED.details]);
 const WINDOW_FULL = refusal('WINDOW_FULL');
 
@@ -74,8 +84,13 @@ export class Lanes {
   private readonly limits: LaneLimits;
   /** Bytes that all lanes hold: the sum of `held`. */
   private bytes = 0;
+  /** The sum of `wordingBytes` over all lanes. */
+  #wordingBytes = 0;
+  readonly #rules: () => number;
 
-  constructor(tables: Tables, limits: LaneLimits = LANE_LIMITS) {
+  /** `rules` returns the version of the active apply behaviour. */
+  constructor(tables: Tables, limits: LaneLimits = LANE_LIMITS, rules = () => RULES_V3) {
+    this.#rules = rules;
     this.lanes = tables.open('lanes', numberKey, LANE_ROW);
     this.outcomes = tables.open('outcomes', pairKey, OUTCOME_ROW);
     this.limits = limits;
@@ -89,7 +104,10 @@ export class Lanes {
       lane.pending++;
       lane.outcomeBytes += outcomeBytes(outcome);
     }
-    for (const [, lane] of this.lanes.scan()) this.bytes += held(lane);
+    for (const [, lane] of this.lanes.scan()) {
+      this.bytes += held(lane);
+      for (let n = lane.replies.confirmed + 1; n <= lane.replies.last; n++) this.#countWording(lane, n, 1);
+    }
   }
 
   /** The lane of a session that has run a command here. */
@@ -111,7 +129,7 @@ export class Lanes {
     const { lanes_max, lane_bytes_max } = this.limits;
     return {
       lanes: { held: this.lanes.size, limit: lanes_max },
-      lane_bytes: { held: this.bytes, limit: lane_bytes_max },
+      lane_bytes: { held: this.#counted(this.bytes, this.#wordingBytes), limit: lane_bytes_max },
     };
   }
 
@@ -153,6 +171,7 @@ export class Lanes {
         break;
     }
     this.bytes += held(lane) - before;
+    this.#countWording(lane, lane.replies.last, 1);
   }
 
   /** The outcome of a command that has run, to answer a repeat; undefined when it has not run. */
@@ -203,6 +222,7 @@ export class Lanes {
     const lane = this.lanes.get(session);
     if (lane === undefined) return false;
     this.bytes -= held(lane);
+    this.#wordingBytes -= wordingBytes(lane);
     this.lanes.delete(session);
     for (const [key] of this.outcomes.scan([session, 0], [session + 1, 0])) this.outcomes.delete(key);
     return true;
@@ -224,13 +244,35 @@ export class Lanes {
   }
 
   private roomIn(lane: Lane): boolean {
-    return held(lane) < this.limits.session_bytes_max && this.bytes < this.limits.lane_bytes_max;
+    return (
+      this.#counted(held(lane), wordingBytes(lane)) < this.limits.session_bytes_max &&
+      this.#counted(this.bytes, this.#wordingBytes) < this.limits.lane_bytes_max
+    );
+  }
+
+  /**
+   * The size that the limits apply to. Releases may word an error differently, so from RULES_V4 on every message counts
+   * as REFUSAL_BYTES. Release 0.2.0 counts its actual size.
+   */
+  #counted(stored: number, wording: number): number {
+    return this.#rules() >= RULES_V4 ? stored - wording : stored;
+  }
+
+  /** If the record is a refusal, adds its message to the counts or subtracts it. */
+  #countWording(lane: Lane, number: number, sign: 1 | -1): void {
+    if (lane.replies.kindOf(number) !== REFUSED) return;
+    const bytes = encodedMessageBytes(lane.replies, number);
+    lane.refusals += sign;
+    lane.messageBytes += sign * bytes;
+    this.#wordingBytes += sign * (bytes - REFUSAL_BYTES);
   }
 
   private forget(lane: Lane, confirmed: number): void {
     if (confirmed <= lane.replies.confirmed || lane.replies.size === 0) return;
     this.touch(lane);
     const before = held(lane);
+    const last = Math.min(confirmed, lane.replies.last);
+    for (let n = lane.replies.confirmed + 1; n <= last && lane.refusals > 0; n++) this.#countWording(lane, n, -1);
     lane.replies.forget(confirmed);
     this.bytes += held(lane) - before;
   }
@@ -250,12 +292,32 @@ export class Lanes {
 }
 
 function laneOf(session: number, replies: Replies): Lane {
-  return { session, replies, pending: 0, outcomeBytes: 0, touched: 0 };
+  return { session, replies, pending: 0, outcomeBytes: 0, refusals: 0, messageBytes: 0, touched: 0 };
 }
 
 /** Bytes that a lane holds for its session. */
 function held(lane: Lane): number {
   return lane.replies.bytes + lane.outcomeBytes;
+}
+
+/** By how much the stored messages of a lane exceed REFUSAL_BYTES each. Negative if they are shorter. */
+function wordingBytes(lane: Lane): number {
+  return lane.messageBytes - lane.refusals * REFUSAL_BYTES;
+}
+
+/** Size of the message in a record `[code, message, details]`. Reads only the headers, because it runs for every delivery. */
+function encodedMessageBytes(replies: Replies, number: number): number {
+  return encodedStringBytes(replies, number, 1 + encodedStringBytes(replies, number, 1));
+}
+
+/** Size of the MessagePack string at offset `at` of a record, including its header. */
+function encodedStringBytes(replies: Replies, number: number, at: number): number {
+  const type = replies.byteAt(number, at);
+  if (type < STR_8) return 1 + (type & FIXSTR_LENGTH_MASK);
+  const lengthBytes = 1 << (type - STR_8);
+  let length = 0;
+  for (let i = 1; i <= lengthBytes; i++) length = length * 256 + replies.byteAt(number, at + i);
+  return 1 + lengthBytes + length;
 }
 
 function outcomeBytes(outcome: Outcome): number {

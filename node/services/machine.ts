@@ -244,7 +244,10 @@ export function refusal(code: ErrorCode, message: string = CODES[code].meaning, 
 }
 
 /** The refusal of a command that would have to wait, when too many of its session wait already: see `Effects.mayWait`. */
-export const TOO_MANY_PENDING: Outcome = refusal('WAIT_LIMIT', 'the session has too many commands pending');
+export const TOO_MANY_PENDING: Outcome = refusal('WAIT_LIMIT', 'this session has too many waiting commands');
 
 /** The outcome of a waiting command when its session has no room for another one: see `Effects.hasRoom`. */
-export const NO_ROOM: Outcome = refusal('WAIT_LIMIT', 'the session has too many bytes of replies unconfirmed');
+export const NO_ROOM: Outcome = refusal(
+  'WAIT_LIMIT',
+  'this session has too many bytes of responses that the client has not confirmed',
+);

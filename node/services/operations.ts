@@ -24,8 +24,8 @@ interface Served {
 type Asked = Pick<Command, 'operation' | 'name' | 'body'>;
 
 const WRONG_FORM = {
-  command: refusal('INVALID', 'this is a read, not a command'),
-  read: refusal('INVALID', 'this is a command, not a read'),
+  command: refusal('INVALID', 'this operation is a read, but was sent as a command'),
+  read: refusal('INVALID', 'this operation is a command, but was sent as a read'),
 };
 
 export class Operations {
@@ -77,5 +77,8 @@ export class Operations {
 
 /** The refusal of an argument that does not fit the operation. */
 export function malformed(name: string, { takes }: Pick<Operation<unknown, unknown>, 'takes'> = {}): Refusal {
-  return refusal('INVALID', takes ?? `${name} has other arguments: see protocol/README.md`);
+  return refusal(
+    'INVALID',
+    takes ?? `invalid request: ${name} has other arguments than those sent; see protocol/docs/reference.md`,
+  );
 }

@@ -174,7 +174,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, Part {
   }
 
   cut(): void {
-    if (this.telling !== undefined) throw new Error('a cut begins while another one is under way');
+    if (this.telling !== undefined) throw new Error('a checkpoint view began while another was in progress');
     if (!this.isHeldBack) {
       this.frozen = this.recent;
       this.recent = makeIndex(this.key.compare);

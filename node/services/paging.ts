@@ -81,7 +81,7 @@ export function pageOf<Row>(source: Iterable<Row>, rows_max: number, bytes_max?:
 export function allOrTooBig(source: Iterable<unknown>, rows_max: number, advice: string): Outcome {
   const { rows, hasMore } = pageOf(source, rows_max);
   if (!hasMore || rows.length >= rows_max) return result(encode(rows));
-  return refusal('TOO_BIG', `the list does not fit one response (at most ${rows.length} rows do): ${advice}`);
+  return refusal('TOO_BIG', `the list does not fit in one response (maximum: ${rows.length} rows): ${advice}`);
 }
 
 function numberBytes(value: number): number {

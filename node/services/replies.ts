@@ -79,6 +79,11 @@ export class Replies {
     return this.arena[this.startOf(number) - this.base] as number;
   }
 
+  /** One byte of a remembered record, without a copy. */
+  byteAt(number: number, offset: number): number {
+    return this.arena[this.startOf(number) + 1 + offset - this.base] as number;
+  }
+
   /** The bytes of a remembered record, as a copy. */
   bytesOf(number: number): Buffer {
     return Buffer.from(this.arena.subarray(this.startOf(number) + 1 - this.base, this.endOf(number) - this.base));
@@ -103,7 +108,7 @@ export class Replies {
       replies.ends[replies.slot(confirmed + 1 + i)] = replies.end;
     }
     if (last - confirmed !== lengths.length || replies.end !== records.length || lengths.includes(0))
-      throw new FieldError('expected as many records as numbers, and all of their bytes');
+      throw new FieldError('the cached responses do not match their sequence numbers or lengths');
     replies.arena = records;
     return replies;
   }

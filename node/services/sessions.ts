@@ -169,14 +169,14 @@ export class Sessions implements Service<typeof SESSIONS> {
   }
 
   private open([client, ttl_ms]: ArgumentOf<'session.open'>, command: Command, at: Position): Outcome {
-    if (command.session !== 0) return refusal('INVALID', 'a session is opened outside of any other');
+    if (command.session !== 0) return refusal('INVALID', 'session.open must not be sent within a session');
     const { ttl_ms_min, ttl_ms_max } = LIMITS;
     if (ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max) {
-      return refusal('INVALID', `a TTL is ${ttl_ms_min} to ${ttl_ms_max} ms`);
+      return refusal('INVALID', `the session TTL must be ${ttl_ms_min} to ${ttl_ms_max} ms`);
     }
     if (client.length === 0 || !isPrintable(client)) return refusal('INVALID', CLIENT_NAME_RULE);
     if (this.table.size >= this.sessions_max) {
-      return refusal('OVERLOADED', `the cluster has the ${this.sessions_max} sessions that it may`);
+      return refusal('OVERLOADED', `session limit reached (${this.sessions_max} per cluster): close unused clients`);
     }
     this.table.put(at.index, { id: at.index, client, ttl_ms, opened: at.time });
     // Caches of earlier releases do not name OF_CACHE.
@@ -219,4 +219,4 @@ export class Sessions implements Service<typeof SESSIONS> {
   }
 }
 
-const CLIENT_NAME_RULE = `a client's name has 1 to ${LIMITS.name_length_max} characters, no control characters`;
+const CLIENT_NAME_RULE = `a client name must have 1 to ${LIMITS.name_length_max} characters and no control characters`;

@@ -139,7 +139,7 @@ export class StoredTable<K, V> implements Table<K, V>, Part {
   }
 
   cut(): void {
-    if (this.frozen !== NO_CUT) throw new Error('a cut begins while another one is under way');
+    if (this.frozen !== NO_CUT) throw new Error('a checkpoint view began while another was in progress');
     this.frozen = this.fresh;
     this.fresh += 2;
     this.generation++;

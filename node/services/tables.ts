@@ -76,7 +76,7 @@ export class Tables {
 
   /** Adds a store that writes its rows in a format of its own. A name must not have a zero character, and belongs to one part only. */
   add(name: string, part: Part): void {
-    if (this.parts.has(name) || name.includes('\0')) throw new Error(`there cannot be a table ${name}`);
+    if (this.parts.has(name) || name.includes('\0')) throw new Error(`duplicate or invalid table name ${name}`);
     this.parts.set(name, part);
   }
 
@@ -101,7 +101,7 @@ export class Tables {
 
   /** Begins a cut: the rows that have changed since the last one, as they are now. They are written bit by bit. The last cut has to be flushed before. */
   cut(): Cut {
-    if (this.underWay !== undefined) throw new Error('a cut begins before the last one is flushed');
+    if (this.underWay !== undefined) throw new Error('a checkpoint view began before the previous one was flushed');
     for (const part of this.parts.values()) part.cut();
     this.underWay = new Cut(this.named(), () => {
       this.underWay = undefined;

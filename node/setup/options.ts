@@ -15,10 +15,13 @@ export type SetupOptions = { readonly [Name in (typeof SETTING_OPTIONS)[number] 
 export function readOptions(words: readonly string[]): SetupOptions {
   const command = new Command('concord-node setup')
     .description(
-      'Set up a node on this machine. It joins the cluster of the invitation on standard input, or starts one.',
+      'Set up a node on this machine. With an invitation on standard input it joins that cluster; otherwise it starts a new one.',
     )
     .option('--id <name>', 'name of the node (default: n1, or the next unused number)')
-    .option('--advertise <host:port>', 'address at which others reach the node (default: the only one of this machine)')
+    .option(
+      '--advertise <host:port>',
+      "address at which other machines reach the node (default: this machine's address, if it has only one)",
+    )
     .option('--listen <host:port>', `address to listen on (default: all addresses, port ${DEFAULT_PORT})`)
     .option('--http <host:port>', 'serve /metrics, /healthz and /readyz on this address (default: none)')
     .option('--zone <name>', 'failure domain of the node, such as a rack (default: none)')

@@ -24,7 +24,7 @@ const REACH_MS_MAX = 5000;
 const CLUSTER_NAME = /^[\w-]+(\.[\w-]+)*$/;
 const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 const TOO_LATE =
-  'this invitation is good no more: it lasts an hour, and this machine was not changed. Get another one by `sudo concord invite` on a machine of the cluster';
+  'this invitation is no longer valid (invitations expire after an hour); this machine was not changed. Get a new one with `sudo concord invite` on a machine of the cluster';
 
 export interface Plan {
   readonly config: NodeConfig;
@@ -84,7 +84,9 @@ export function validate(options: SetupOptions): NodeConfig {
   }
   const { advertise } = options;
   if (advertise && isAddress(advertise) && WILDCARDS.has(parseAddress(advertise).host))
-    throw usage(`--advertise ${advertise} is no address that others can connect to: name one of this machine`);
+    throw usage(
+      `--advertise ${advertise} is a wildcard, which other machines cannot connect to: use an address of this machine`,
+    );
   const placeholder = `localhost:${DEFAULT_PORT}`;
   const flags = flagsOf({ id: 'n1', data: DEFAULT_DATA, ...options, listen, advertise: advertise || placeholder });
   const files = Object.entries(pemPaths(CERTIFICATES)).map(([name, path]) => `--${name}=${path}`);
@@ -106,7 +108,9 @@ export function chooseAddress(listen: string | undefined, hosts: readonly string
   const [only, ...others] = usable.map((one) => formatAddress(one, port));
   if (only !== undefined && others.length === 0) return only;
   const choices = only === undefined ? 'none' : [only, ...others].map((one) => quoteForPasting(one)).join(', ');
-  throw usage(`say with --advertise host:port where others reach this machine; its addresses: ${choices}`);
+  throw usage(
+    `use --advertise host:port to choose the address at which other machines reach this one; its addresses: ${choices}`,
+  );
 }
 
 /** The address to listen on, in the IP version of `advertise`. `::` accepts both versions. */
@@ -131,7 +135,9 @@ async function checkLoop({ listen, advertise }: NodeConfig): Promise<void> {
     await Promise.all([once(server, 'connection', { signal }), once(socket, 'connect', { signal })]);
   } catch (error) {
     const cause = (error as NodeJS.ErrnoException).code?.replace('ABORT_ERR', 'timeout');
-    throw usage(`${advertise} does not lead to ${listen} on this machine (${cause}): correct --advertise or --listen`);
+    throw usage(
+      `a connection to ${advertise} does not reach ${listen} on this machine (${cause}): correct --advertise or --listen`,
+    );
   } finally {
     socket.on('error', () => {}).destroy();
     server.close();

@@ -26,7 +26,7 @@ export async function reset(words: readonly string[]): Promise<void> {
   const command = new Command('concord-node reset')
     .description("Undo setup: delete the node's service, settings, certificate and data from this machine.")
     .option('--yes', 'confirm the deletion')
-    .option('--force', 'reset a node that is still a member, or whose cluster does not answer');
+    .option('--force', 'reset even if the node is still a member, or its cluster does not respond');
   const { yes, force } = parseCommand<{ yes?: true; force?: true }>(command, words);
   if (process.getuid?.() !== 0) throw usage('reset changes /etc: run it with sudo');
   const record = readRecord();
@@ -68,11 +68,11 @@ function readSettings(): NodeConfig {
 async function checkRemoved(config: NodeConfig): Promise<string> {
   const { id, data } = config;
   const identity = await readStoredIdentity(data).catch((error: Error) => {
-    throw usage(`cannot tell whether ${id} is still a member (${error.message}). To reset it anyway, add --force`);
+    throw usage(`cannot determine whether ${id} is still a member (${error.message}). To reset it anyway, add --force`);
   });
   if (identity === null || !identity.bootstrapped) return '';
   const others = Object.keys(identity.members);
-  if (others.length === 0) return `${id} is the only node, so its cluster ends: take a backup first. `;
+  if (others.length === 0) return `${id} is the only node, so this deletes its cluster: take a backup first. `;
   const nodes = others.flatMap((other) => config.peers.get(other) ?? identity.addresses[other] ?? []);
   const isMember = await isStillMember(config, nodes, identity.incarnation).catch((error: Error) => {
     throw usage(

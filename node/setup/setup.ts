@@ -50,7 +50,7 @@ export async function setUp(words: readonly string[], run: RunNode): Promise<voi
   if (options.updateService) return updateService();
   const record = readRecord();
   if (isSetUp() && !isUnfinished(record)) return await keepSetup(options, run);
-  if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: call it by sudo');
+  if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: run it with sudo');
   // The service user must be able to read the settings, whatever the umask of the caller.
   process.umask(0o022);
   checkOperator(caller());
@@ -109,14 +109,14 @@ async function keepSetup(options: SetupOptions, run: RunNode): Promise<void> {
   if (process.getuid?.() === 0 && isWrittenBySetup()) {
     const { config } = readSettings();
     const identity = await readStoredIdentity(config.data);
-    if (identity === null || !isComplete(identity)) throw lostDataError(config, 'this machine is set up already');
+    if (identity === null || !isComplete(identity)) throw lostDataError(config, 'this machine is already set up');
   }
-  say(`this machine is set up already, see ${NODE_FILE}: nothing was changed`);
+  say(`this machine is already set up (see ${NODE_FILE}): nothing was changed`);
   if (isInvited || options.from !== undefined)
     say(`the ${isInvited ? 'invitation' : 'backup'} was ignored. To use it, first ${RESET_ADVICE}`);
   if (hasSystemd()) return;
   // If this fails, the node's start reports the reason.
-  if (await isNodeRunning().catch(() => false)) say('its node is running already');
+  if (await isNodeRunning().catch(() => false)) say('its node is already running');
   else run(NODE_WORDS);
 }
 
@@ -150,7 +150,7 @@ async function isFromOtherCluster(invitation: string): Promise<boolean> {
 }
 
 function updateService(): void {
-  if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: call it by sudo');
+  if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: run it with sudo');
   if (!isSetUp() || !existsSync(UNIT))
     throw new ConcordError('USAGE', 'this machine has no service to update: run `concord-node setup` without the flag');
   writeUnit(planService(readSettings().config));
@@ -209,35 +209,38 @@ async function introduced(config: NodeConfig, isFirst: boolean): Promise<string>
     return [
       readRecord()?.data === null
         ? `✓ ${id} at ${address} resumed the cluster ${name} with the existing data in ${config.data}. ` +
-          'Its certificate is new, so programs need new secrets'
-        : `✓ ${id} at ${address} began the cluster ${name}`,
+          'Its certificate is new, so clients need new secrets'
+        : `✓ ${id} at ${address} started the cluster ${name}`,
       ...invitationAdvice(invitationText(await invite(cluster, common)))
         .split('\n')
         .map((line) => `  ${line}`),
-      `  look at it:  concord --connect ${known}`,
+      `  open the TUI:  concord --connect ${known}`,
     ].join('\n');
   return `✓ ${id} at ${address} is a member. ${await describeSafety(cluster)}`;
 }
 
 async function describeSafety(cluster: Cluster): Promise<string> {
   const { replicas = REPLICAS_DEFAULT } = (await cluster.admin('status', {})).value as NodeState;
-  if (replicas < 3) return `With a replication factor of ${replicas}, no machine may be lost: see \`concord replicas\``;
-  return cluster.members.length < 3 ? 'With a third machine any one may be lost' : await spread(cluster);
+  if (replicas < 3)
+    return `With a replication factor of ${replicas}, the cluster tolerates no node failure: see \`concord replicas\``;
+  return cluster.members.length < 3
+    ? 'Add a third machine to tolerate the failure of any one node'
+    : await spread(cluster);
 }
 
 /** Waits until three nodes have each shard, so that any one of them may be lost. That takes seconds in a new cluster, and longer in a large one. */
 async function spread(cluster: Cluster): Promise<string> {
-  process.stderr.write('it has joined, and gets its share of the shards\n');
+  process.stderr.write('the node has joined; waiting for shard replicas to move to it\n');
   const end = performance.now() + SPREAD_MS_MAX;
   while (performance.now() < end) {
     const { value } = await cluster.read('shard.map', []);
     const isSpread = (value as ResultOf<'shard.map'>).every(
       ([, replicas, , , settled]) => settled && replicas.length > 2,
     );
-    if (isSpread) return 'Any one may be lost';
+    if (isSpread) return 'The cluster tolerates the failure of any one node';
     await sleep(LOOK_MS);
   }
-  return 'Once its share has moved to it, any one may be lost: see `status`';
+  return 'The cluster will tolerate the failure of any one node once the replicas have moved: see `concord status`';
 }
 
 async function connected(credentials: Credentials, address: string): Promise<Cluster> {

@@ -27,7 +27,7 @@ export function renderUnit({ program, user, writable, readable = [], hasLowPort 
   const capabilities = hasLowPort ? 'CAP_NET_BIND_SERVICE' : '';
   return `# Written by \`concord-node setup\`. Keep your own changes in a drop-in: systemctl edit concord-node
 [Unit]
-Description=A node of Concord
+Description=Concord node
 Wants=network-online.target
 After=network-online.target
 RequiresMountsFor=${writable.map((path) => quote(path)).join(' ')}
@@ -47,7 +47,7 @@ TimeoutStopSec=10
 LimitNOFILE=65536
 
 ProtectSystem=strict
-# With "-", a missing directory is reported by the node, which knows what to do about it.
+# With "-", a missing directory is reported by the node, with instructions.
 ReadWritePaths=${writable.map((path) => quote(path, '-')).join(' ')}
 ProtectHome=${uses(HOMES) ? 'read-only' : 'yes'}
 PrivateTmp=${uses(TEMPORARY) ? 'no' : 'yes'}

@@ -99,7 +99,7 @@ function addCopy(shard: readonly Seat[], places: readonly NodeSeats[], burden: B
     if (cost < least) [end, least] = [next, cost];
     for (const give of next.seats) if (give.taken) moveOn(give);
   }
-  if (!end) throw new Error('no node takes another copy');
+  if (!end) throw new Error('no node can take another replica');
   for (const place of places) place.potential += Math.min(ahead(place), least - rest);
 
   end.load++;

@@ -44,13 +44,13 @@ export function whyElsewhere(
     const details = { key: name, group: home };
     return home === group
       ? undefined
-      : new ConcordError('INVALID', `key ${name} is in ${home}, not in ${group}`, { details });
+      : new ConcordError('INVALID', `key ${name} belongs to shard ${home}, not ${group}`, { details });
   }
   const place = placeOfQueue(name, shards);
   if (place.group === group && operation === ACK.number && body !== undefined) return whyApart(place, body, shards);
   if (place.group === group || (!FILLS.has(operation) && held(place.name) > 0)) return undefined;
   const details = { queue: place.name, group: place.group };
-  return new ConcordError('INVALID', `queue ${place.name} is in ${place.group}, not in ${group}`, { details });
+  return new ConcordError('INVALID', `queue ${place.name} belongs to shard ${place.group}, not ${group}`, { details });
 }
 
 /** Why an acknowledgement cannot produce further messages in the same entry; undefined when all their queues are in the same shard. */
@@ -59,7 +59,7 @@ function whyApart({ group, name }: Destination, body: Buffer, shards: number): C
   for (const [to] of productsIn(body)) {
     const place = placeOfQueue(to, shards);
     if (place.group === group) continue;
-    const message = `queue ${place.name} is in ${place.group} and ${name} in ${group}: names with the same {tag} are together`;
+    const message = `queue ${place.name} is in shard ${place.group}, but ${name} is in ${group}: put the same {tag} in both names to keep them in one shard`;
     return new ConcordError('INVALID', message, { details: { queue: place.name, group: place.group } });
   }
   return undefined;

@@ -194,7 +194,7 @@ export class SnapshotReceiver {
     const { group, space } = incoming;
     let head: CheckpointHead;
     try {
-      if (!incoming.joiner.complete) throw new Error('the last row has no end');
+      if (!incoming.joiner.complete) throw new Error('the last row of the snapshot is truncated');
       head = { ...decodeHead(bytes), space };
     } catch (error) {
       // The head may be from a newer version of Concord: another member may have one that this version can read.

@@ -54,7 +54,11 @@ export class BackupSource {
 
   async *#firstPass(): AsyncGenerator<Buffer, void, undefined> {
     if (isStandardInput(this.#path)) {
-      if (process.stdin.isTTY) throw new ConcordError('LOCAL_FILE', 'it is a terminal: pipe the backup into it');
+      if (process.stdin.isTTY)
+        throw new ConcordError(
+          'LOCAL_FILE',
+          'expected a backup, but found a terminal: pipe the backup into the command',
+        );
       return yield* this.#spool(process.stdin);
     }
     const handle = await open(this.#path);
@@ -71,7 +75,7 @@ export class BackupSource {
 
   async *#spool(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
     const failed = (error: unknown): never => {
-      const reason = `a copy cannot be stored in ${this.#spoolDirectory}: ${systemMessage(error)}`;
+      const reason = `cannot store a temporary copy in ${this.#spoolDirectory}: ${systemMessage(error)}`;
       throw new ConcordError('LOCAL_FILE', reason);
     };
     const path = `${this.#spoolDirectory}/.backup-${randomBytes(6).toString('hex')}`;

@@ -172,12 +172,12 @@ function wrongFirstMembers({ cluster, firstMembers: first }: Identity, { data, m
   const named = [...members.keys()].sort().join(', ');
   if (!isComplete({ cluster }))
     return named === ''
-      ? startError(`${data} is empty: name the first members of its cluster, or a member to join`)
+      ? startError(`${data} is empty: list the initial members with --peers, or an existing member with --join`)
       : null;
   // With fewer members, a majority of them could be too small.
   if (named === '' || firstMembers === named) return null;
   return new ConcordError(
     'BAD_CONFIG',
-    `${data} belongs to a cluster that ${firstMembers} began, not ${named}: name the first members`,
+    `${data} belongs to a cluster whose initial members are ${firstMembers}, not ${named}: list the initial members in --peers`,
   );
 }

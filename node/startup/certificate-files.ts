@@ -163,7 +163,10 @@ export class CertificateKeeper implements OwnCertificate {
     try {
       await validated(credentialsOf(files, this.name));
     } catch (error) {
-      throw new ConcordError('INVALID', `these files do not fit together: ${(error as Error).message}`);
+      throw new ConcordError(
+        'INVALID',
+        `the certificate, key and CA are not valid together: ${(error as Error).message}`,
+      );
     }
     const folders = new Set<string>();
     for (const name of NAMES) {

@@ -33,7 +33,7 @@ export interface JoinOptions extends OwnOptions {
  */
 export async function join(world: World, options: JoinOptions): Promise<void> {
   const own = await called<Own | null>((done) => ownIdentity(world, options, done));
-  if (own === null) throw new ConcordError('START_FAILED', `${options.data} has no identity`);
+  if (own === null) throw new ConcordError('START_FAILED', `${options.data} has no node identity`);
   // Save the identity before others learn of it.
   const found = own.stored ?? own.identity;
   if (own.stored === null) await called<Identity | null>((done) => keepIdentity(world.files, options.data, own, done));
@@ -76,7 +76,7 @@ function admitted(found: Identity, value: unknown): Identity {
     if (!(error instanceof FieldError)) throw error;
     throw new ConcordError(
       'START_FAILED',
-      `the cluster answered with something else than its members: ${error.message}`,
+      `cannot join: the cluster returned an invalid list of members: ${error.message}`,
     );
   }
 }

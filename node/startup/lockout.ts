@@ -16,6 +16,6 @@ export function describeLockout(
     .map(([name]) => name);
   if (names.length === 0) return null;
   const advice =
-    'these users have no secret for the new authority and cannot reconnect: restore the previous certificate, or run `concord user NAME secret` for each';
+    'these users have no secret for the new CA and cannot reconnect: restore the previous certificate, or run `concord user NAME secret` for each';
   return { count: names.length, users: joinNames(names), advice };
 }

@@ -99,7 +99,7 @@ class Opener {
       stores.inspect(folder, (error, sound) => {
         if (error !== null) return opening.ended(() => this.#fail(error));
         if (sound) return this.#openStore(folder, opening);
-        const what = 'reading it does not come to its end';
+        const what = 'the state store cannot be read to its end';
         this.#refill('base', new StorageError('ROT', folder, 0, what), opening);
       });
     });
@@ -187,7 +187,7 @@ class Opener {
   }
 
   #fail(error: FileError | null): void {
-    this.#done(error ?? new Error('nothing was opened'), null);
+    this.#done(error ?? new Error('the data directory could not be opened'), null);
   }
 }
 

@@ -7,7 +7,7 @@ import { withNewStart } from '../storage/starts.js';
 import { atOnce, type Step } from '../world/done.js';
 import { type Done, type Files, isFull, type World } from '../world/world.js';
 
-const RESTORE = 'put back what was there, or bring the node back as a new member';
+const RESTORE = 'restore that file, or add the node again as a new member';
 
 /** What a node is told about itself when it is started. */
 export interface OwnOptions {
@@ -82,7 +82,7 @@ function mismatch(found: Identity, { id, cluster, data }: OwnOptions): Error | n
   if (found.node !== id)
     return new ConcordError(
       'BAD_CONFIG',
-      `${data} belongs to node ${found.node}, not ${id}: give each node a folder of its own`,
+      `${data} belongs to node ${found.node}, not ${id}: give each node its own data directory`,
     );
   if (clusterName(found.cluster) !== cluster)
     return new ConcordError('BAD_CONFIG', `${data} belongs to cluster ${clusterName(found.cluster)}, not ${cluster}`);

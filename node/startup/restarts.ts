@@ -61,7 +61,7 @@ export class Restarts {
     boot(this.#world, { ...this.#options, damaged }, handlers, (error, node) => {
       if (this.#stopping) return;
       if (error !== null || node === null) {
-        this.#handlers.fatal(error ?? new Error('no node'));
+        this.#handlers.fatal(error ?? new Error('the node did not start'));
         return;
       }
       this.#node = node;
@@ -78,7 +78,7 @@ export class Restarts {
       this.#handlers.fatal(error);
       return;
     }
-    this.#handlers.event('beginning anew', { error: error.message });
+    this.#handlers.event('restarting to repair data', { error: error.message });
     this.#begin(damaged);
   }
 }

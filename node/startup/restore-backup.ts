@@ -61,10 +61,11 @@ export interface Restored {
 
 /** Tells people what they have to think of now. */
 export function restoredText({ users, missingShards }: Restored): string {
-  const back = users.length === 0 ? '' : `; users as of the backup, also those removed since: ${users.join(', ')}`;
+  const back =
+    users.length === 0 ? '' : `; restored users, including any that were removed after the backup: ${users.join(', ')}`;
   const lost =
     missingShards.length === 0 ? '' : `; shards missing from the backup, and now empty: ${missingShards.join(', ')}`;
-  return `the backup is restored as a new cluster of one node${lost}${back}`;
+  return `the backup was restored as a new single-node cluster${lost}${back}`;
 }
 
 /**
@@ -124,7 +125,7 @@ async function check(source: BackupSource): Promise<Summary> {
   const named = [...groups, ...missingShards];
   const wanted = groupsOf(shards ?? 0);
   if (last?.group !== COORDINATION || named.length !== wanted.length || !wanted.every((one) => named.includes(one)))
-    throw new ConcordError('LOCAL_FILE', `${source.name}: the backup lacks a part of its cluster`);
+    throw new ConcordError('LOCAL_FILE', `${source.name}: the backup is incomplete: some Raft groups are missing`);
   return { shards: shards ?? 0, coordination: last.head, missingShards, date };
 }
 
@@ -227,7 +228,7 @@ class GroupWriter {
   }
 
   async end(): Promise<void> {
-    if (!this.#joiner.complete) throw startError(`the last row of ${this.#group} has no end in the backup`);
+    if (!this.#joiner.complete) throw startError(`the last row of ${this.#group} in the backup is truncated`);
     await this.#commit({ group: this.#group, bytes: encodeHead(this.#head) });
   }
 

@@ -19,7 +19,9 @@ export async function requireRestorable(files: Files, data: string): Promise<voi
   if ((await list(files, `${data}/log`)).includes(MARKER)) return;
   for (const part of PARTS)
     if ((await list(files, `${data}/${part}`)).length > 0)
-      throw startError(`${data} is neither empty nor a node's: empty it, and the backup can be restored there`);
+      throw startError(
+        `cannot restore the backup: ${data} contains data but no node identity; empty the directory first`,
+      );
 }
 
 /** Discards an interrupted restore, and creates the marker. */

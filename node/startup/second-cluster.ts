@@ -100,5 +100,9 @@ function helloIn(chunk: Buffer): Hello | null {
 
 function secondClusterError(place: Place): ConcordError {
   const keep = `To keep the second cluster instead, stop the old members and delete ${place.data}/${SECOND_CLUSTER_FILE}.`;
-  return lostDataError(place, 'it began a second cluster there while members of its first one were running', keep);
+  return lostDataError(
+    place,
+    'it bootstrapped a second cluster there while members of its original cluster were running',
+    keep,
+  );
 }

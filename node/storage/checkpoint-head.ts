@@ -36,7 +36,12 @@ export function encodeHead({ space, index, term, time, configuration, rows }: Ch
 export function decodeHead(bytes: Buffer): CheckpointHead {
   const value: unknown = decode(bytes);
   if (Array.isArray(value) && value[0] !== FORMAT_VERSION)
-    throw new StorageError('FORMAT', 'checkpoint', 0, `it is of format ${value[0]}, this is ${FORMAT_VERSION}`);
+    throw new StorageError(
+      'FORMAT',
+      'checkpoint',
+      0,
+      `the checkpoint has format ${value[0]}, but this version reads format ${FORMAT_VERSION}`,
+    );
   const [, space, index, term, time, [voters, outgoing, learners], rows] = HEAD.check(value);
   const { oldest, newest } = ROWS_VERSION;
   if (rows < oldest || rows > newest)
@@ -44,7 +49,7 @@ export function decodeHead(bytes: Buffer): CheckpointHead {
       'FORMAT',
       'checkpoint',
       0,
-      `its rows are of version ${rows}, known are ${oldest} to ${newest}`,
+      `the checkpoint has rows of version ${rows}, but this release reads versions ${oldest} to ${newest}`,
     );
   return { space, index, term, time, configuration: { voters, outgoing, learners }, rows };
 }

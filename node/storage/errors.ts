@@ -5,7 +5,7 @@ import type { FileError } from '../world/world.js';
 export type StorageCode = 'ROT' | 'FORMAT';
 
 const ADVICE: Record<StorageCode, string> = {
-  ROT: 'The data of this node is damaged: a member of a cluster puts it aside and refills from the others, one that is alone needs it as it was.',
+  ROT: "This node's data is corrupt. A node with peers quarantines the data and resyncs from them; a single node must be restored from a backup.",
   FORMAT: 'Run the version of Concord that wrote it, or a newer one that still reads it.',
 };
 
@@ -31,7 +31,7 @@ export class ReleasedError extends Error implements FileError {
   readonly code = 'RELEASED';
 
   constructor(path: string) {
-    super(`${path} was given back: a checkpoint stands in for its entries`);
+    super(`${path} was deleted by log compaction: a checkpoint replaces its entries`);
   }
 }
 
@@ -43,7 +43,7 @@ export class OlderCopyError extends Error implements FileError {
   /** `evidence`: a sentence on what another member or file knows of the node, and the folder does not. */
   constructor(evidence: string) {
     super(
-      `${evidence}: the folder is an older copy, put back, or another process runs on a copy of it. The node refills from the others.`,
+      `${evidence}: the data directory was restored from an older copy, or another process is running on a copy of it. The node resyncs from its peers.`,
     );
   }
 }

@@ -122,7 +122,7 @@ function writeWhole(files: Files, path: string, bytes: Buffer, done: Done): void
 
 function decode(bytes: Buffer, path: string): Identity | StorageError {
   const rot = (what: string) => new StorageError('ROT', path, 0, what);
-  if (bytes.length > BYTES_MAX) return rot('the file is too long for an identity');
+  if (bytes.length > BYTES_MAX) return rot('the identity file is too large');
   let value: Written;
   try {
     value = Object(JSON.parse(bytes.toString('utf8')));
@@ -130,14 +130,21 @@ function decode(bytes: Buffer, path: string): Identity | StorageError {
     return rot('the file is not JSON');
   }
   const { version } = value;
-  if (typeof version !== 'number') return rot('the file is no identity of a node');
+  if (typeof version !== 'number') return rot('the file is not a node identity');
   const identity = identityIn(value);
   // A checksum that fits shows that only the version number is damaged: a file of another format would not pass as a whole one of this format.
   if (!(identity instanceof FieldError) && hasValidChecksums(value, identity))
-    return version === VERSION ? identity : rot(`the identity has format ${VERSION}, and says ${version}`);
+    return version === VERSION
+      ? identity
+      : rot(`the identity has format ${VERSION}, but its version field is ${version}`);
   if (version !== VERSION)
-    return new StorageError('FORMAT', path, 0, `the identity has format ${version}, known is ${VERSION}`);
-  return rot(identity instanceof FieldError ? identity.message : 'the identity is not what was written');
+    return new StorageError(
+      'FORMAT',
+      path,
+      0,
+      `the identity has format ${version}, but this version reads format ${VERSION}`,
+    );
+  return rot(identity instanceof FieldError ? identity.message : 'the identity fails its checksum');
 }
 
 function identityIn(value: Written): Identity | FieldError {

@@ -53,19 +53,24 @@ function prepareData(files: Files, folder: string, done: Done): void {
 }
 
 function faultOf(head: Buffer, path: string): StorageError | null {
-  if (head.length < ROOT_PAGE.bytes) return new StorageError('ROT', path, 0, 'the file is cut short');
+  if (head.length < ROOT_PAGE.bytes) return new StorageError('ROT', path, 0, 'the file is truncated');
   const page_bytes = head.readUInt32LE(ROOT_PAGE.page_bytes);
   for (const at of [0, page_bytes]) {
     const page = head.subarray(at, at + ROOT_PAGE.bytes);
     if (page.length < ROOT_PAGE.bytes || (page.readUInt16LE(ROOT_PAGE.flags) & IS_ROOT_PAGE) === 0)
-      return new StorageError('ROT', path, at, 'here should be a root of a database');
+      return new StorageError('ROT', path, at, 'expected an LMDB meta page');
     if (page.readUInt32LE(ROOT_PAGE.magic) !== MAGIC)
-      return new StorageError('ROT', path, at, 'the file is no database of LMDB');
+      return new StorageError('ROT', path, at, 'the file is not an LMDB database');
     const version = page.readUInt32LE(ROOT_PAGE.version) & 0xffff;
     if (version !== VERSION)
-      return new StorageError('FORMAT', path, at, `the database has format ${version}, known is ${VERSION}`);
+      return new StorageError(
+        'FORMAT',
+        path,
+        at,
+        `the database has format ${version}, but this version reads format ${VERSION}`,
+      );
     if (page_bytes < PAGE_BYTES_MIN || page_bytes > PAGE_BYTES_MAX)
-      return new StorageError('ROT', path, at, `pages cannot have ${page_bytes} bytes`);
+      return new StorageError('ROT', path, at, `invalid page size of ${page_bytes} bytes`);
   }
   return null;
 }

@@ -314,12 +314,16 @@ function owned(packed: Buffer): Uint8Array {
 /** @throws StorageError */
 function checkFormat(db: Lmdb, path: string): void {
   const sealed = db.get(FORMAT_KEY);
-  if (sealed === undefined)
-    throw new StorageError('ROT', path, 0, 'the state store does not say in which format it is');
+  if (sealed === undefined) throw new StorageError('ROT', path, 0, 'the state store has no format version');
   const version = unseal(FORMAT_KEY, sealed, path);
   const found = version.length === 4 ? version.readUInt32BE() : 'unknown';
   if (found !== STORE_FORMAT)
-    throw new StorageError('FORMAT', path, 0, `the state store has format ${found}, known is ${STORE_FORMAT}`);
+    throw new StorageError(
+      'FORMAT',
+      path,
+      0,
+      `the state store has format ${found}, but this version reads format ${STORE_FORMAT}`,
+    );
 }
 
 /** @throws StorageError */

@@ -185,11 +185,11 @@ class SegmentedLog implements Log {
 
   append(batch: Batch, done: (places: LogPlace[]) => void): void {
     if (this.failed || this.closed || this.closing !== null) return;
-    if (this.appending !== 'no') throw new Error('an append while another is under way');
+    if (this.appending !== 'no') throw new Error('a log append began while another was in progress');
     for (const state of batch.states) this.states.set(state.group, state);
     const whole = this.position === HEADER_BYTES ? this.first(batch) : this.whole(batch);
     const length = batchLength(whole);
-    if (length > BATCH_BYTES_MAX) throw new Error(`a batch of ${length} bytes`);
+    if (length > BATCH_BYTES_MAX) throw new Error(`a write batch of ${length} bytes is too large`);
     if (this.position + length <= this.current.size) this.write(whole, length, done);
     else this.writeToNext(this.first(batch), done);
   }
@@ -206,7 +206,7 @@ class SegmentedLog implements Log {
       if (error) return done(error, bytes);
       const record = decodeRecord(bytes, segment, offset);
       if (record !== null && record.kind === RECORD.run) done(null, record.body);
-      else done(new StorageError('ROT', segmentPath(this.folder, segment), offset, 'a run is damaged'), bytes);
+      else done(new StorageError('ROT', segmentPath(this.folder, segment), offset, 'an entry batch is corrupt'), bytes);
     };
     this.files.read(segment, offset, length, check);
   }

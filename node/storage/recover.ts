@@ -103,7 +103,7 @@ class Reader<Head extends RunHead> {
     const { files, folder } = this.options;
     const due = (ids[0] ?? 0) + at;
     if (id !== due) {
-      this.fail(new StorageError('ROT', segmentPath(folder, due), 0, 'the segment is missing'));
+      this.fail(new StorageError('ROT', segmentPath(folder, due), 0, 'the log segment is missing'));
       return;
     }
     if (at === 0) this.next = id === 1 ? 1 : null;
@@ -139,12 +139,12 @@ class Reader<Head extends RunHead> {
     const untouched = scan.batches === 0 && scan.torn_to === scan.end;
     if (!untouched && current !== null && current.scan.torn_to > current.scan.end) {
       // A later segment is used only once this one is complete and durable, so its last batch cannot just have been cut short.
-      refuse(current.segment.path, current.scan.end, 'a batch is damaged');
+      refuse(current.segment.path, current.scan.end, 'a write batch is corrupt');
       return;
     }
     if (current === null && scan.batches === 0 && segment.id > 1) {
       // Older segments are removed only after the first batch of this one is durable.
-      refuse(segment.path, HEADER_BYTES, 'all batches of the segment are missing');
+      refuse(segment.path, HEADER_BYTES, 'all write batches of the log segment are missing');
       return;
     }
     if (current !== null && scan.batches === 0) {
@@ -174,7 +174,9 @@ class Reader<Head extends RunHead> {
     const refused = this.replay.join(this.options.folder);
     if (refused !== null) this.fail(refused);
     else if (empty !== undefined && another !== undefined)
-      this.fail(new StorageError('ROT', empty.segment.path, HEADER_BYTES, 'all batches of the segment are missing'));
+      this.fail(
+        new StorageError('ROT', empty.segment.path, HEADER_BYTES, 'all write batches of the log segment are missing'),
+      );
     else if (current === null) finish();
     else if (empty !== undefined && empty.scan.torn_to > empty.scan.end)
       this.discard(empty, () => this.mend(current, finish));
@@ -241,7 +243,7 @@ class Reader<Head extends RunHead> {
   }
 
   private fail(error: FileError | null): void {
-    closeAll(this.open(), () => this.done(error ?? new Error('no segment'), null));
+    closeAll(this.open(), () => this.done(error ?? new Error('no log segment could be opened'), null));
   }
 }
 

@@ -115,7 +115,7 @@ export class Replay<Head extends RunHead> {
       case RECORD.run:
         return this.takeRun(group, record, refuse);
       default:
-        return refuse('FORMAT', `records of kind ${record.kind} are unknown`);
+        return refuse('FORMAT', `unknown log record kind ${record.kind}`);
     }
   }
 
@@ -128,10 +128,11 @@ export class Replay<Head extends RunHead> {
     try {
       head = this.describe(record.body);
     } catch (error) {
-      return refuse('FORMAT', `a run cannot be read: ${(error as Error).message}`);
+      return refuse('FORMAT', `an entry batch cannot be read: ${(error as Error).message}`);
     }
     const { group, first, count } = head;
-    if (group !== record.group) return refuse('ROT', `a run of ${group} stands as one of ${record.group}`);
+    if (group !== record.group)
+      return refuse('ROT', `an entry batch of ${group} is stored in a record of ${record.group}`);
     const checkpoint = this.checkpointOf(group);
     if (first > Math.max(this.inventory.extent(group).last, checkpoint.index) + 1)
       return refuse('ROT', `entries of ${group} before ${first} are missing`);

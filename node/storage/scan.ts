@@ -100,12 +100,13 @@ export function scanSegment(
   /** The head of the batch at `at`, or the error that is there instead. */
   const headIn = (sector: Buffer): BatchHead | StorageError => {
     const head = decodeBatchHead(sector, id, at);
-    if (head === null) return new StorageError('ROT', path, at, 'the head of a batch is damaged');
-    if (at + head.length > size) return new StorageError('ROT', path, at, 'a batch is longer than its segment');
+    if (head === null) return new StorageError('ROT', path, at, 'the header of a write batch is corrupt');
+    if (at + head.length > size)
+      return new StorageError('ROT', path, at, 'a write batch is longer than its log segment');
     if (next === null || head.number === next) return head;
     if (batches === 0 && head.number > next && before.end !== null)
-      return new StorageError('ROT', before.end.path, before.end.offset, `batch ${next} is missing`);
-    return new StorageError('ROT', path, at, `here stands batch ${head.number}, expected was ${next}`);
+      return new StorageError('ROT', before.end.path, before.end.offset, `write batch ${next} is missing`);
+    return new StorageError('ROT', path, at, `expected write batch ${next}, but found ${head.number}`);
   };
 
   const load = (length: number): void => {
@@ -114,7 +115,7 @@ export function scanSegment(
 
   /** Decides on a batch that is wrong at `where`: it was cut short if a sector of it is missing and nothing follows. */
   const judge = (bytes: Buffer, head: BatchHead, where: number): void => {
-    if (zeroSectors(bytes) <= head.zero_sectors) rot(at + where, 'a record is damaged');
+    if (zeroSectors(bytes) <= head.zero_sectors) rot(at + where, 'a log record is corrupt');
     else checkRest(at + head.length, false);
   };
 
@@ -136,7 +137,7 @@ export function scanSegment(
         if (isZero(bytes, i)) break;
         const sector = bytes.subarray(i, i + SECTOR_BYTES);
         if (isZero(sector)) continue;
-        if (!remains || followsLater(sector, from + i)) return rot(at, 'a batch before the last one is damaged');
+        if (!remains || followsLater(sector, from + i)) return rot(at, 'a write batch before the last one is corrupt');
         end = from + i + sector.length;
       }
       checkRest(from + bytes.length, remains, end);

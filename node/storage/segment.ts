@@ -122,7 +122,7 @@ export function writeZeros(file: File, from: number, to: number, pace: Pace, don
     return;
   }
   if (pace.cancelled?.()) {
-    done(Object.assign(new Error('given up'), { code: 'ECANCELED' }));
+    done(Object.assign(new Error('the preallocation of the log segment was cancelled'), { code: 'ECANCELED' }));
     return;
   }
   const slice = zeros(Math.min(SLICE_BYTES, to - from));
@@ -163,13 +163,18 @@ function encodeHeader(id: number, size: number): Buffer {
 function decodeHeader(bytes: Buffer, path: string, id: number): number | StorageError {
   const rot = (what: string) => new StorageError('ROT', path, 0, what);
   if (bytes.length < HEADER_BYTES) return rot('the file is shorter than its header');
-  if (!MAGIC.equals(bytes.subarray(0, 8))) return rot('this is no segment of a log');
-  if (bytes.readUInt32BE(12) !== crc32(bytes.subarray(0, 12))) return rot('the header is damaged');
+  if (!MAGIC.equals(bytes.subarray(0, 8))) return rot('the file is not a log segment');
+  if (bytes.readUInt32BE(12) !== crc32(bytes.subarray(0, 12))) return rot('the segment header is corrupt');
   const version = bytes.readUInt32BE(8);
   if (version !== FORMAT_VERSION)
-    return new StorageError('FORMAT', path, 8, `the log has format ${version}, known is ${FORMAT_VERSION}`);
+    return new StorageError(
+      'FORMAT',
+      path,
+      8,
+      `the log has format ${version}, but this version reads format ${FORMAT_VERSION}`,
+    );
   if (bytes.readUInt32BE(HEADER_BYTES - 4) !== crc32(bytes.subarray(0, HEADER_BYTES - 4)))
-    return rot('the header is damaged');
-  if (bytes.readUInt32BE(16) !== id) return rot(`this is segment ${bytes.readUInt32BE(16)}`);
+    return rot('the segment header is corrupt');
+  if (bytes.readUInt32BE(16) !== id) return rot(`expected log segment ${id}, but found ${bytes.readUInt32BE(16)}`);
   return bytes.readUIntBE(20, 6);
 }

@@ -81,6 +81,6 @@ export function sealedBytes(value: Buffer): number {
 export function unseal(stored: Buffer, sealed: Buffer, path: string): Buffer {
   const value = sealed.subarray(CRC_BYTES);
   if (sealed.length < CRC_BYTES || sealed.readUInt32BE(0) !== crc32(value, crc32(stored)))
-    throw new StorageError('ROT', path, 0, `the row ${stored.toString('hex', 0, 32)} is not what was written`);
+    throw new StorageError('ROT', path, 0, `row ${stored.toString('hex', 0, 32)} fails its checksum`);
   return value;
 }

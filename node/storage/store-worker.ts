@@ -24,7 +24,7 @@ const NO_SPACE: Failure = { code: 'ENOSPC', message: 'no space left on device' }
 /** Thrown to undo a transaction because the process ends. */
 class Stopped extends Error {
   constructor() {
-    super('the process ends');
+    super('the process is exiting');
   }
 }
 
@@ -225,7 +225,7 @@ function whole<T>(state: Int32Array, work: () => T): T {
 
 function main(): void {
   const port = parentPort;
-  if (port === null) throw new Error('this file is for a worker thread');
+  if (port === null) throw new Error('this module must run in a worker thread');
   giveWay();
   const options: WriterOptions = workerData;
   const state = new Int32Array(options.state);

@@ -82,7 +82,7 @@ export class StoreWriter {
     process.off('exit', this.#stop);
     this.#gone = true;
     this.spare.close();
-    this.fail({ code: 'EIO', message: 'the thread that writes it has ended' });
+    this.fail({ code: 'EIO', message: 'its writer thread has exited' });
     this.#closed();
   }
 

@@ -65,7 +65,7 @@ export class RowPacker {
   #begin(key: Buffer, value_length: number, value_bytes: number): number {
     const key_length = this.prefix.length + key.length;
     if (key_length > ROW_KEY_BYTES_MAX)
-      throw new RangeError(`a key of ${key_length} bytes, at most ${ROW_KEY_BYTES_MAX}`);
+      throw new RangeError(`a row key of ${key_length} bytes is too long (maximum: ${ROW_KEY_BYTES_MAX})`);
     const start = this.#length;
     const value_at = start + HEADER_BYTES + key_length;
     this.#length = value_at + value_bytes;
@@ -93,12 +93,12 @@ export class RowPacker {
 export function eachPackedRow(packed: Buffer, visit: (key: Buffer, value: Buffer | null) => void): void {
   let at = 0;
   while (at < packed.length) {
-    if (at + HEADER_BYTES > packed.length) throw new RangeError('packed rows end inside a row');
+    if (at + HEADER_BYTES > packed.length) throw new RangeError('the packed rows are truncated');
     const key_length = packed.readUInt32BE(at);
     const value_length = packed.readUInt32BE(at + 4);
     const key_end = at + HEADER_BYTES + key_length;
     const end = key_end + (value_length === DELETED ? 0 : value_length);
-    if (key_length > ROW_KEY_BYTES_MAX || end > packed.length) throw new RangeError('packed rows end inside a row');
+    if (key_length > ROW_KEY_BYTES_MAX || end > packed.length) throw new RangeError('the packed rows are truncated');
     const key = packed.subarray(at + HEADER_BYTES, key_end);
     visit(key, value_length === DELETED ? null : packed.subarray(key_end, end));
     at = end;

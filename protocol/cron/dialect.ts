@@ -22,7 +22,7 @@ const FIELDS: readonly { readonly min: number; readonly max: number; readonly na
 const FULL_NAME = new RegExp(`\\b(${[...WEEKDAYS, ...MONTHS].join('|')})(?!L\\b)[a-z]+`, 'gi');
 const DAY = 3;
 const WEEKDAY = 5;
-const SYNTAX = 'the fields are `[second] minute hour day month weekday [year]`, and a year requires the second';
+const SYNTAX = 'the fields are `[second] minute hour day month weekday [year]`, and a year requires the seconds field';
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /** Abbreviations that Intl accepts, but resolves to a zone that many users do not mean: [that zone, alternatives]. */
@@ -106,23 +106,23 @@ function foreignSyntaxOf(expression: string): string | undefined {
   const [, inner] = /^cron\((.*)\)$/i.exec(expression) ?? [];
   if (inner !== undefined) {
     const fields = fieldsOf(inner);
-    return `has the wrapper of AWS: use \`${fields.length === 6 ? fromAws(fields) : inner}\``;
+    return `has an AWS wrapper: use \`${fields.length === 6 ? fromAws(fields) : inner}\``;
   }
   const [, date] = /^at\((.*)\)$/i.exec(expression) ?? [];
-  if (date !== undefined) return `has the wrapper of AWS: use \`${date}\``;
+  if (date !== undefined) return `has an AWS wrapper: use \`${date}\``;
   if (/^(rate\(|@every\b)/i.test(expression)) {
     const parts = [...expression.matchAll(/([\d.]+)\s*(ms|[smhd])/g)];
     const ms = parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 1), 0);
     return `is an interval: use a schedule with an interval${ms > 0 ? ` of ${ms} ms` : ''} instead of a cron expression`;
   }
-  if (/^@reboot$/i.test(expression)) return 'names no time: produce the job when your program starts';
+  if (/^@reboot$/i.test(expression)) return 'is not supported: produce the job when your application starts';
   if (expression.startsWith('@'))
     return 'is unknown: use @yearly, @annually, @monthly, @weekly, @daily, @midnight or @hourly';
   if (/(^|[\s,])H(?![a-z])|~/i.test(expression))
     return 'has a hashed or random value (`H` of Jenkins, `~` of OpenBSD): choose a number, such as `7` or `7/15`';
   const fields = fieldsOf(expression);
   if (fields.length === 6 && /^\d{4}/.test(fields[5] ?? ''))
-    return `has a year but no second: use \`0 ${fields.join(' ')}\``;
+    return `has a year but no seconds field: use \`0 ${fields.join(' ')}\``;
   const abbreviated = fields.join(' ').replace(FULL_NAME, (_, start: string) => start.toUpperCase());
   if (tryPattern(abbreviated) !== undefined) return `spells out a month or weekday: use \`${abbreviated}\``;
   const unwrapped = unwrapRanges(fields).join(' ');

@@ -120,8 +120,8 @@ function sorted(certificates: readonly X509Certificate[]): X509Certificate[] {
 function describeGap(paths: readonly (readonly X509Certificate[])[]): string {
   const top = paths.at(-1)?.at(-1);
   if (top === undefined || isSelfSigned(top))
-    return `ca does not vouch for cert: its root${top ? ` "${subjectOf(top)}"` : ''} is not in ca; add that root to ca`;
-  return `ca does not vouch for cert: the issuer "${issuerOf(top)}" is in neither file, or has another key there; append a missing intermediate to cert, or add its root to ca`;
+    return `cert is not signed by a CA in ca: its root${top ? ` "${subjectOf(top)}"` : ''} is not in ca; add that root to ca`;
+  return `cert is not signed by a CA in ca: the issuer "${issuerOf(top)}" is in neither file, or has another key there; append a missing intermediate to cert, or add its root to ca`;
 }
 
 /** What TLS needs in order to trust exactly what a `ca` file says. */

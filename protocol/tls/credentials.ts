@@ -55,8 +55,10 @@ export function credentialsOf(files: PemFiles, name = '', now = Date.now()): Cre
   const authorities = parseCertificates('ca', files.ca);
   const own_key = findKey(own, between, files.key);
   const wanted = name || firstName(own);
-  if (wanted === '') throw new Error('cert is for no DNS name: have one made for the name of the cluster');
-  if (!isFor(own, wanted)) throw new Error(`cert is not for ${wanted}, but for ${own.subjectAltName ?? 'no name'}`);
+  if (wanted === '')
+    throw new Error("cert has no DNS name: have it issued with the cluster's name as a subject alternative name");
+  if (!isFor(own, wanted))
+    throw new Error(`cert is not valid for ${wanted}: it was issued for ${own.subjectAltName ?? 'no name'}`);
   // A node is a server, and a client of other nodes.
   const purposes: readonly string[] | undefined = own.keyUsage;
   for (const [purpose, whom] of [
@@ -64,7 +66,9 @@ export function credentialsOf(files: PemFiles, name = '', now = Date.now()): Cre
     [FOR_CLIENTS, 'clients'],
   ] as const)
     if (purposes !== undefined && !purposes.includes(purpose))
-      throw new Error(`cert is not good for ${whom}: have it made for servers and clients (serverAuth, clientAuth)`);
+      throw new Error(
+        `cert is not valid for ${whom}: have it issued with the extended key usages serverAuth and clientAuth`,
+      );
   const { sent, anchor, ends_at } = buildChain(own, between, authorities, now);
   return {
     ...files,
@@ -92,7 +96,7 @@ function findKey(own: X509Certificate, others: readonly X509Certificate[], pem: 
   if (key !== undefined) return key;
   if (others.some((one) => keyOf(one, pem) !== undefined))
     throw new Error("cert has its chain in the wrong order: put the node's certificate first, then its issuers");
-  throw new Error('key is not that of cert: install the key with which this certificate was requested');
+  throw new Error('key does not match cert: install the key with which this certificate was requested');
 }
 
 function belongs(certificate: X509Certificate, key: KeyObject): boolean {

@@ -111,7 +111,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       // As `isFor` in credentials.ts.
       const checkServerIdentity = (_: string, { raw }: tlsModule.PeerCertificate) =>
         new X509Certificate(raw).checkHost(name, { wildcards: false, subject: 'never' }) === undefined
-          ? new Error(`it is not a node of ${name}`)
+          ? new Error(`the server's certificate is not valid for cluster ${name}`)
           : undefined;
       const onOpen = (socket: tlsModule.TLSSocket) => {
         handlers.open(socket, choose(socket));
@@ -131,8 +131,10 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       };
       connect({ rejectUnauthorized: false }, onOpen, (error) => {
         if (found === undefined) {
-          const cause = `its authority is "${issuer}"; if the cluster's CA has changed, ask an operator for a new secret`;
-          const stranger = new Error(`it is not a node of the cluster of this secret, ${name}: ${cause}`);
+          const cause = `its CA is "${issuer}"; if the cluster's CA has changed, ask an operator for a new secret`;
+          const stranger = new Error(
+            `the server is not a node of ${name}, the cluster that this secret is for: ${cause}`,
+          );
           handlers.failed(issuer === undefined ? error : stranger);
           return;
         }

@@ -173,7 +173,9 @@ export function clientOptions(name: string, secureContext: tls.SecureContext): t
     // Overrides NODE_TLS_REJECT_UNAUTHORIZED=0.
     rejectUnauthorized: true,
     checkServerIdentity: (_, { raw }) =>
-      isFor(new X509Certificate(raw), name) ? undefined : new Error(`it is not a node of ${name}`),
+      isFor(new X509Certificate(raw), name)
+        ? undefined
+        : new Error(`the server's certificate is not valid for cluster ${name}`),
   };
 }
 
@@ -191,7 +193,7 @@ function connectTo(address: string, name: string, secureContext: tls.SecureConte
 export function readable(error: Error | null): Error | null {
   const { code = '' } = (error ?? {}) as NodeJS.ErrnoException;
   const isPlain = code === 'ERR_SSL_WRONG_VERSION_NUMBER' || code === 'ERR_SSL_PACKET_LENGTH_TOO_LONG';
-  return isPlain ? new Error('it speaks no TLS: it was started without cert, key and ca') : error;
+  return isPlain ? new Error('the node does not use TLS: it was started without cert, key and ca') : error;
 }
 
 const TLS_NEEDED = refusal(new ConcordError('TLS_NEEDED'));

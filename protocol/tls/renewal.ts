@@ -48,7 +48,7 @@ export function newestOf(nodes: readonly PemFiles[]): Pair | null {
 
 function only(pem: string): X509Certificate {
   const [first] = certificatesIn(pem);
-  if (first === undefined) throw new Error('there is no certificate');
+  if (first === undefined) throw new Error('the PEM text contains no certificate');
   return first;
 }
 

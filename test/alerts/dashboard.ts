@@ -10,7 +10,7 @@ interface Panel {
 }
 
 /** What is empty while all is well. */
-const MAY_BE_EMPTY = ['Links lost', 'Failed work on messages', 'Age of the last backup'];
+const MAY_BE_EMPTY = ['Peer connections lost', 'Failed deliveries', 'Age of the last backup'];
 
 /** Panels whose query is refused, or answered by nothing. */
 export async function unanswered(prometheus: Prometheus): Promise<string[]> {

@@ -59,7 +59,7 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
       const impatient = await cluster.client({ follow: false });
       await refusal(impatient.queue().enqueue('too early'), 'NO_LEADER');
       const error = await refusal(impatient.queue().size(), 'NO_LEADER');
-      expect(error.message).to.contain('waits to meet every first member');
+      expect(error.message).to.contain('is waiting for all initial members');
       expect(error.definite).to.equal(true);
       const client = await cluster.client();
       const early = client.queue().enqueue('first');
@@ -169,7 +169,7 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
       for (const listen of ['0.0.0.0:20000', 'example.org:20000']) {
         const { code, stderr } = await cluster.node('n1').fail({ listen });
         expect(code).to.equal(2);
-        expect(stderr).to.contain('listen').and.contain('loopback only: ');
+        expect(stderr).to.contain('listen').and.contain('only on loopback: ');
       }
       expect(readdirSync(cluster.folder)).to.deep.equal([]);
     });
@@ -214,7 +214,7 @@ describe('a node of three', () => {
     for (let tries = 0; tries < 2; tries++) {
       const { code, stderr } = await node.fail();
       expect(code).to.equal(1);
-      expect(stderr).to.match(/^concord-node n2: .*data folder was lost or replaced\n$/);
+      expect(stderr).to.match(/^concord-node n2: .*data directory was lost or replaced\n$/);
       await client.queue().enqueue('meanwhile');
     }
     rmSync(data, { recursive: true });
@@ -274,7 +274,7 @@ describe('a node of three', () => {
     const guest = new RealNode({ ...plan, id: 'n4', data: join(cluster.folder, 'n4'), peers });
     const { code, stderr } = await guest.fail();
     expect(code).to.equal(1);
-    expect(stderr).to.contain(`${plan.listen} is in use by another program`);
+    expect(stderr).to.contain(`${plan.listen} is in use by another process`);
     expect(client.members.map(({ id }) => id)).to.not.include('n4');
     await client.queue().size({ node: 'n1' });
     expect(cluster.node('n1').pid).to.equal(pid);
@@ -303,7 +303,7 @@ describe('a node of three', () => {
     try {
       const { code, stderr } = await node.fail();
       expect(code).to.equal(1);
-      expect(stderr).to.contain(`${node.plan.listen} is in use by another program`);
+      expect(stderr).to.contain(`${node.plan.listen} is in use by another process`);
     } finally {
       await new Promise((resolve) => server.close(resolve));
     }

@@ -117,7 +117,7 @@ describe('fault injection', function () {
         .size({ node: 'n1' })
         .then(
           () => expect.fail('it was bootstrapped'),
-          (error: Error) => error.message.includes('n1 waits to meet every first member'),
+          (error: Error) => error.message.includes('n1 is waiting for all initial members'),
         ),
     );
     expect((await state('n1')).members[2]?.connected).to.equal(false);
@@ -222,7 +222,7 @@ describe('fault injection', function () {
         cluster
           .node('n1')
           .log()
-          .some(({ msg, message }) => msg === 'peer refused' && /cuts n2 off from n1/.test(`${message}`)),
+          .some(({ msg, message }) => msg === 'peer refused' && /partitions n2 from n1/.test(`${message}`)),
       );
       expect([await connected('n2', 'n1'), await connected('n2', 'n3')]).to.deep.equal([false, false]);
       await order('n2', 'heal', { peers: ['n3'] });

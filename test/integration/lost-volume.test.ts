@@ -57,9 +57,9 @@ describe('a node that has lost its data', () => {
     start('n2', second, '--join', first);
     expect(await membersAt(second)).to.deep.equal(['n1', 'n2']);
     await wipe('n1');
-    await expectRefusal(startFirst(), 'began a second cluster');
+    await expectRefusal(startFirst(), 'bootstrapped a second cluster');
     await kill('n2');
-    await expectRefusal(startFirst(), 'began a second cluster');
+    await expectRefusal(startFirst(), 'bootstrapped a second cluster');
   });
 
   it('rejoins under a new id after its removal, and keeps that id @long', async function () {

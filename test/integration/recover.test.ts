@@ -135,7 +135,7 @@ describe('recovery from a lost majority @long', function () {
     }
     const alone = await bash(folder, 'rm -r copy/log; concord-node recover --output x --allow-missing-shards copy');
     expect([alone.code, existsSync(join(folder, 'x'))]).to.deep.equal([1, false]);
-    expect(alone.err).to.include('no directory has an undamaged replica of c');
+    expect(alone.err).to.include('no directory has an intact replica of Raft group c');
   });
 
   it('needs a flag for shards that have moved away from the survivor, and restores them empty', async () => {

@@ -109,7 +109,7 @@ describe('a node whose data was damaged', () => {
     // Only the checkpoint, which is gone, stood in for the beginning of the log: that is of no use without it.
     await waitsAndSaysSo('n3', { part: 'base', aside: 'base.damaged-1' }, { part: 'log', aside: 'log.damaged-1' });
     const said = node.log().map(({ msg }) => msg);
-    expect(said.slice(said.lastIndexOf('starting'))).to.include.members(['damaged', 'beginning anew']);
+    expect(said.slice(said.lastIndexOf('starting'))).to.include.members(['damaged', 'restarting to repair data']);
     await recovers('n3');
   });
 
@@ -162,9 +162,9 @@ describe('a node whose data was damaged and who is alone', () => {
     expect(code).to.equal(1);
     expect(stderr)
       .to.contain(join(data, 'base', 'data.mdb'))
-      .and.contain('is not what was written');
+      .and.contain('fails its checksum');
     expect(readdirSync(data)).to.include.members(['base', 'log']).and.not.include('base.damaged-1');
-    const lives = node.log().filter(({ msg }) => msg === 'beginning anew');
+    const lives = node.log().filter(({ msg }) => msg === 'restarting to repair data');
     expect(lives).to.have.length.of.at.most(3);
   });
 });
@@ -226,7 +226,7 @@ describe('a member that was away for longer than the log goes back', () => {
     // It may stand alone: a checkpoint of the newest entry leaves none behind it.
     expect(rows[0]?.kind).to.equal('released');
     expect(rows[0]?.command).to.match(
-      new RegExp(`^entries up to ${rows[0]?.index} were given back; the checkpoint at \\d+ stands in for them$`),
+      new RegExp(`^entries up to ${rows[0]?.index} were compacted; the checkpoint at \\d+ replaces them$`),
     );
     await cluster.start(away);
     await until(`${away} has a snapshot`, async () => (await state(away)).installed != null);
@@ -280,7 +280,7 @@ describe('a member whose data folder was copied while it ran', () => {
     });
   });
 
-  it('notices that another process runs on the copy', async () => {
+  it('notices that another process is running on the copy', async () => {
     const cluster = await make();
     await cluster.start();
     const client = await cluster.client();
@@ -294,6 +294,6 @@ describe('a member whose data folder was copied while it ran', () => {
     await twin.start();
     const told = () => node.log().find(({ msg, part }) => msg === 'damaged' && part === 'folder');
     await until('it has found out', async () => (await client.queue().enqueue(2)) > 0 && told() !== undefined);
-    expect(told()?.['error']).to.contain('another process runs on a copy of it');
+    expect(told()?.['error']).to.contain('another process is running on a copy of it');
   });
 });

@@ -119,9 +119,7 @@ describe('users', () => {
     // The first connection finds out whom it talks to.
     await (await cluster.client({ env })).close();
     const hello = { ...greeting(secret), role: 'peer', id: 'n2', cluster: 'test' };
-    expect(await answerTo(env, cluster.addresses[0] ?? '', hello)).to.match(
-      /^LOGIN_FAILED.*certificate of the cluster/,
-    );
+    expect(await answerTo(env, cluster.addresses[0] ?? '', hello)).to.match(/^LOGIN_FAILED.*cluster's TLS certificate/);
   });
 
   it('are led to another node as themselves, and not before they have logged in', async () => {

@@ -20,7 +20,7 @@ async function groupsOf(concord: (...words: string[]) => Promise<string>) {
 export async function playRoutine(site: Site): Promise<void> {
   const machine = () => site.addMachine();
   const [m1, m2, m3, m4, m5] = [machine(), machine(), machine(), machine(), machine()];
-  const first = await m1.until([NODE, 'setup'], /look at it/);
+  const first = await m1.until([NODE, 'setup'], /open the TUI/);
   print(first.trimEnd());
   const invitation = invitationIn(first);
   for (const one of [m2, m3]) print((await one.until([NODE, 'setup'], /is a member.*/, `${invitation}\n`)).trimEnd());
@@ -33,7 +33,7 @@ export async function playRoutine(site: Site): Promise<void> {
   const late = invitationIn(await concord('invite'));
   await concord('user', /join-\d+/.exec(late)?.[0] ?? '', 'remove', '--yes');
   const refusal = await m5.run([NODE, 'setup'], `${late}\n`).catch((error: Error) => error.message);
-  need(/another one by `sudo concord invite`/.test(refusal), 'a late invitation says how to get another one');
+  need(/a new one with `sudo concord invite`/.test(refusal), 'a late invitation says how to get another one');
 
   const secret = /once: (\S+)/.exec(await concord('user', 'worker', 'write', 'queue=jobs*'))?.[1] ?? '';
   const work = m5.run([WORKER, `${m1.address}:7101`, `${JOBS}`], null, { CONCORD_SECRET: secret });

@@ -102,7 +102,7 @@ describe('the bootstrap of a simulated cluster', () => {
     const client = await cluster.result(cluster.client('a', { follow: false }));
     const early = await failure(cluster, client.queue().size());
     expect(early).to.include({ code: 'NO_LEADER', definite: true });
-    expect(early.message).to.contain('waits to meet every first member');
+    expect(early.message).to.contain('is waiting for all initial members');
     cluster.start('n3');
     const began = cluster.time.now();
     await led(cluster);
@@ -147,7 +147,9 @@ describe('the bootstrap of a simulated cluster', () => {
     // Without the other members, n1 alone would be a majority.
     cluster.startAmong('n1', ['n1']);
     await cluster.until(() => cluster.machine('n1').end !== null, SOON_MS);
-    expect(cluster.machine('n1').end?.message).to.contain('belongs to a cluster that n1, n2, n3 began, not n1');
+    expect(cluster.machine('n1').end?.message).to.contain(
+      'belongs to a cluster whose initial members are n1, n2, n3, not n1',
+    );
     cluster.start(...cluster.ids);
     await led(cluster);
   });

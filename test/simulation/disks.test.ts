@@ -195,7 +195,7 @@ describe('a simulated node', () => {
           cluster.start(id);
           await cluster.until(() => cluster.machine(id).end !== null, SOON_MS);
           expect(cluster.machine(id).end?.message).to.match(
-            new RegExp(`${id} is known as incarnation .*lost or replaced`),
+            new RegExp(`${id} connected as incarnation .*lost or replaced`),
           );
         }
         await load.flows(50);

@@ -83,7 +83,7 @@ describe('a simulated queue that keeps events', () => {
       return 'x'.repeat(5000);
     };
     const { report } = await handle(fillDisks, { onFailure() {} });
-    expect(report).to.have.property('resultError').that.contains('room on their disks');
+    expect(report).to.have.property('resultError').that.contains('have free disk space');
   });
 
   it('delivers progress that is not awaited in order and before the end, and ignores later progress', async () => {

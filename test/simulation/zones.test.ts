@@ -88,7 +88,7 @@ describe('the zones of a simulated cluster', () => {
   it('reject a file whose copies would all be in one zone', async () => {
     const { cluster, client } = await placed({ zones: UNEVEN });
     const put = client.command('file.put', ['f', Buffer.alloc(32), 0, null, null, 0, ['n1', 'n2', 'n3'], null]);
-    expect((await failure(cluster, put)).message).to.contain('are on 3 of 5 members');
+    expect((await failure(cluster, put)).message).to.contain('are on only 3 of 5 members');
   });
 
   it('move existing data when they are set by a rolling restart, and are forgotten when they are unset @long', async () => {

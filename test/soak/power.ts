@@ -88,7 +88,7 @@ export async function runPower(
   const least = (values: readonly number[]) => Math.min(...values);
   const logs = [...cluster.nodes.values()].flatMap((node) => node.log().map((line) => ({ ...line, id: node.id })));
   const said = (what: string) => logs.filter(({ msg }) => msg === what);
-  const bad = [...said('damaged'), ...said('the node cannot go on')];
+  const bad = [...said('damaged'), ...said('fatal error')];
   const violations = [...broken, ...bad.map((line) => JSON.stringify(line))];
   if (broken.length === 0) violations.push(...ledger.violations());
   if (violations.length > 0) tell(cluster.tail());

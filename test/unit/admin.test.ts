@@ -92,8 +92,8 @@ describe('admin words', () => {
   }
 
   it('that do not exist, or have a wrong argument, are refused with what is wrong', () => {
-    expect(complaint(ask('dance'))).to.equal('UNKNOWN_COMMAND: no admin word dance');
-    expect(complaint(ask('log', { group: 's9', count: 1 }))).to.equal('NO_SUCH_GROUP: no group s9 here');
+    expect(complaint(ask('dance'))).to.equal('UNKNOWN_COMMAND: unknown admin request dance');
+    expect(complaint(ask('log', { group: 's9', count: 1 }))).to.equal('NO_SUCH_GROUP: this node has no Raft group s9');
     for (const argument of [null, 7, [], { group: 's0' }, { group: 's0', count: -1 }, { group: 5, count: 1 }])
       expect(complaint(ask('log', argument)), JSON.stringify(argument)).to.match(/^INVALID: log: /);
     expect(complaint(ask('transfer', { group: 's0' }))).to.match(/^INVALID: transfer: /);
@@ -201,7 +201,7 @@ describe('admin words', () => {
         term: raft.term,
         kind: 'released',
         session: null,
-        command: `entries up to ${base + 2} were given back; the checkpoint at ${base + 3} stands in for them`,
+        command: `entries up to ${base + 2} were compacted; the checkpoint at ${base + 3} replaces them`,
         bytes: 0,
         on: [],
       });

@@ -47,7 +47,7 @@ describe('an assignment', () => {
         const least = Math.min(...ways.map((way) => costOf(way, burdens)));
         const find = () => assign(shards, copies, (load) => burdens[load] ?? Number.POSITIVE_INFINITY);
         if (least === Number.POSITIVE_INFINITY) {
-          expect(find).to.throw('no node takes another copy');
+          expect(find).to.throw('no node can take another replica');
           return;
         }
         const found = find().map((chosen, shard) => shards[shard]?.filter(({ node }) => chosen.includes(node)) ?? []);

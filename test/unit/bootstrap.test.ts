@@ -89,7 +89,7 @@ describe('the bootstrap of a cluster', () => {
     it('stops when one who is complete remembers another incarnation of it', () => {
       const meeting = acquainted(FRESH).meet(agreeing('n2', { recorded: 'lost' }));
       expect(complaint(meeting)).to.match(
-        /^stop UNKNOWN_MEMBER: n1 is known as incarnation lost and came as a1: .*lost or replaced/,
+        /^stop UNKNOWN_MEMBER: n1 connected as incarnation a1 instead of lost: .*lost or replaced/,
       );
     });
 
@@ -123,7 +123,7 @@ describe('the bootstrap of a cluster', () => {
         for (const change of [{}, { cluster: 'demo#12345678', bootstrapped: true, recorded: 'a1' }]) {
           const bootstrap = new Bootstrap(identity, MEMBERS, 1);
           const meeting = bootstrap.meet(peer('n2', { incarnation: 'b2', ...change }));
-          expect(complaint(meeting)).to.match(/^refuse UNKNOWN_MEMBER: n2 is known as incarnation a2 and came as b2/);
+          expect(complaint(meeting)).to.match(/^refuse UNKNOWN_MEMBER: n2 connected as incarnation b2 instead of a2/);
           expect(bootstrap.identity).to.equal(identity);
         }
       });
@@ -174,7 +174,7 @@ describe('the bootstrap of a cluster', () => {
       bootstrap.learn(now, 9);
       expect(bootstrap.meet(agreeing('n4', { bootstrapped: true })).verdict).to.equal('welcome');
       const empty = bootstrap.meet(agreeing('n4', { bootstrapped: true, incarnation: 'b4' }));
-      expect(complaint(empty)).to.match(/^refuse UNKNOWN_MEMBER: n4 is known as incarnation a4 and came as b4/);
+      expect(complaint(empty)).to.match(/^refuse UNKNOWN_MEMBER: n4 connected as incarnation b4 instead of a4/);
       expect(complaint(bootstrap.meet(agreeing('n3')))).to.match(/^refuse UNKNOWN_MEMBER: n3 .*n1, n2, n4/);
     });
   });
@@ -191,7 +191,7 @@ describe('the bootstrap of a cluster', () => {
 
     it('refuses a cluster that was made without it', () => {
       const meeting = acquainted(FRESH).meet(agreeing('n2', { recorded: '' }));
-      expect(complaint(meeting)).to.equal('refuse UNKNOWN_MEMBER: n2 has a cluster without n1');
+      expect(complaint(meeting)).to.equal('refuse UNKNOWN_MEMBER: n2 belongs to a cluster that does not include n1');
     });
 
     it('tells apart clusters of one name and one set of node names', () => {

@@ -68,7 +68,7 @@ describe('members of a cluster', () => {
       change();
       const asked = c.join('n3', '127.0.0.1:7103', 'new data');
       expect(asked.now).to.equal('NAME_TAKEN');
-      expect(asked.message).to.match(/take another name/);
+      expect(asked.message).to.match(/choose another ID/);
     }
     expect(c.states()).to.include('n3 removed');
   });

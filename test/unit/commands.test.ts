@@ -286,7 +286,9 @@ describe('commands on their way into a log', () => {
     expect(said(enqueue(session, 1)), 'what it knows runs').to.equal(1);
     const refused = send(session, 2, 'queue.take', [0]);
     expectCode(refused, 'UNKNOWN_COMMAND');
-    expect(client.failure(refused)?.message).to.equal('n3 is not known to understand it: update it first');
+    expect(client.failure(refused)?.message).to.equal(
+      'this command needs a newer release than n3 is known to run: upgrade that node first',
+    );
     world.understood = 2;
     expect(said(send(session, 2, 'queue.take', [0]))).to.deep.equal([1, BODY]);
     world.understood = 1;

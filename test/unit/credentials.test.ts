@@ -32,12 +32,12 @@ describe('the three files of a node', () => {
     const files = authority.certify('a.example');
     const other = selfSigned('a.example');
     const wrong = (change: Partial<typeof files>, name?: string) => () => credentialsOf({ ...files, ...change }, name);
-    expect(wrong({ key: other.key })).to.throw('key is not that of cert');
-    expect(wrong({ ca: other.ca })).to.throw('ca does not vouch for cert');
-    expect(wrong({}, 'b.example')).to.throw('cert is not for b.example, but for DNS:a.example');
+    expect(wrong({ key: other.key })).to.throw('key does not match cert');
+    expect(wrong({ ca: other.ca })).to.throw('cert is not signed by a CA in ca');
+    expect(wrong({}, 'b.example')).to.throw('cert is not valid for b.example: it was issued for DNS:a.example');
     expect(wrong({ cert: 'nothing' })).to.throw('cert has no certificate');
     expect(wrong({ key: 'nothing' })).to.throw('key cannot be read');
-    expect(wrong(authority.certify('a.example', { purposes: 'serverAuth' }))).to.throw('not good for clients');
-    expect(wrong(authority.certify('*.example'), 'a.example')).to.throw('cert is not for a.example');
+    expect(wrong(authority.certify('a.example', { purposes: 'serverAuth' }))).to.throw('not valid for clients');
+    expect(wrong(authority.certify('*.example'), 'a.example')).to.throw('cert is not valid for a.example');
   });
 });

@@ -59,7 +59,7 @@ describe('the cron dialect', () => {
   const rejected = [
     ['rate(5 minutes)', 'interval of 300000 ms'],
     ['@every 1h30m', 'interval of 5400000 ms'],
-    ['@reboot', 'when your program starts'],
+    ['@reboot', 'when your application starts'],
     ['@minutely', '@hourly'],
     ['0 0 * January,September Monday', '`0 0 * JAN,SEP MON`'],
     ['H(0-29)/10 * * * *', 'Jenkins'],

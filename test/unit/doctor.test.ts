@@ -115,7 +115,7 @@ describe('the doctor', () => {
 
     it('asks the node itself about its settings', async () => {
       const { unfit, nodes } = await findingsOf('heartbeat_ms: 900\n');
-      expect(unfit).to.match(/heartbeat_ms has to be at most a third of election_ms/);
+      expect(unfit).to.match(/heartbeat_ms must be at most a third of election_ms/);
       expect(nodes).to.deep.equal([{ id: 'n1', answers: false, ports: [], files: null }]);
     });
 

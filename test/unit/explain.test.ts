@@ -160,7 +160,7 @@ describe('entries in words', () => {
     expect(inWords(sweepEntry(50, [A, B]))).to.deep.equal(['sweep', 0, 'sweep 2 sessions ended by 50']);
     expect(inWords(expireEntry([A]))).to.deep.equal(['expire', 0, 'expire 1 session: 11']);
     expect(inWords(tickEntry())).to.deep.equal(['tick', 0, 'tick']);
-    expect(inWords(fencesEntry(50))).to.deep.equal(['fences', 0, "tokens below 50 are nobody's"]);
+    expect(inWords(fencesEntry(50))).to.deep.equal(['fences', 0, 'fencing tokens below 50 are no longer held']);
     const dates = [1_700_000_000_000, 0, Number.MAX_SAFE_INTEGER].map((wall) => inWords(dateEntry(wall, false))[2]);
     expect(dates).to.deep.equal(['date 2023-11-14T22:13:20.000Z', 'date unknown', 'date 9007199254740991']);
     expect(inWords(foundEntry('test#1', 32, 3, [newcomer('n1'), newcomer('n2')]))).to.deep.equal([

@@ -140,13 +140,13 @@ describe('fault injection', () => {
 
   it('refuse what makes no sense, and then nothing has changed', () => {
     expect(complaint('partition', { peers: ['n2', 'n9'], way: 'both' })).to.match(
-      /^UNKNOWN_NODE: n9 is no other member/,
+      /^UNKNOWN_NODE: n9 is not a peer of this node/,
     );
     expect(complaint('partition', { peers: ['n1'], way: 'both' })).to.match(/^UNKNOWN_NODE: n1/);
     expect(complaint('partition', { peers: ['n2'], way: 'up' })).to.match(/^INVALID: partition: way: expected both/);
     expect(complaint('partition', { peers: 'n2', way: 'both' })).to.match(/^INVALID: partition: peers: /);
     expect(complaint('slow', { ms: -1, disk: false })).to.match(/^INVALID: slow: ms: /);
-    expect(complaint('slow', { ms: 600_001, disk: false })).to.match(/^INVALID: slow: ms is at most 600000/);
+    expect(complaint('slow', { ms: 600_001, disk: false })).to.match(/^INVALID: slow: ms must be at most 600000/);
     expect(complaint('slow', { ms: 1 })).to.match(/^INVALID: slow: disk: /);
     for (const percent of [-1, 101, '10%', Number.NaN])
       expect(complaint('lose', { percent }), String(percent)).to.match(/^INVALID: lose: percent: /);
@@ -168,10 +168,12 @@ describe('fault injection', () => {
     expect(client.said[asked]).to.deep.equal({ file: 'log/a', offset: 2, before: 99, after: 98 });
     expect(readFileSync(join(data, 'log', 'a'), 'utf8')).to.equal('abb');
     for (const file of ['', '/etc/hosts', '../x', 'log/../../x'])
-      expect(complaint('flip', { file, offset: 0, bit: 0 }), file).to.match(/^INVALID: flip: file is a path inside/);
-    expect(complaint('flip', { file: 'log/a', offset: 0, bit: 8 })).to.match(/^INVALID: flip: bit is 0 to 7/);
+      expect(complaint('flip', { file, offset: 0, bit: 0 }), file).to.match(
+        /^INVALID: flip: file must be a relative path inside/,
+      );
+    expect(complaint('flip', { file: 'log/a', offset: 0, bit: 8 })).to.match(/^INVALID: flip: bit must be 0 to 7/);
     const beyond = ask('flip', { file: 'log/a', offset: 3, bit: 0 });
     await until('it is refused', () => client.failure(beyond) !== undefined);
-    expect(client.failure(beyond)?.message).to.equal('flip: log/a, byte 3: the file ends before it');
+    expect(client.failure(beyond)?.message).to.equal('flip: log/a, byte 3: the offset is past the end of the file');
   });
 });

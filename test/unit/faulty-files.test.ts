@@ -124,6 +124,6 @@ describe('a bit of a file', () => {
     await call((done) => flipBit(realFiles, path, 0, 0, done)).catch((error: Error) => {
       message = error.message;
     });
-    expect(message).to.equal('the file ends before it');
+    expect(message).to.equal('the offset is past the end of the file');
   });
 });

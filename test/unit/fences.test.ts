@@ -261,7 +261,7 @@ describe('a group that is sent fences', () => {
       s0.apply(fencesEntry(8));
       const { outcome } = s0.run(A, next(A), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:7' });
       expect(outcome).to.deep.include({ details: { lock: 'deploy', token: 7, seen: 0 } });
-      expect(outcome).to.deep.include({ message: 'deploy:7 is too old: nobody holds a token below 8' });
+      expect(outcome).to.deep.include({ message: 'deploy:7 is too old: tokens below 8 are no longer held' });
     });
 
     it('forgets what lies below, and keeps what does not', () => {

@@ -25,7 +25,7 @@ describe('the version of rows', () => {
 
   it('is refused when it is newer, with what to run instead', () => {
     expect(() => decodeHead(encodeHead(headOf(newest + 1)))).to.throw(
-      `its rows are of version ${newest + 1}, known are ${oldest} to ${newest}. Run the version of Concord that wrote it, or a newer one`,
+      `the checkpoint has rows of version ${newest + 1}, but this release reads versions ${oldest} to ${newest}. Run the version of Concord that wrote it, or a newer one`,
     );
   });
 

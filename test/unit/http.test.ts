@@ -69,14 +69,18 @@ describe('a node', () => {
 
   it('is ready when it has applied all that it has heard of', () => {
     expect(behind(false, [caughtUp])).to.equal(null);
-    expect(behind(false, [caughtUp, { ...caughtUp, group: 's1', told: 8 }])).to.equal('it is catching up in s1');
+    expect(behind(false, [caughtUp, { ...caughtUp, group: 's1', told: 8 }])).to.equal(
+      'the node is catching up in Raft group s1',
+    );
   });
 
   it('is not while it has heard of nothing, is under repair or gets a snapshot', () => {
-    expect(behind(false, [{ ...caughtUp, applied: 0, told: 0 }, caughtUp])).to.equal('it is catching up in c');
+    expect(behind(false, [{ ...caughtUp, applied: 0, told: 0 }, caughtUp])).to.equal(
+      'the node is catching up in Raft group c',
+    );
     expect(behind(true, [caughtUp])).to.contain('damaged');
     const installing = { ...caughtUp, installing: true };
-    expect(behind(false, [installing, installing])).to.equal('it is catching up in c and 1 other groups');
+    expect(behind(false, [installing, installing])).to.equal('the node is catching up in Raft group c and 1 more');
   });
 });
 
@@ -109,8 +113,8 @@ describe('the HTTP port of a node', () => {
     expect(await ask('/metrics')).to.match(/^200 # HELP concord_up .*\n.*\nconcord_up 1\n$/);
     expect(await ask('/healthz')).to.equal('200 ok\n');
     expect(await ask('/readyz')).to.equal('200 ok\n');
-    unready = 'it is catching up in c';
-    expect(await ask('/readyz?verbose')).to.equal('503 not ready: it is catching up in c\n');
+    unready = 'the node is catching up in Raft group c';
+    expect(await ask('/readyz?verbose')).to.equal('503 not ready: the node is catching up in Raft group c\n');
     expect(await ask('/healthz'), 'to start it again would not help').to.equal('200 ok\n');
   });
 

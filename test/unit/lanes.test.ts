@@ -2,9 +2,10 @@
 import { serialize } from 'node:v8';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { LANE_LIMITS, type Lane, type LaneLimits, Lanes } from '../../node/services/lanes.js';
+import { LANE_LIMITS, type Lane, type LaneLimits, Lanes, VOIDED } from '../../node/services/lanes.js';
 import { type Outcome, PENDING, refusal, result } from '../../node/services/machine.js';
 import { Replies } from '../../node/services/replies.js';
+import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { CODES } from '../../protocol/errors.js';
@@ -231,6 +232,58 @@ describe('lanes', () => {
     expect(again.hasRoom(SESSION)).to.equal(false);
     again.confirm(again.find(SESSION) as Lane, [1]);
     expect(again.hasRoom(SESSION)).to.equal(true);
+  });
+});
+
+describe('the size of cached errors', () => {
+  /** One message for each string format of MessagePack that a refusal can have. */
+  const MESSAGES = ['', 'short', 'é'.repeat(100), 'x'.repeat(400)];
+  const sizeOf = (lanes: Lanes) => lanes.holdings().lane_bytes?.held;
+
+  function withError(message: string, rules: () => number, limits: Partial<LaneLimits> = {}) {
+    const tables = new Tables();
+    const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits }, rules);
+    const lane = lanes.start(SESSION);
+    lanes.record(lane, value('first'));
+    lanes.record(lane, refusal('INVALID', message, { name: 'a' }));
+    return { tables, lanes, lane };
+  }
+
+  it('does not depend on the message under the rules of 0.3.0', () => {
+    const sizes = MESSAGES.map((message) => sizeOf(withError(message, () => RULES_V4).lanes));
+    expect(new Set(sizes).size).to.equal(1);
+    const size = sizes[0] ?? 0;
+    for (const message of MESSAGES)
+      for (const limit of ['session_bytes_max', 'lane_bytes_max']) {
+        const hasRoom = (max: number) => withError(message, () => RULES_V4, { [limit]: max }).lanes.hasRoom(SESSION);
+        expect([hasRoom(size), hasRoom(size + 1)], limit).to.deep.equal([false, true]);
+      }
+  });
+
+  it('includes the message until the rules switch, as in 0.2.0', () => {
+    let rules = RULES_V3;
+    const { lanes, lane } = withError('x'.repeat(400), () => rules);
+    expect(sizeOf(lanes)).to.equal(lane.replies.bytes);
+    rules = RULES_V4;
+    expect(sizeOf(lanes)).to.equal(sizeOf(withError('', () => RULES_V4).lanes));
+  });
+
+  it('is the same after a restore, and 0 after a confirmation or the end of the session', () => {
+    for (const message of MESSAGES) {
+      const { tables, lanes, lane } = withError(message, () => RULES_V4);
+      const copy = new Tables();
+      const restored = new Lanes(copy, LANE_LIMITS, () => RULES_V4);
+      feedRows(rowsOf(tables), copy);
+      restored.restored();
+      expect(sizeOf(restored)).to.equal(sizeOf(lanes));
+      lanes.admit(lane, 3, 2, false);
+      restored.drop(SESSION);
+      expect([sizeOf(lanes), sizeOf(restored)]).to.deep.equal([0, 0]);
+    }
+  });
+
+  it('is that of 0.2.0 for the record that every delivery leaves', () => {
+    expect(Buffer.byteLength(VOIDED.message)).to.equal(37);
   });
 });
 

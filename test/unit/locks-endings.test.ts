@@ -189,7 +189,7 @@ describe('locks', () => {
       expect(next.now).to.equal('PENDING');
       const refused = c.acquire('k:s');
       expect(refused.now).to.equal('WOULD_BLOCK');
-      expect(c.acquire('k:s').message).to.match(/waited for|kept from everybody/);
+      expect(c.acquire('k:s').message).to.match(/earlier requests waiting|lock delay/);
       group.wait(99);
       expect(next.now).to.equal('PENDING');
       group.wait(1);

@@ -79,7 +79,7 @@ describe('the log', () => {
       answers.push('first');
       world.log.append({ states: [], starts: [], runs: [run('c', 2)] }, () => answers.push('second'));
     });
-    expect(() => world.log.append({ states: [], starts: [], runs: [run('c', 9)] }, () => {})).to.throw('under way');
+    expect(() => world.log.append({ states: [], starts: [], runs: [run('c', 9)] }, () => {})).to.throw('in progress');
     world.time.settle();
     expect(answers).to.deep.equal(['first', 'second']);
   });

@@ -90,14 +90,16 @@ describe('the store of messages', () => {
         return [...another.rows.values()][0] as Buffer;
       };
       expect(() => met(other(3, 11))).to.throw(
-        'message 1 of queue jobs has 10 bytes, and in the state store message 1 has 11',
+        'message 1 of queue jobs has 10 bytes, but in the state store message 1 has 11',
       );
-      expect(() => met(other(2, 10))).to.throw('queue jobs has 3 messages from 1 on, and in the state store 2');
+      expect(() => met(other(2, 10))).to.throw(
+        'the message page at 1 of queue jobs should have 3 messages, but the state store has 2',
+      );
       expect(() => met(Buffer.concat([row, Buffer.from('x')]))).to.throw('31 bytes of bodies instead of 30');
-      expect(() => met(row.subarray(0, 20))).to.throw('ends too early');
+      expect(() => met(row.subarray(0, 20))).to.throw('is truncated');
       expect(() => met(Buffer.concat([Buffer.from([9]), row.subarray(1)]))).to.throw('form 9');
       stateStore.rows.delete(key);
-      expect(() => store.of('jobs').body(2)).to.throw('messages from 1 on of queue jobs are neither in memory nor');
+      expect(() => store.of('jobs').body(2)).to.throw('message page at 1 of queue jobs is neither in memory nor');
       expect(() => [...store.rows()]).to.throw('neither in memory');
       stateStore.rows.set(key, row);
       drain(store, 3, 10);
@@ -151,11 +153,13 @@ describe('the store of messages', () => {
         for (const [key, value] of rows) into.load(Buffer.from(key, 'hex'), value);
       };
       load([first, bodies], [second, states]);
-      expect(() => load([second, states])).to.throw('behind no row of messages');
-      expect(() => load([first, bodies], [second, Buffer.from([1, 0, 0])])).to.throw('not one of 20 messages');
-      expect(() => load([first, bodies], [second, Buffer.from([1, 255, 255, 15])])).to.throw('leaves no message');
+      expect(() => load([second, states])).to.throw('no preceding row of messages');
+      expect(() => load([first, bodies], [second, Buffer.from([1, 0, 0])])).to.throw('wrong length for 20 messages');
+      expect(() => load([first, bodies], [second, Buffer.from([1, 255, 255, 15])])).to.throw(
+        'marks all its messages as deleted',
+      );
       expect(() => load([first, bodies], [second, Buffer.from([7, 0, 0, 0])])).to.throw('form 7');
-      expect(() => load([first, Buffer.from([1, 0, 0])])).to.throw('too early');
+      expect(() => load([first, Buffer.from([1, 0, 0])])).to.throw('is truncated');
       expect(() => load([`${first.slice(0, -2)}05`, bodies])).to.throw('unknown kind 5');
       const disordered = Buffer.from(bodies);
       disordered.writeUInt32LE(5, 3);

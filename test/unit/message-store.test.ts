@@ -275,8 +275,8 @@ describe('the store of messages', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 10, 100);
       store.cut();
-      expect(() => store.cut()).to.throw('before the last one was flushed');
-      expect(() => store.flushed()).to.throw('before it was told');
+      expect(() => store.cut()).to.throw('before the previous one was flushed');
+      expect(() => store.flushed()).to.throw('before all its rows were read');
       while (!stateStore.take(store, 100));
       stateStore.flush(store);
       store.cut();

@@ -127,7 +127,7 @@ describe('the registry of metrics', () => {
     metrics.add('up', {}, () => 1);
     const error = failureOf(() => metrics.rows());
     expect(error.code).to.equal('INVALID');
-    expect(error.message).to.match(/^4002 values .* name fewer with a pattern$/);
+    expect(error.message).to.match(/^4002 metric values .* select fewer with a pattern$/);
     expect(told('up')).to.deep.equal(['up 1']);
   });
 

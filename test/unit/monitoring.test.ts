@@ -65,12 +65,6 @@ describe('what Prometheus and Grafana are asked', () => {
     for (const { title, targets = [] } of panels)
       for (const { expr } of targets) expect(mistakes(expr), title).to.deep.equal([]);
     const questions = panels.filter(({ targets }) => targets === undefined).map(({ title }) => title);
-    expect(questions).to.deep.equal([
-      'Does it work?',
-      'What is slow?',
-      'Who is to blame?',
-      'What runs full?',
-      'Which queue is behind?',
-    ]);
+    expect(questions).to.deep.equal(['Health', 'Latency', 'Bottlenecks', 'Capacity', 'Queues']);
   });
 });

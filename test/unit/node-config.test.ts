@@ -53,8 +53,8 @@ describe("a node's configuration", () => {
     const from = '/tmp/all.backup';
     expect(read({ ...FLAGS, peers: undefined, from })).to.include({ from });
     expect(read({ ...FLAGS, peers: 'n1=127.0.0.1:7101', from })).to.include({ from });
-    expect(complaint({ ...FLAGS, from })).to.contain('name only n1');
-    expect(complaint({ ...FLAGS, peers: undefined, join: '127.0.0.1:7102', from })).to.contain('name only n1');
+    expect(complaint({ ...FLAGS, from })).to.contain('list only n1');
+    expect(complaint({ ...FLAGS, peers: undefined, join: '127.0.0.1:7102', from })).to.contain('list only n1');
   });
 
   it('is complete with the flags that have no default', () => {
@@ -112,7 +112,7 @@ describe("a node's configuration", () => {
   });
 
   it('needs another port for HTTP', () => {
-    expect(() => read({ ...FLAGS, http: FLAGS.listen })).to.throw('http: needs another port than listen');
+    expect(() => read({ ...FLAGS, http: FLAGS.listen })).to.throw('http: must use a different port than listen');
   });
 
   it('may stand in a file, whose paths are made absolute', () => {
@@ -227,7 +227,7 @@ describe("a node's configuration", () => {
     });
     it('by what it is told, where it has several', () => {
       expect(at(['10.0.0.11', '10.1.0.11'], '--advertise', 'm1.example:7101')).to.equal('m1.example:7101');
-      expect(() => at(['10.0.0.11', '10.1.0.11'])).to.throw(/advertise: say which .*10.0.0.11:7101, 10.1.0.11:7101/);
+      expect(() => at(['10.0.0.11', '10.1.0.11'])).to.throw(/advertise: set it to .*10.0.0.11:7101, 10.1.0.11:7101/);
     });
     it('as its peers name it', () => {
       const flags = { id: 'n1', data: 'd', listen: '0.0.0.0:7101', peers: 'n1=10.1.0.11:7101', ...CERTIFIED };
@@ -245,7 +245,7 @@ describe("a node's configuration", () => {
       '127.1:80',
     ])
       it(`when it would listen on ${listen}: on the loopback only`, () => {
-        expect(complaint({ ...FLAGS, listen })).to.match(/^command line: listen: .*loopback only/);
+        expect(complaint({ ...FLAGS, listen })).to.match(/^command line: listen: .*only on loopback/);
       });
 
     for (const listen of ['127.0.0.1', '127.0.0.1:', ':7101', '127.0.0.1:70000', 'localhost', '[::1]', '::1:7101'])
@@ -269,8 +269,8 @@ describe("a node's configuration", () => {
         /^command line: peers: a node that joins/,
       ],
       ['when a peer has no name', { peers: '127.0.0.1:7101' }, /--peers.*name=host:port/],
-      ['when a peer has no port', { peers: `${PEERS},n4=127.0.0.1` }, /peers\.n4: has to be host:port/],
-      ['when a peer is there twice', { peers: `${PEERS},n2=127.0.0.1:7109` }, /--peers.*n2 is there twice/],
+      ['when a peer has no port', { peers: `${PEERS},n4=127.0.0.1` }, /peers\.n4: must be host:port/],
+      ['when a peer is there twice', { peers: `${PEERS},n2=127.0.0.1:7109` }, /--peers.*n2 is listed twice/],
       [
         'when two peers are one',
         { peers: `${PEERS},n4=127.0.0.1:7102` },
@@ -278,15 +278,15 @@ describe("a node's configuration", () => {
       ],
       ['when a peer has no good name', { peers: `${PEERS},4=127.0.0.1:7104` }, /^command line: peers\.4: /],
       ['with a cluster name that holds a #', { cluster: 'a#b' }, /^command line: cluster: /],
-      ['with half a certificate', { cert: 'a', ca: 'b' }, /^command line: cert, key and ca belong together/],
-      ['with a number that is none', { 'election-ms': 'soon' }, /--election-ms.*whole number/],
+      ['with half a certificate', { cert: 'a', ca: 'b' }, /^command line: cert, key and ca must be set together/],
+      ['with a number that is none', { 'election-ms': 'soon' }, /--election-ms.*an integer/],
       [
         'with a budget for less log than four segments',
         { 'log-budget': '1048576' },
-        /^command line: log_budget has to be at least 4 times segment_bytes/,
+        /^command line: log_budget must be at least 4 times segment_bytes/,
       ],
       ['with a number out of bounds', { 'segment-bytes': '10' }, /^command line: segment_bytes: /],
-      ['with heartbeats too rare', { 'heartbeat-ms': '400' }, /heartbeat_ms has to be at most a third of election_ms/],
+      ['with heartbeats too rare', { 'heartbeat-ms': '400' }, /heartbeat_ms must be at most a third of election_ms/],
       ['with a flag that does not exist', { 'no-such': '1' }, /^command line: unknown option '--no-such'/],
     ];
     for (const [why, flags, message] of cases)
@@ -316,12 +316,12 @@ describe("a node's configuration", () => {
       [
         'of another version',
         FILE.replace('version: 1', 'version: 2'),
-        /version: has to be 1: run the version of Concord/,
+        /version: must be 1: run the version of Concord/,
       ],
-      ['with a setting that does not exist', `${FILE}\nelection: 5\n`, /: election: is no setting$/],
+      ['with a setting that does not exist', `${FILE}\nelection: 5\n`, /: election: unknown setting$/],
       ['that is no YAML', '{', /node\.yaml: /],
       ['in an older code page', Buffer.from(`${FILE}# é`, 'latin1'), /line 9, column 3: this is no character of UTF-8/],
-      ['that is no map', '- 1', /has to be a map of settings/],
+      ['that is no map', '- 1', /must contain a YAML map of settings/],
       ['with a setting of another type', FILE.replace('3000', 'soon'), /election_ms: /],
     ];
     for (const [why, file, message] of files)
@@ -332,7 +332,7 @@ describe("a node's configuration", () => {
       });
 
     it('by the flag or variable that overrides the file', () => {
-      expect(complaint({ 'election-ms': '2' }, FILE)).to.match(/^command line: election_ms: has to be/);
+      expect(complaint({ 'election-ms': '2' }, FILE)).to.match(/^command line: election_ms: must be/);
       expect(complaint({ 'heartbeat-ms': '2000' }, FILE)).to.contain(`command line and ${path}: heartbeat_ms`);
       const around = { variables: { CONCORD_NODE_ELECTION_MS: '2' }, addresses: [] };
       expect(() => readConfig(['--config', path], '1', around)).to.throw(/^CONCORD_NODE_ELECTION_MS: election_ms: /);

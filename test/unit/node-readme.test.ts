@@ -1,4 +1,4 @@
-/** node/README.md lists the metrics as the catalogue has them. UPDATE=1 writes the list. */
+/** node/docs/metrics.md lists the metrics as the catalogue has them. UPDATE=1 writes the list. */
 import { expect } from 'chai';
 import { METRIC_PREFIX, METRICS } from '../../protocol/metrics.js';
 import { pageWith, withPart } from './page.js';
@@ -6,15 +6,15 @@ import { pageWith, withPart } from './page.js';
 function list(): string {
   const rows = Object.entries(METRICS).map(([name, { kind, unit, labels, help }]) => {
     const named = labels.map((label) => `\`${label}\``).join(', ');
-    const told = kind === 'limited' ? 'gauge, limit' : kind;
+    const told = kind === 'limited' ? 'gauge with limit' : kind;
     return `| \`${METRIC_PREFIX}${name}\` | ${told} | ${unit || '-'} | ${named || '-'} | ${help} |`;
   });
-  return ['| Name | Kind | Unit | Labels | What it is |', '|---|---|---|---|---|', ...rows].join('\n');
+  return ['| Name | Type | Unit | Labels | Description |', '|---|---|---|---|---|', ...rows].join('\n');
 }
 
-describe('node/README.md', () => {
+describe('node/docs/metrics.md', () => {
   it('lists every metric as the catalogue has it, and no other', () => {
-    const page = pageWith('node/README.md', 'metrics', list());
+    const page = pageWith('node/docs/metrics.md', 'metrics', list());
     expect(page).to.equal(withPart(page, 'metrics', list()));
     const named = [...page.matchAll(/^\| `concord_(\w+)`/gm)].map((match) => match[1]);
     expect(named).to.deep.equal(Object.keys(METRICS));

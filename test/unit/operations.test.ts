@@ -16,10 +16,12 @@ describe('an operation', () => {
     outcome?.form === 'refusal' ? `${outcome.code}: ${outcome.message}` : `${outcome?.form}`;
 
   it('is sent in its form', () => {
-    expect(text(send('queue.size', []))).to.equal('INVALID: this is a read, not a command');
+    expect(text(send('queue.size', []))).to.equal('INVALID: this operation is a read, but was sent as a command');
     const { machine } = coordinationMachine();
     const { number } = OPERATIONS['sem.set'];
-    expect(text(machine.read(number, encode(['s', 1])))).to.equal('INVALID: this is a command, not a read');
+    expect(text(machine.read(number, encode(['s', 1])))).to.equal(
+      'INVALID: this operation is a command, but was sent as a read',
+    );
   });
 
   it('is about something that may be called so, whatever its argument', () => {
@@ -34,7 +36,7 @@ describe('an operation', () => {
     expect(text(send('queue.enqueue', [1]))).to.equal('INVALID: enqueue takes one value, as bytes');
     expect(text(send('queue.take', []))).to.equal('INVALID: dequeue takes the milliseconds to wait');
     expect(text(send('queue.produce', []))).to.equal(
-      'INVALID: queue.produce has other arguments: see protocol/README.md',
+      'INVALID: invalid request: queue.produce has other arguments than those sent; see protocol/docs/reference.md',
     );
     expect(text(send('line.take', [4, 0], 'k'))).to.equal('INVALID: the argument is none of this command');
   });

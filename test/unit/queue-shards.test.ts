@@ -44,7 +44,7 @@ describe('a shard that is asked for a queue', () => {
     };
     expect([sent(), sent('done{a}', 'jobs{a}')]).to.deep.equal([undefined, undefined]);
     expect(sent('done{a}', 'jobs')).to.equal(
-      'queue jobs is in s5 and jobs{a} in s3: names with the same {tag} are together',
+      'queue jobs is in shard s5, but jobs{a} is in s3: put the same {tag} in both names to keep them in one shard',
     );
   });
 

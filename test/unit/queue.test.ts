@@ -296,9 +296,11 @@ describe('the queues of a shard', () => {
   it('have limits each, and together no more than some full ones', () => {
     const { enqueue, dequeue } = shard({ messages_max: 2, bytes_max: 100, waiters_max: 2, full_max: 2 });
     for (const name of ['a', 'a', 'b']) expect(answer(enqueue(A, 1, name).outcome)).to.be.a('number');
-    expect(refused(enqueue(A, 1, 'a').outcome)).to.equal('queue a holds the 2 messages that it may');
+    expect(refused(enqueue(A, 1, 'a').outcome)).to.equal('queue a is full (maximum: 2 messages)');
     enqueue(A, 1, 'c');
-    expect(refused(enqueue(A, 1, 'b').outcome)).to.equal('all queues of this shard together hold what they may');
+    expect(refused(enqueue(A, 1, 'b').outcome)).to.equal(
+      'the queues of this shard have reached their combined limit of messages or bytes',
+    );
     dequeue(A, 0, 'a');
     expect(answer(enqueue(A, 'x'.repeat(80), 'd').outcome)).to.equal(1);
     for (const name of ['a', 'b']) dequeue(A, 0, name);

@@ -126,7 +126,10 @@ describe('a follower whose log does not fit', () => {
 
   it('never cuts what this very leader has verified', () => {
     const core = follower('n2').hear('n2', append(2, 0, 0, [run(1, 1, ['a']), run(2, 2, ['b'])]));
-    expect(() => core.hear('n2', append(2, 0, 0, [run(2, 1, ['x'])]))).to.throw(InvariantError, "leader's own");
+    expect(() => core.hear('n2', append(2, 0, 0, [run(2, 1, ['x'])]))).to.throw(
+      InvariantError,
+      "matches the leader's log",
+    );
   });
 });
 

@@ -27,7 +27,7 @@ describe('the settings `replicas` and `zone`', () => {
 
   it('accept `copies` as the older name of `replicas`, unless the two differ', () => {
     for (const flag of ['--replicas', '--copies']) expect(told(flag, '5')).to.include({ replicas: 5, copies: 5 });
-    expect(() => told('--replicas', '3', '--copies', '5')).to.throw('older name');
+    expect(() => told('--replicas', '3', '--copies', '5')).to.throw('newer name replicas');
   });
 
   it('reject a zone that the cluster map would reject', () => {

@@ -33,12 +33,12 @@ describe('what a node says of the ring', () => {
     expect(told).to.deep.include({ name: 'jobs{7}', group: groupOfShard(shardOf('7', 4)), leader: null, epoch: 1 });
     expect(told)
       .to.have.property('why')
-      .that.matches(/^the hash of 7 leads to s\d, and the ring from there to n\d n\d n\d$/);
+      .that.matches(/^the hash of 7 selects shard s\d, which the hash ring places on n\d n\d n\d$/);
     c.place([group, 1, ['n1'], 'n1']);
     const moved = ringAnswer(c.map, 'jobs');
     expect(moved).to.deep.include({ name: 'jobs', group, replicas: ['n1'], leader: 'n1', epoch: 2 });
     expect(moved)
       .to.have.property('why')
-      .that.matches(new RegExp(`^its hash leads to ${group}, and the ring from there to n1`));
+      .that.matches(new RegExp(`^its hash selects shard ${group}, which the hash ring places on n1`));
   });
 });

@@ -48,21 +48,23 @@ describe('a semaphore', () => {
   it('tells who gets none what is free, and who is before them', () => {
     acquire(a, 2);
     const none = acquire(b, 2, 100);
-    const taken = `pool has 1 of 3 permits free: anna (session ${a.session}) has 2`;
+    const taken = `semaphore pool has 1 of 3 permits free: anna (session ${a.session}) has 2`;
     expect(acquire(b, 2).message).to.equal(taken);
     const behind = acquire(b, 1, 50);
-    const told = 'pool has 1 of 3 permits free, and somebody who asked earlier waits for them';
+    const told = 'semaphore pool has 1 of 3 permits free, but an earlier request is waiting for them';
     expect(acquire(b, 1).message).to.equal(told);
     group.wait(50);
-    expect(behind.message).to.equal(`${told}; the time to wait for 1 is over`);
+    expect(behind.message).to.equal(`${told}; timed out waiting for 1`);
     group.wait(50);
-    expect(none.message).to.equal(`${taken}; the time to wait for 2 is over`);
+    expect(none.message).to.equal(`${taken}; timed out waiting for 2`);
   });
 
   it('tells of many holders the first ones', () => {
     for (const owner of [1, 2, 3]) acquire(a, 1, 0, owner);
     const each = `anna (session ${a.session}) has 1`;
-    expect(acquire(b, 1).message).to.equal(`pool has 0 of 3 permits free: ${each}, ${each}, others have the rest`);
+    expect(acquire(b, 1).message).to.equal(
+      `semaphore pool has 0 of 3 permits free: ${each}, ${each}, other clients hold the rest`,
+    );
   });
 
   it('goes on to the next when one in front gives up, is late, or its session ends', () => {

@@ -138,7 +138,7 @@ describe('settings input', () => {
       for (const text of ['512M', '512m', '2s', '1,5Gi', '1.5', '-1Mi', 'Mi', ''])
         expect(parseQuantity(text, 'bytes'), text).to.equal(undefined);
       for (const text of ['2Mi', '1M', '1.000ms']) expect(parseQuantity(text, 'ms'), text).to.equal(undefined);
-      expect(() => read({ shards: '4Ki' })).to.throw('shards: write a whole number');
+      expect(() => read({ shards: '4Ki' })).to.throw('shards: expected an integer');
     });
 
     it('work in the file, in variables and in flags', () => {
@@ -188,7 +188,7 @@ describe('settings input', () => {
     it('from the choices for advertise', () => {
       const lines = { listen: '"[::]:7101"', peers: '', join: '127.0.0.1:7102', insecure: true };
       const message = messageOf(() => read(lines, {}, [], ['10.0.0.1', 'fd00::1']));
-      const choices = message.split('others reach: ')[1]?.split(', ') ?? [];
+      const choices = message.split('reach this node: ')[1]?.split(', ') ?? [];
       const advertised = choices.map((advertise) => read({ ...lines, advertise }).config.advertise);
       expect(advertised).to.deep.equal(['10.0.0.1:7101', '[fd00::1]:7101']);
     });

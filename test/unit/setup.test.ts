@@ -39,7 +39,7 @@ describe('concord-node setup', () => {
 
   it('rejects invalid options before it knows the rest of the settings', () => {
     expect(() => validate({ advertise: '10.0.0.1' })).to.throw(/advertise/);
-    expect(() => validate({ advertise: '0.0.0.0:7101' })).to.throw(/no address that others can connect to/);
+    expect(() => validate({ advertise: '0.0.0.0:7101' })).to.throw(/is a wildcard/);
     expect(() => validate({ listen: '127.0.0.1:0' })).to.throw(/needs a fixed port/);
     expect(() => validate({ id: '1st' })).to.throw(/id: /);
     expect(() => validate({ replicas: '0' })).to.throw(/replicas: /);

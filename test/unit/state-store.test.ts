@@ -113,7 +113,7 @@ describe('a state store on a real disk', () => {
   it('refuses a row that stands in the place of another', async () => {
     await tamper(folder, (get, put) => put(rowKey(2, Buffer.from('a')), get(rowKey(1, Buffer.from('a')))));
     const store = await open();
-    expect(() => store?.get(2, Buffer.from('a'))).to.throw(/not what was written/);
+    expect(() => store?.get(2, Buffer.from('a'))).to.throw(/fails its checksum/);
     await close(store);
   });
 

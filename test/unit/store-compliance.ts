@@ -305,12 +305,12 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       store = await open();
       await put(1, ['a', 'sound']);
       expect(() => get(1, 'rotten'))
-        .to.throw(/not what was written/)
+        .to.throw(/fails its checksum/)
         .with.property('code', 'ROT');
       expect(get(1, 'a')).to.equal('sound');
       const reader = store.read(1, null);
       expect(() => reader.next(1000))
-        .to.throw(/not what was written/)
+        .to.throw(/fails its checksum/)
         .with.property('code', 'ROT');
       reader.close();
       await put(1, ['rotten', 'written again']);

@@ -126,8 +126,8 @@ describe('a table that is cut', () => {
     const { tables, table, told } = boxes();
     table.put(1, { n: 1 });
     const cut = tables.cut();
-    expect(() => tables.cut()).to.throw('before the last one is flushed');
-    expect(() => cut.flushed()).to.throw('before it is told to its end');
+    expect(() => tables.cut()).to.throw('before the previous one was flushed');
+    expect(() => cut.flushed()).to.throw('before all its rows were read');
     told(cut);
     cut.flushed();
     tables.cut();

@@ -100,7 +100,9 @@ describe('a port with certificates', () => {
     expect(await told(other, address)).to.match(/self-signed|certificate/);
     const wiki = new TlsNetwork(credentialsOf(authority.certify('wiki.example')));
     const known = networkKnowing({ name: 'concord.example', ca: authority.ca });
-    expect(await told(known, await open(wiki))).to.equal('it is not a node of concord.example');
+    expect(await told(known, await open(wiki))).to.equal(
+      "the server's certificate is not valid for cluster concord.example",
+    );
   });
 
   it('answers plain text in plain text, and is told of a plain port in words', async () => {
@@ -111,7 +113,7 @@ describe('a port with certificates', () => {
     const plain = net.createServer((socket) => socket.end(Buffer.from([0, 0, 0, 9, 1, 2, 3, 4, 5, 6, 7, 8, 9])));
     await new Promise<void>((resolve) => plain.listen(0, '127.0.0.1', resolve));
     const place = `127.0.0.1:${(plain.address() as net.AddressInfo).port}`;
-    expect(await told(new TlsNetwork(own), place)).to.match(/^it speaks no TLS/);
+    expect(await told(new TlsNetwork(own), place)).to.match(/^the node does not use TLS/);
     plain.close();
   });
 

@@ -18,14 +18,16 @@ function why(name: string, replicas: string, leader: string, hashed = name): str
 
 describe('why a queue lives where it does', () => {
   it('is its hash and the ring, where nobody was passed over', () => {
-    expect(why('jobs', 'n3 n1 n2', 'n3')).to.equal('its hash leads to s7, and the ring from there to n3 n1 n2');
-    expect(why('jobs{a}', 'n3', 'n3', 'a')).to.equal('the hash of a leads to s7, and the ring from there to n3');
+    expect(why('jobs', 'n3 n1 n2', 'n3')).to.equal('its hash selects shard s7, which the hash ring places on n3 n1 n2');
+    expect(why('jobs{a}', 'n3', 'n3', 'a')).to.equal(
+      'the hash of a selects shard s7, which the hash ring places on n3',
+    );
   });
 
   it('names who was passed over, and why', () => {
     expect(why('jobs', 'n3 n1/full n4 n5/room n2', 'n3/full n4')).to.equal(
-      'its hash leads to s7, and the ring from there to n3 n4 n2, past n1, full with others, past n5, where it was not before; ' +
-        'n4 is to lead, for n3 leads enough',
+      'its hash selects shard s7, which the hash ring places on n3 n4 n2, skipping n1, full with others, past n5 (to avoid moving a replica); ' +
+        'n4 is the preferred leader, because n3 leads enough shards',
     );
   });
 });

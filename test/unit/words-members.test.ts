@@ -51,7 +51,8 @@ class Membership extends FakeCluster {
   }
 
   #leave(id: string): unknown {
-    if (!this.states.has(id)) return new ConcordError('UNKNOWN_NODE', `no node ${id} was ever a member`);
+    if (!this.states.has(id))
+      return new ConcordError('UNKNOWN_NODE', `node ${id} has never been a member of this cluster`);
     if (this.states.get(id) === 'member') this.states.set(id, 'leaving');
     return 'leaving';
   }

@@ -22,7 +22,7 @@ const READY_MS_MAX = 120_000;
 /** The load runs this long in each combination of releases, so that each one elects leaders and applies entries. */
 const STEP_MS = 2000;
 /** How an older release rejects newer entries in the log, or newer rows in a checkpoint, whichever it reads first. */
-const NEWER_FORMAT = /run a newer version of Concord|its rows are of version \d+, known are .* or a newer one/;
+const NEWER_FORMAT = /run a newer version of Concord|rows (are )?of version \d+, .* or a newer one/;
 const tell = (text: string) => void process.stdout.write(`${text}\n`);
 
 function need(holds: boolean, what: string): void {

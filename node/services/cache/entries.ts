@@ -182,7 +182,7 @@ export class Entries {
 
   private valueAt(place: number): Buffer {
     const body = this.values.find('')?.body(place);
-    if (body === undefined) throw new Error(`a value of the cache is missing at ${place}`);
+    if (body === undefined) throw new Error(`the cache value at position ${place} is missing`);
     return body.subarray(2 + body.readUInt16BE());
   }
 
@@ -202,7 +202,8 @@ export class Entries {
       const body = Buffer.from(first.body);
       const key = body.toString('utf8', 2, 2 + body.readUInt16BE());
       const entry = this.table.get(key);
-      if (entry?.place !== first.id) throw new Error(`the value at ${first.id} is not that of its key`);
+      if (entry?.place !== first.id)
+        throw new Error(`the cache value at position ${first.id} does not belong to its key`);
       const place = this.store(body);
       backlog.remove(first.id);
       this.table.put(key, { ...entry, place });

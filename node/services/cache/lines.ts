@@ -57,7 +57,10 @@ const WRITES = operations['line.write'].number;
 const UPDATES = operations['line.update'].number;
 const READS = operations['line.read'].number;
 
-const TOO_MANY_KEYS = refusal('KEY_LIMIT', 'this shard has as many keys, or holds of them, as it may');
+const TOO_MANY_KEYS = refusal(
+  'KEY_LIMIT',
+  'this shard has reached its limit of keys or of cached copies: delete keys that are no longer needed',
+);
 
 /** A record, as messages have it. */
 type LineRecord = ArgumentOf<'line.recover'>[2][number][1];
@@ -130,7 +133,7 @@ export class Lines implements Service<typeof CACHE> {
       line.waiting.length >= key_waiters_max ||
       this.state.waitingBytes + command.body.length > cache_waiting_bytes_max
     )
-      return refusal('WAIT_LIMIT', `too many commands wait for ${name}`);
+      return refusal('WAIT_LIMIT', `too many commands are waiting for key ${name}`);
     this.state.join(name, line, { index: at.index, session, lane, operation, body: Buffer.from(command.body) });
     if (line.waiting.length === 1) this.recall(name, line, session, asked, at, effects);
     return PENDING;

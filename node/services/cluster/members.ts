@@ -118,10 +118,11 @@ export class Members {
    */
   leave(id: string, index: number): Outcome | undefined {
     const known = this.rows.get(id);
-    if (known === undefined) return refusal('UNKNOWN_NODE', `no node ${id} was ever a member`, { id });
+    if (known === undefined)
+      return refusal('UNKNOWN_NODE', `node ${id} has never been a member of this cluster`, { id });
     if (known.state !== 'member') return undefined;
     const others = [...this.current()].some((member) => member.state === 'member' && member.id !== id);
-    if (!others) return refusal('LAST_MEMBER', `nobody would stay to take over from ${id}`, { id });
+    if (!others) return refusal('LAST_MEMBER', `cannot remove ${id}: it is the last member of the cluster`, { id });
     this.put({ ...known, state: 'leaving' }, index);
     return undefined;
   }
@@ -143,15 +144,21 @@ export class Members {
 
   private whyNot([id, address, incarnation]: Newcomer, known: Member | undefined): Outcome | undefined {
     const { members_max, names_max } = this.limits;
-    if (!NODE_ID.test(id)) return refusal('INVALID', `the name of a node is ${NODE_ID_RULE}`);
-    if (!isPrintable(address) || !isAddress(address)) return refusal('INVALID', 'the address of a node is host:port');
-    if (!isPlain(incarnation) || incarnation === '') return refusal('INVALID', 'a node has an incarnation');
+    if (!NODE_ID.test(id)) return refusal('INVALID', `a node ID must be ${NODE_ID_RULE}`);
+    if (!isPrintable(address) || !isAddress(address))
+      return refusal('INVALID', 'a node address must have the form host:port');
+    if (!isPlain(incarnation) || incarnation === '')
+      return refusal('INVALID', 'a joining node must send a valid incarnation ID');
     if (known !== undefined && known.incarnation !== incarnation)
-      return refusal('NAME_TAKEN', `${id} is the name of a node with other data, for ever: take another name`, { id });
+      return refusal(
+        'NAME_TAKEN',
+        `the node ID ${id} belongs to another data directory, and IDs are never reused: choose another ID`,
+        { id },
+      );
     if (known === undefined && this.rows.size >= names_max)
-      return refusal('MEMBER_LIMIT', `the cluster has given away the ${names_max} names that it may`);
+      return refusal('MEMBER_LIMIT', `node ID limit reached (${names_max} per cluster, including removed nodes)`);
     if ((known === undefined || known.state === 'removed') && this.inForce.size >= members_max)
-      return refusal('MEMBER_LIMIT', `the cluster has the ${members_max} members that it may`);
+      return refusal('MEMBER_LIMIT', `member limit reached (${members_max} per cluster): remove a node first`);
     return undefined;
   }
 

@@ -243,18 +243,22 @@ export class Files implements Service<typeof FILES> {
     const refused = this.whyNot(path, condition);
     if (refused !== undefined) return refused;
     if (size > FILES.limits.file_bytes_max.value)
-      return refusal('TOO_BIG', `${path} has ${size} bytes; ${FILES.limits.file_bytes_max.value} are allowed`);
+      return refusal('TOO_BIG', `${path} is too large: ${size} bytes (maximum: ${FILES.limits.file_bytes_max.value})`);
     const isLong = size > CHUNK_BYTES;
-    if (isLong && sha256 === null) return bad('a file of several chunks has a SHA-256 beside its root');
+    if (isLong && sha256 === null)
+      return bad('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
     if (staged_at > at.time || at.time - staged_at > this.limits.staged_ms)
-      return refusal('RESTAGE', `the bytes of ${path} were sent too long ago`);
+      return refusal('RESTAGE', `the upload of ${path} expired before it was committed: upload the file again`);
     const present = [...this.members()].filter(({ state }) => state === 'member').map(({ id }) => id);
     const staged = present.filter((id) => nodes.includes(id));
     if (!this.quorumOf(present).isMetBy(staged))
-      return refusal('RESTAGE', `the bytes of ${path} are on ${staged.length} of ${present.length} members`);
+      return refusal(
+        'RESTAGE',
+        `the contents of ${path} are on only ${staged.length} of ${present.length} members: upload the file again`,
+      );
     const { described_max } = this.limits;
     if (isSaid(description) && this.descriptions.size >= described_max)
-      return refusal('FILE_LIMIT', `there are the ${described_max} versions with a description that there may be`);
+      return refusal('FILE_LIMIT', `limit reached: at most ${described_max} file versions can have a description`);
     const number = this.next();
     this.describe(number, description);
     return this.write(path, {
@@ -278,7 +282,7 @@ export class Files implements Service<typeof FILES> {
     const row = this.present(from);
     const [newest] = row?.versions ?? [];
     if (row === undefined || newest === undefined) return noSuchFile(from);
-    if (from === to) return bad(`${from} cannot be moved to where it is`);
+    if (from === to) return bad(`cannot move ${from} to the same path`);
     const refused = this.whyNot(to, condition);
     if (refused !== undefined) return refused;
     this.bury(from, row, at);
@@ -289,7 +293,10 @@ export class Files implements Service<typeof FILES> {
     const row = this.rows.get(path);
     const wanted = row?.versions.find((one) => one.number === number);
     if (wanted === undefined)
-      return refusal('NO_SUCH_FILE', `no version ${number} of ${path} is kept`, { path, number });
+      return refusal('NO_SUCH_FILE', `version ${number} of ${path} does not exist or is no longer retained`, {
+        path,
+        number,
+      });
     return this.write(path, this.again(wanted, at));
   }
 
@@ -309,13 +316,19 @@ export class Files implements Service<typeof FILES> {
     if (conflict !== undefined) return conflict;
     const { files_max } = this.limits;
     if (this.rows.size < files_max || this.rows.get(path) !== undefined) return undefined;
-    return refusal('FILE_LIMIT', `there are the ${files_max} files that there may be`);
+    return refusal(
+      'FILE_LIMIT',
+      `file limit reached (${files_max} per cluster): delete files that are no longer needed`,
+    );
   }
 
   private conflict(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
     const now = this.present(path)?.versions[0]?.number ?? 0;
     if (condition === null || condition[1] === now) return undefined;
-    const message = now === 0 ? `there is no file ${path}` : `${path} has the version ${now}`;
+    const message =
+      now === 0
+        ? `file ${path} does not exist`
+        : `${path} does not have the expected version (current version: ${now})`;
     return refusal('CONFLICT', message, { version: now });
   }
 
@@ -473,5 +486,5 @@ function bad(message: string): Outcome {
 }
 
 function noSuchFile(path: string): Outcome {
-  return refusal('NO_SUCH_FILE', `there is no file ${path}`, { path });
+  return refusal('NO_SUCH_FILE', `file ${path} does not exist`, { path });
 }

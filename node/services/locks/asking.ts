@@ -44,7 +44,14 @@ export class Asking {
       const hold = holdOf(lock, owner);
       if (hold !== undefined && hold.count >= this.limits.reentrancy_max) {
         const details = { lock: name, count: hold.count };
-        return this.refuse(request, refusal('REENTRANCY_LIMIT', `${name} is held ${hold.count} times`, details));
+        return this.refuse(
+          request,
+          refusal(
+            'REENTRANCY_LIMIT',
+            `reentrancy limit reached: this owner already holds lock ${name} ${hold.count} times`,
+            details,
+          ),
+        );
       }
       // `wrongIn` has checked the mode.
       add(request, lock, mode as Mode, hold?.mode);
@@ -133,25 +140,30 @@ export class Asking {
       if (isUnknown(lock)) made++;
     }
     if (added === 0) return undefined;
-    if (made > 0 && state.locks.size + made > locks_max)
-      return limit(`there are the ${locks_max} locks that there may be`);
+    if (made > 0 && state.locks.size + made > locks_max) return limit(`lock limit reached (${locks_max} per cluster)`);
     if (state.claimed + added > lock_holds_max)
-      return limit(`there are the ${lock_holds_max} holds and waits that there may be`);
+      return limit(`limit of lock holds and waits reached (${lock_holds_max} per cluster)`);
     if (state.claimedBy(session) + added > session_holds_max)
-      return limit(`the session has the ${session_holds_max} holds and waits that it may`);
+      return limit(
+        `limit of lock holds and waits reached (${session_holds_max} per session): release some locks first`,
+      );
     return undefined;
   }
 
   private overWaits({ session, items }: Request, { effects }: Moment): Outcome | undefined {
     const { lock_waiters_max, lock_queue_max } = this.limits;
     if (!effects.mayWait(session)) return TOO_MANY_PENDING;
-    if (this.state.requests.size >= lock_waiters_max) return refusal('WAIT_LIMIT', 'too many commands wait for locks');
+    if (this.state.requests.size >= lock_waiters_max)
+      return refusal('WAIT_LIMIT', 'too many commands are waiting for locks');
     const full = items.find(({ lock }) => (lock.queue?.size ?? 0) >= lock_queue_max);
-    return full && refusal('WAIT_LIMIT', `too many commands wait for ${full.lock.name}`, { lock: full.lock.name });
+    return (
+      full &&
+      refusal('WAIT_LIMIT', `too many commands are waiting for lock ${full.lock.name}`, { lock: full.lock.name })
+    );
   }
 }
 
-const MODE_RULE = 'a mode is 1 (s), 2 (u) or 3 (x)';
+const MODE_RULE = 'a lock mode must be 1 (shared), 2 (update) or 3 (exclusive)';
 
 function requestIn({ edges, victim }: Cycle, owner: Owner): Request {
   return edges.find(({ item }) => item.request.owner === owner)?.item.request ?? victim;
@@ -163,13 +175,13 @@ function limit(why: string): Outcome {
 
 /** What is wrong with the requested locks. */
 function wrongIn(locks: readonly (readonly [string, number])[]): string | undefined {
-  if (locks.length === 0) return 'acquire takes at least one lock';
+  if (locks.length === 0) return 'acquire needs at least one lock';
   for (let i = 0; i < locks.length; i++) {
     const [name, mode] = locks[i] as readonly [string, number];
     if (!isMode(mode)) return MODE_RULE;
     const problem = lockNameProblem(name);
     if (problem !== undefined) return problem;
-    for (let j = 0; j < i; j++) if (locks[j]?.[0] === name) return `${name} is named twice`;
+    for (let j = 0; j < i; j++) if (locks[j]?.[0] === name) return `lock ${name} appears twice in the request`;
   }
   return undefined;
 }

@@ -34,7 +34,8 @@ export class Ending {
     if (lock === undefined || hold === undefined) return this.refusals.notHolder(name);
     const { token: held } = lock;
     if (token > 0 && token !== held) return this.refusals.staleToken(name, held);
-    if (times > hold.count) return refusal('INVALID', `${name} is held ${hold.count} times only`);
+    if (times > hold.count)
+      return refusal('INVALID', `cannot release lock ${name} ${times} times: its hold count is ${hold.count}`);
     const left = times === 0 ? 0 : hold.count - times;
     if (left > 0) {
       this.state.count(hold, left, hold.delay_ms);

@@ -6,7 +6,7 @@ const { name_length_max } = LIMITS;
 
 /** Why `name` is not allowed, or undefined. */
 export function lockNameProblem(name: string): string | undefined {
-  if (name.length === 0) return 'a name is not empty';
-  if (name.length > name_length_max) return `a name has at most ${name_length_max} characters`;
-  return isPrintable(name) ? undefined : 'a name has no control characters';
+  if (name.length === 0) return 'a lock name must not be empty';
+  if (name.length > name_length_max) return `a lock name must have at most ${name_length_max} characters`;
+  return isPrintable(name) ? undefined : 'a lock name must not contain control characters';
 }

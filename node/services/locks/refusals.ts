@@ -32,15 +32,18 @@ export class Refusals {
   /** The request has waited until its deadline. */
   timeout(request: Request, time: number): Outcome {
     const { why, details } = this.obstacle(request, time);
-    return refusal('LOCK_TIMEOUT', `${why}, after ${time - request.since} ms`, details);
+    return refusal('LOCK_TIMEOUT', `${why}; timed out after ${time - request.since} ms`, details);
   }
 
   notHolder(lock: string): Outcome {
-    return refusal('NOT_HOLDER', `this owner does not hold ${lock}`, { lock });
+    return refusal('NOT_HOLDER', `this owner does not hold lock ${lock}`, { lock });
   }
 
   staleToken(lock: string, token: number): Outcome {
-    return refusal('STALE_TOKEN', `${lock} has the token ${token} by now`, { lock, token });
+    return refusal('STALE_TOKEN', `stale fencing token: the current token of lock ${lock} is ${token}`, {
+      lock,
+      token,
+    });
   }
 
   /** Another owner is already waiting to convert its shared hold of the same lock to exclusive: neither could ever get it. */
@@ -49,7 +52,7 @@ export class Refusals {
       const next = i === 0 ? other : item;
       return { item: one, to: next.request.owner, held: 1 };
     });
-    const why = `${item.lock.name} is shared, and another owner that shares it waits already to have it exclusively`;
+    const why = `cannot upgrade lock ${item.lock.name}: another shared holder is already waiting to upgrade it to exclusive`;
     return refusal('DEADLOCK', why, { reason: 'upgrade', ...cycleDetails(edges, item.request.owner) });
   }
 
@@ -57,10 +60,10 @@ export class Refusals {
   deadlock({ edges, victim }: Cycle): Outcome {
     const ordered = beginningWith(edges, victim);
     const told = ordered.slice(0, CYCLE_TOLD_MAX).map(({ item, to }) => {
-      return `${this.nameOf(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) because of ${this.nameOf(to)}`;
+      return `${this.nameOf(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.nameOf(to)}`;
     });
-    const more = ordered.length > told.length ? `, and so on: ${ordered.length} in all` : '';
-    const why = clip(`a circle: ${told.join(', ')}${more}`, LIMITS.message_length_max);
+    const more = ordered.length > told.length ? `, and so on (${ordered.length} waits in total)` : '';
+    const why = clip(`deadlock cycle: ${told.join(', ')}${more}`, LIMITS.message_length_max);
     return refusal('DEADLOCK', why, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
   }
 
@@ -80,7 +83,7 @@ export class Refusals {
       const blocked = against.length > 0 || lock.delayUntil > 0 || lock.queue?.isBlocked(mode, item.order);
       if (first === undefined && blocked) first = item;
     }
-    if (first === undefined) return { why: 'the lock is not free', details: { holders } };
+    if (first === undefined) return { why: 'the lock is not available', details: { holders } };
     const { lock, order } = first;
     const position = (lock.queue?.ahead(order) ?? 0) + 1;
     const delay_left_ms = Math.max(0, lock.delayUntil - time);
@@ -92,12 +95,12 @@ export class Refusals {
     const [holder] = holdsAgainst(lock, mode, request.owner, 1);
     if (holder !== undefined) {
       const { session } = holder.owner;
-      return `is held by ${this.clientOf(session) || 'somebody'} (session ${session}) in mode ${lockModeName(holder.mode)}`;
+      return `is held by ${this.clientOf(session) || 'another client'} (session ${session}) in mode ${lockModeName(holder.mode)}`;
     }
     if (lock.delayUntil > 0) {
-      return `is kept from everybody for ${Math.max(0, lock.delayUntil - time)} ms more: its holder's session ended`;
+      return `is unavailable for another ${Math.max(0, lock.delayUntil - time)} ms (lock delay), because its holder's session ended`;
     }
-    return 'is waited for by others';
+    return 'has earlier requests waiting for it';
   }
 
   /** Names an owner by its client, session and number, because a client may have several. */

@@ -52,8 +52,8 @@ export class LockState {
   /** Links the rows to each other after they were read back, and rebuilds everything that is derived. @throws BadRow when a row is missing */
   restored(): void {
     for (const [[session, number, name], hold] of this.holdRows.scan()) {
-      hold.lock = found(this.locks.get(name), 'a hold is of a lock');
-      hold.owner = found(this.owners.get([session, number]), 'a hold is of an owner');
+      hold.lock = found(this.locks.get(name), 'a hold refers to a lock');
+      hold.owner = found(this.owners.get([session, number]), 'a hold refers to an owner');
       // Rows come by session and owner number, as the list needs them.
       hold.lock.holds.push(hold);
       this.link(hold);
@@ -72,8 +72,8 @@ export class LockState {
     for (const request of requests.sort((a, b) => a.place - b.place)) {
       const { session, owner, items } = request;
       const { number } = owner;
-      request.owner = found(this.owners.get([session, number]), 'a request is of an owner');
-      for (const item of items) item.lock = found(this.locks.get(item.lock.name), 'a request is for a lock');
+      request.owner = found(this.owners.get([session, number]), 'a request refers to an owner');
+      for (const item of items) item.lock = found(this.locks.get(item.lock.name), 'a request refers to a lock');
       this.line(request);
       this.timetable.addDeadline(request);
     }

@@ -83,5 +83,5 @@ const REQUEST_ROW: RowForm<Pair, Request> = {
 
 function modeIn(mode: number): Mode {
   if (isMode(mode)) return mode;
-  throw new FieldError('expected a mode of locks');
+  throw new FieldError('expected a lock mode');
 }

@@ -73,7 +73,7 @@ export class Backlog {
   /** Takes over the row of states of the chunk that was loaded last. @throws Error when the row is no row of states */
   loadStates(base: number, value: Buffer): void {
     const chunk = this.chunks[this.chunks.length - 1];
-    if (chunk?.base !== base) throw new Error('a row of states stands behind no row of messages');
+    if (chunk?.base !== base) throw new Error('a row of message states has no preceding row of messages');
     const { live, bytes, ready } = chunk;
     chunk.loadStates(value);
     this.ready += chunk.ready - ready;

@@ -322,7 +322,8 @@ export class Chunk implements ChunkSource {
     });
     this.marked = true;
     this.front = this.messageFrom(0);
-    if (this.front === index.rows) throw new Error('a row of states leaves no message, and should not be there');
+    if (this.front === index.rows)
+      throw new Error('a row of message states marks all its messages as deleted, so it should not exist');
   }
 
   /** Begins a cut: true when the chunk has rows to write. */
@@ -439,17 +440,17 @@ export class Chunk implements ChunkSource {
     const { queue, base } = this;
     const value = this.ledger.read(chunkKey(queue, base, KIND.bodies));
     if (value === undefined)
-      throw new Error(`the messages from ${base} on of queue ${queue} are neither in memory nor in the state store`);
+      throw new Error(`the message page at ${base} of queue ${queue} is neither in memory nor in the state store`);
     const row = new BodiesRow(value);
     if (row.count !== this.stored)
       throw new Error(
-        `queue ${queue} has ${this.stored} messages from ${base} on, and in the state store ${row.count}`,
+        `the message page at ${base} of queue ${queue} should have ${this.stored} messages, but the state store has ${row.count}`,
       );
     for (let slot = 0; slot < row.count; slot++) {
       const length = this.lengthAt(slot);
       if (row.offset(slot) !== this.index.get(slot, OFFSET) || row.length(slot) !== length)
         throw new Error(
-          `message ${this.idAt(slot)} of queue ${queue} has ${length} bytes, and in the state store` +
+          `message ${this.idAt(slot)} of queue ${queue} has ${length} bytes, but in the state store` +
             ` message ${base + row.offset(slot)} has ${row.length(slot)}`,
         );
     }

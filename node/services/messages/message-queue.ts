@@ -23,7 +23,7 @@ export function readName(name: string): readonly [queue: string, priority: numbe
   const priority = Number(name.slice(at + 1));
   const queue = name.slice(0, at);
   if (nameOf(queue, priority) !== name || priority >>> 0 !== priority)
-    throw new Error(`messages stand under the unknown name ${JSON.stringify(name)}`);
+    throw new Error(`messages are stored under the unknown name ${JSON.stringify(name)}`);
   return [queue, priority];
 }
 

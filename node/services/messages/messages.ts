@@ -187,7 +187,8 @@ export class Messages implements Part {
 
   cut(): void {
     const { ledger } = this;
-    if (this.frozen !== undefined) throw new Error('a cut of the messages began before the last one was flushed');
+    if (this.frozen !== undefined)
+      throw new Error('a checkpoint view of the messages began before the previous one was flushed');
     const chunks = [...ledger.changed].filter((chunk) => chunk.freeze());
     this.frozen = chunks.sort((a, b) => compareStrings(a.queue, b.queue) || a.base - b.base);
     this.telling = 0;
@@ -204,7 +205,8 @@ export class Messages implements Part {
 
   flushed(): void {
     const { frozen = [] } = this;
-    if (this.telling < frozen.length) throw new Error('a cut of the messages was flushed before it was told');
+    if (this.telling < frozen.length)
+      throw new Error('a checkpoint view of the messages was flushed before all its rows were read');
     for (const chunk of frozen) chunk.settle();
     this.frozen = undefined;
     this.stuck = 0;
@@ -216,7 +218,7 @@ export class Messages implements Part {
     const backlog = this.of(queue).level(priority);
     if (kind === KIND.bodies) backlog.load(base, value, this.keeps);
     else if (kind === KIND.states) backlog.loadStates(base, value);
-    else throw new Error(`a row of messages is of the unknown kind ${kind}`);
+    else throw new Error(`a row of messages has the unknown kind ${kind}`);
   }
 
   /**

@@ -84,7 +84,7 @@ export class BodiesRow {
     checkVersion(value, BODIES_VERSION, 'messages are');
     const count = value.length < HEAD_BYTES ? 0 : value.readUInt16LE(1);
     const start = HEAD_BYTES + count * COLUMNS_BYTES;
-    if (count === 0 || start > value.length) throw new Error('a row of messages ends too early');
+    if (count === 0 || start > value.length) throw new Error('a row of messages is truncated');
     this.count = count;
     this.value = value;
     this.bodies = value.subarray(start);
@@ -143,14 +143,14 @@ export function eachState(
 ): void {
   const form = value[0];
   if (form !== GONE_BITS && form !== STATE_WORDS && form !== STATE_TIMES)
-    throw new Error(`the states of messages are stored in form ${form}; this version reads forms up to ${STATE_TIMES}`);
+    throw new Error(`message states are stored in format ${form}; this version reads formats up to ${STATE_TIMES}`);
   const words = count * NUMBER_BYTES;
   const times = form === STATE_TIMES ? count * TIME_COLUMNS.length * TIME_BYTES : 0;
   const bytes = form === GONE_BITS ? (count + 7) >>> 3 : words + times;
-  if (value.length !== 1 + bytes) throw new Error(`a row of states is not one of ${count} messages`);
+  if (value.length !== 1 + bytes) throw new Error(`a row of message states has the wrong length for ${count} messages`);
   const time = (slot: number, column: (typeof TIME_COLUMNS)[number]) => {
     const at = times === 0 ? 0 : value.readDoubleLE(timeAt(count, slot, column));
-    if (!Number.isSafeInteger(at) || at < 0) throw new Error(`a row of states has the unknown time ${at}`);
+    if (!Number.isSafeInteger(at) || at < 0) throw new Error(`a row of message states has the invalid time ${at}`);
     return at;
   };
   for (let slot = 0; slot < count; slot++) {
@@ -160,7 +160,7 @@ export function eachState(
       continue;
     }
     const word = value.readUInt32LE(1 + slot * NUMBER_BYTES);
-    if (!isWord(word)) throw new Error(`a row of states has the unknown word ${word}`);
+    if (!isWord(word)) throw new Error(`a row of message states has the invalid state bits ${word}`);
     visit(slot, word, time(slot, DUE), time(slot, HOLDER), time(slot, END));
   }
 }
@@ -183,5 +183,5 @@ function goneBits(index: RowIndex, count: number): Buffer {
 
 /** @throws Error */
 function checkVersion(value: Buffer, known: number, what: string): void {
-  if (value[0] !== known) throw new Error(`${what} stored in form ${value[0]}; this version reads form ${known}`);
+  if (value[0] !== known) throw new Error(`${what} stored in format ${value[0]}; this version reads format ${known}`);
 }

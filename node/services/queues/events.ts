@@ -114,7 +114,10 @@ export class JobEvents {
     if (before === undefined) {
       if (keep_ms === 0) return undefined;
       if (this.queues.size >= this.limits.queues_max)
-        return refusal('QUEUE_LIMIT', `${this.limits.queues_max} queues of this shard keep events, and no more may`);
+        return refusal(
+          'QUEUE_LIMIT',
+          `limit reached: at most ${this.limits.queues_max} queues per shard can retain job events; set keep_ms to 0 on another queue`,
+        );
     }
     const { first, last } = before ?? { first: 1, last: 0 };
     this.queues.put(queue, { keep_ms, first, last });
@@ -175,7 +178,7 @@ export class JobEvents {
     if (after !== keeping.last || wait_ms === 0) return this.page(queue, after, most, allKinds, at);
     if (!effects.mayWait(who.session)) return TOO_MANY_PENDING;
     if (this.listeners.size >= this.limits.waiters_max)
-      return refusal('WAIT_LIMIT', 'too many commands wait for events');
+      return refusal('WAIT_LIMIT', 'too many commands are waiting for job events');
     const { session, lane } = who;
     const deadline = at.time + wait_ms;
     this.listeners.add({ name: queue, place: at.index, session, lane, deadline, after, most, allKinds });

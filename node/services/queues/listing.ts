@@ -116,7 +116,7 @@ export function list(
 /** `queue.stacks`. Clients match stacks to ids by position, so a partial response would mislead them. */
 export function stacks(stock: Stock, queue: string, [ids]: ArgumentOf<'queue.stacks'>): Outcome {
   const found = ids.map((id) => stock.ends.stackOf(queue, id));
-  return allOrTooBig(found, ids.length, 'request fewer stacks at a time');
+  return allOrTooBig(found, ids.length, 'request fewer stack traces at a time');
 }
 
 /** [ready, delayed, taken, dead, age of the oldest that is ready, workers, settings] of one queue. */

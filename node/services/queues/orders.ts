@@ -76,7 +76,7 @@ export class Orders {
   /** Produces messages that come one after the other. */
   line([group, products]: ArgumentOf<'queue.line'>, { queue, at, serve }: Order): Outcome {
     if (group === '' || products.some(([, delay_ms]) => delay_ms > 0))
-      return refusal('INVALID', 'messages of a group come in their order, and not after a time');
+      return refusal('INVALID', 'messages in a message group need a group name and cannot have a delay');
     const outcome = this.producing.run(queue, [products, 0], at, group);
     serve(queue);
     return outcome;
@@ -128,7 +128,10 @@ export class Orders {
   rate([rate]: ArgumentOf<'queue.rate'>, { queue, at, serve }: Order): Outcome {
     const { rates, settings } = this.stock;
     if (rate > 0 && rates.of(queue) === 0 && rates.size >= settings.queues_max)
-      return refusal('QUEUE_LIMIT', `${settings.queues_max} queues of this shard have a rate, and no more may`);
+      return refusal(
+        'QUEUE_LIMIT',
+        `limit reached: at most ${settings.queues_max} queues per shard can have a rate limit`,
+      );
     rates.set(queue, rate, at.time, at.rules);
     serve(queue);
     return done(rate);
@@ -156,15 +159,22 @@ export class Orders {
     if ('form' in receipt) return receipt;
     const { spot } = receipt;
     if (spot.chunk.stateAt(spot.slot) === STATES.dead)
-      return refusal('NOT_FOUND', `message ${id} of queue ${queue} is dead: redrive it first`, { queue, id });
+      return refusal('NOT_FOUND', `message ${id} of queue ${queue} is in the dead-letter queue: redrive it first`, {
+        queue,
+        id,
+      });
     // A redriven job that is blocked must not run next to the job whose turn it is.
     const isBlocked = at.rules >= RULES_V4 && stateAt(spot) === 'blocked';
     if (receipt.how === ACKED.late && (isBlocked || this.stock.open(queue) <= 0))
-      return refusal('STALE_RECEIPT', `message ${id} of queue ${queue} is back, and no more may be taken now`, {
-        queue,
-        id,
-        delivery,
-      });
+      return refusal(
+        'STALE_RECEIPT',
+        `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,
+        {
+          queue,
+          id,
+          delivery,
+        },
+      );
     this.stock.extend(queue, spot, session, at.time + visibility_ms);
     return result(writeInteger(visibility_ms));
   }
@@ -175,7 +185,7 @@ export class Orders {
     if ('form' in receipt) return receipt;
     const { chunk, slot } = receipt.spot;
     if (at.dated && chunk.stateAt(slot) !== STATES.dead && !this.room.takesDead(queue, chunk.lengthAt(slot)))
-      return full(queue, `queue ${queue} holds the dead messages that it may: redrive or purge them first`);
+      return full(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
     this.stock.reject(queue, receipt.spot, reason, at);
     serve(queue);
     return done('dead');
@@ -185,7 +195,7 @@ export class Orders {
     const { value: most_max } = moves_per_command_max;
     const count = this.stock.redrive(queue, Math.min(most || most_max, most_max), at);
     const left = this.stock.count(queue, SHOWN.dead);
-    if (count === 0 && left > 0) return full(queue, `queue ${queue} has no room for messages that are tried again`);
+    if (count === 0 && left > 0) return full(queue, `cannot redrive dead letters: queue ${queue} is full`);
     serve(queue);
     return done([count, left]);
   }
@@ -289,11 +299,15 @@ function done(value: unknown): Outcome {
 function whyNotDone(queue: string, id: number, { how, delivery }: Judged): Outcome | undefined {
   const details = { queue, id, delivery };
   if (how === ACKED.unknown)
-    return refusal('NOT_FOUND', `message ${id} of queue ${queue} was never given out by that receipt`, details);
+    return refusal(
+      'NOT_FOUND',
+      `invalid receipt: message ${id} of queue ${queue} has no delivery with that number`,
+      details,
+    );
   if (how !== ACKED.stale) return undefined;
   return refusal(
     'STALE_RECEIPT',
-    `message ${id} of queue ${queue} was given again since: ${delivery} times now`,
+    `stale receipt: message ${id} of queue ${queue} was redelivered (current delivery: ${delivery})`,
     details,
   );
 }

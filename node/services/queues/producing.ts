@@ -13,10 +13,13 @@ import { writeProduced } from './wire.js';
 type Argument = ArgumentOf<'queue.produce'>;
 type Product = Argument[0][number];
 
-const BAD_PRIORITY = refusal('INVALID', `a priority is ${PRIORITY.lowest} to ${PRIORITY.highest}`);
+const BAD_PRIORITY = refusal('INVALID', `a message priority must be ${PRIORITY.lowest} to ${PRIORITY.highest}`);
 
 /** Before dates. */
-const TOO_MANY_IDS = refusal('QUEUE_FULL', 'this shard remembers as many dedup ids as it may: set a shorter window');
+const TOO_MANY_IDS = refusal(
+  'QUEUE_FULL',
+  'this shard has reached its limit of deduplication IDs: set a shorter dedup-window',
+);
 
 export class Producing {
   private readonly stock: Stock;
@@ -102,7 +105,10 @@ export class Producing {
     if (!dated || every_ms > 0) {
       if (produced.size + ids.length <= dedup_ids_max) return undefined;
       return dated
-        ? full(queue, `this shard has the ${dedup_ids_max} messages with a dedup id that may come again and again`)
+        ? full(
+            queue,
+            `limit reached: at most ${dedup_ids_max} recurring messages per shard can have a deduplication ID`,
+          )
         : TOO_MANY_IDS;
     }
     const bytes = ids.reduce((all, id) => all + ID_BYTES + Buffer.byteLength(id), 0);
@@ -110,12 +116,12 @@ export class Producing {
     if (recent.bytesOf(queue) + bytes > dedup_bytes_max)
       return full(
         queue,
-        `queue ${queue} remembers ${dedup_bytes_max >>> 20} MB of dedup ids, as much as it may: with a shorter dedup-window it forgets the older ones at once`,
+        `queue ${queue} has reached its limit of deduplication IDs (${dedup_bytes_max >>> 20} MiB): set a shorter dedup-window, which drops older IDs immediately`,
       );
     if (recent.bytesOf() + bytes > full_max * dedup_bytes_max)
       return full(
         queue,
-        'the queues of this shard together remember as many dedup ids as they may: set a shorter dedup-window',
+        'the queues of this shard have reached their combined limit of deduplication IDs: set a shorter dedup-window',
       );
     return undefined;
   }

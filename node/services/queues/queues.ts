@@ -470,7 +470,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     if (!effects.mayWait(session)) return TOO_MANY_PENDING;
     const { waiters_max, full_max } = this.limits;
     if (waiting >= waiters_max || waiters.size >= full_max * waiters_max)
-      return refusal('WAIT_LIMIT', 'too many commands wait for messages');
+      return refusal('WAIT_LIMIT', 'too many consumers are waiting for messages');
     if (waiting === 0 && (this.messages.find(queue)?.size ?? 0) === 0) {
       const refused = this.room.whyNoQueue();
       if (refused !== undefined) return refused;

@@ -25,7 +25,9 @@ export class Room {
   /** Why a body is too long, or undefined. */
   whyTooBig({ length }: Buffer): Outcome | undefined {
     const { body_bytes_max } = this.limits;
-    return length > body_bytes_max ? refusal('TOO_BIG', `a body holds at most ${body_bytes_max} bytes`) : undefined;
+    return length > body_bytes_max
+      ? refusal('TOO_BIG', `the message body is too large: ${length} bytes (maximum: ${body_bytes_max})`)
+      : undefined;
   }
 
   /** Queues that have messages or a line. Looks at all lines. */
@@ -58,15 +60,15 @@ export class Room {
     const known = messages.find(queue);
     const dead = (dated && known?.dead) || NO_LOAD;
     if ((known?.size ?? 0) - dead.messages + load.messages > messages_max)
-      return full(queue, `queue ${queue} holds the ${messages_max} messages that it may`);
+      return full(queue, `queue ${queue} is full (maximum: ${messages_max} messages)`);
     if ((known?.bytes ?? 0) - dead.bytes + load.bytes > bytes_max)
-      return full(queue, `queue ${queue} holds the ${bytes_max} bytes that it may`);
+      return full(queue, `queue ${queue} is full (maximum: ${bytes_max} bytes)`);
     const allDead = dated ? messages.dead : NO_LOAD;
     if (
       messages.size - allDead.messages + before.messages + load.messages > full_max * messages_max ||
       messages.bytes - allDead.bytes + before.bytes + load.bytes > full_max * bytes_max
     )
-      return full(queue, 'all queues of this shard together hold what they may');
+      return full(queue, 'the queues of this shard have reached their combined limit of messages or bytes');
     return this.has(queue) ? undefined : this.whyNoQueue(others);
   }
 
@@ -97,7 +99,7 @@ export class Room {
     const { queues_max } = limits;
     // Those with both count twice at first: as long as that is few enough nothing has to be looked at.
     if (messages.queues + waiters.count + others < queues_max || this.queues + others < queues_max) return undefined;
-    return refusal('QUEUE_LIMIT', `this shard has the ${queues_max} queues that it may`);
+    return refusal('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
   }
 }
 

@@ -171,10 +171,14 @@ export class Schedules {
   /** Creates or changes a schedule. If its times stay the same, it remains due when it was. */
   set(queue: string, argument: ArgumentOf<'queue.schedule'>, { index, date }: Position): Outcome | undefined {
     const [name, body, priority, cron, timezone, every_ms, skips] = argument;
-    if ((cron === '') === (every_ms === 0)) return refusal('INVALID', 'a schedule has a cron expression, or a span');
+    if ((cron === '') === (every_ms === 0))
+      return refusal('INVALID', 'a schedule needs either a cron expression or an interval, but not both');
     const before = this.table.get([queue, name]);
     if (before === undefined && this.table.size >= this.schedules_max)
-      return refusal('QUEUE_LIMIT', `this shard has the ${this.schedules_max} schedules that it may`);
+      return refusal(
+        'QUEUE_LIMIT',
+        `schedule limit reached (${this.schedules_max} per shard): remove one with \`unschedule\``,
+      );
     const isTimed = before?.cron === cron && before.timezone === timezone && before.every_ms === every_ms;
     const times = isTimed ? before : { made: index, due: cron === '' ? later(date, every_ms) : UNPLANNED, wall: 0 };
     this.put(queue, name, before, { ...times, body: Buffer.from(body), priority, cron, timezone, every_ms, skips });
@@ -284,7 +288,7 @@ export class Schedules {
     for (let due = this.#due(at, TAKEN_MAX); due.length > 0; due = this.#due(at, TAKEN_MAX - taken))
       for (const { queue, name, late } of due) {
         const schedule = this.table.get([queue, name]);
-        if (schedule === undefined) throw new Error(`the schedule ${name} of ${queue} is gone`);
+        if (schedule === undefined) throw new Error(`schedule ${name} of queue ${queue} is due, but does not exist`);
         const isSkipped = schedule.skips && late > MISSED_MS;
         this.put(queue, name, schedule, advanced(schedule, late, isSkipped, at));
         if (!isSkipped) yield { queue, schedule };

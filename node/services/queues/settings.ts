@@ -45,14 +45,17 @@ export class QueueSettings {
     const before = this.of(queue);
     const after = before.map((value, i) => given[i] ?? value) as unknown as Settings;
     const [, max_deliver, visibility_ms] = after;
-    if (max_deliver > FAILURES_MAX) return refusal('INVALID', `at most ${FAILURES_MAX} failures are counted`);
+    if (max_deliver > FAILURES_MAX) return refusal('INVALID', `max_deliver must be at most ${FAILURES_MAX}`);
     if (visibility_ms === 0 || visibility_ms > VISIBILITY_MS_MAX) return BAD_VISIBILITY;
     if (after.every((value, i) => value === DEFAULTS[i])) {
       this.table.delete(queue);
       return undefined;
     }
     if (before === DEFAULTS && this.table.size >= this.queues_max)
-      return refusal('QUEUE_LIMIT', `this shard keeps settings of ${this.queues_max} queues, and has as many`);
+      return refusal(
+        'QUEUE_LIMIT',
+        `limit reached: at most ${this.queues_max} queues per shard can have custom settings`,
+      );
     this.table.put(queue, after);
     return undefined;
   }
@@ -61,5 +64,5 @@ export class QueueSettings {
 /** Nobody may have a message for that long. */
 export const BAD_VISIBILITY = refusal(
   'INVALID',
-  `a worker may have a message for 1 ms to ${VISIBILITY_MS_MAX / 3_600_000} hours`,
+  `the visibility timeout must be 1 ms to ${VISIBILITY_MS_MAX / 3_600_000} hours`,
 );

@@ -107,6 +107,13 @@ export function shownState(word: number): BasicState {
 /** Why a message is dead of which no worker has said so. */
 const ENDS: Readonly<Record<FailureCause, End>> = {
   nack: { reason: '', stack: '' },
+  timeout: { reason: 'the visibility timeout expired before the worker acknowledged the message', stack: '' },
+  lost: { reason: "the worker's session ended while this was its only message in flight", stack: '' },
+};
+
+/** The wording of release 0.2.0. Reasons are replicated state, so they may change only with the rules. */
+const ENDS_V3: typeof ENDS = {
+  nack: ENDS.nack,
   timeout: { reason: 'its worker did not say in time what became of it', stack: '' },
   lost: { reason: 'the session of its worker ended, which had nothing else', stack: '' },
 };
@@ -388,7 +395,7 @@ export class Stock {
     cause: FailureCause,
     delay_ms: number | null,
     at: Instant,
-    end: End = ENDS[cause],
+    end: End = (at.rules >= RULES_V4 ? ENDS : ENDS_V3)[cause],
   ): void {
     const of = this.messages.of(queue);
     const word = hadByWorker(failed(spot.chunk.fateOf(spot.slot).word));

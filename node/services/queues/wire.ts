@@ -80,7 +80,7 @@ export function writeAcked(list: readonly (readonly [how: number, delivery: numb
 function items<T>(length: number, item: () => T): T[] {
   const list: T[] = [];
   for (let left = reader.list(many); left > 0; left--) {
-    if (reader.list(length) !== length) throw new FieldError(`expected a list of ${length}`);
+    if (reader.list(length) !== length) throw new FieldError(`expected a list of ${length} items`);
     list.push(item());
   }
   return list;

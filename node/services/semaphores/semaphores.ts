@@ -167,7 +167,7 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
     for (let wait = waiters.shiftExpired(time); wait !== undefined; wait = waiters.shiftExpired(time)) {
       const { name, permits, session, lane } = wait;
       const row = this.rows.get(name);
-      const why = `${this.obstacle(name, permits, row)}; the time to wait for ${permits} is over`;
+      const why = `${this.obstacle(name, permits, row)}; timed out waiting for ${permits}`;
       effects.settle(session, lane, refusal('LOCK_TIMEOUT', why, { name, free: free(row) }));
       this.serve(name, effects);
     }
@@ -192,7 +192,7 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
     const row = this.rows.get(name) ?? { limit: 0, held: 0 };
     const { semaphores_max } = this.limits;
     if (this.rows.get(name) === undefined && limit > 0 && this.rows.size >= semaphores_max)
-      return refusal('LOCK_LIMIT', `there are the ${semaphores_max} semaphores that there may be`);
+      return refusal('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
     // Put first, because the table allows changes of a row only after that.
     this.rows.put(name, row);
     row.limit = limit;
@@ -206,7 +206,7 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
     const [owner, name, permits, wait_ms] = argument;
     const row = this.rows.get(name);
     if (row === undefined) return noSuch(name);
-    if (permits === 0) return refusal('INVALID', 'acquire at least one permit');
+    if (permits === 0) return refusal('INVALID', 'the number of permits to acquire must be at least 1');
     if (permits > row.limit) return tooMany(name, permits, row.limit);
     if (this.waiters.lengthOf(name) === 0 && permits <= free(row)) {
       if (this.isFull(session, owner, name)) return this.full();
@@ -215,7 +215,7 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
     if (wait_ms === 0) return refusal('WOULD_BLOCK', this.obstacle(name, permits, row), { name, free: free(row) });
     if (!effects.mayWait(session)) return TOO_MANY_PENDING;
     if (this.waiters.size >= this.limits.semaphore_waiters_max)
-      return refusal('WAIT_LIMIT', 'too many commands wait for permits');
+      return refusal('WAIT_LIMIT', 'too many commands are waiting for semaphore permits');
     this.waiters.add({ name, place: at.index, session, lane, owner, permits, deadline: at.time + wait_ms });
     return PENDING;
   }
@@ -223,16 +223,16 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
   /** Why so many permits are not to be had now. */
   private obstacle(name: string, permits: number, row: Semaphore | undefined): string {
     const left = free(row);
-    const told = `${name} has ${left} of ${row?.limit ?? 0} permits free`;
-    if (permits <= left) return `${told}, and somebody who asked earlier waits for them`;
+    const told = `semaphore ${name} has ${left} of ${row?.limit ?? 0} permits free`;
+    if (permits <= left) return `${told}, but an earlier request is waiting for them`;
     const holders: string[] = [];
     for (const [[of, session], has] of this.holders.scan([name, 0, 0])) {
       if (of !== name) break;
       if (holders.length === HOLDERS_TOLD_MAX) {
-        holders.push('others have the rest');
+        holders.push('other clients hold the rest');
         break;
       }
-      holders.push(`${this.clientOf(session) || 'somebody'} (session ${session}) has ${has}`);
+      holders.push(`${this.clientOf(session) || 'another client'} (session ${session}) holds ${has}`);
     }
     return `${told}: ${holders.join(', ')}`;
   }
@@ -240,9 +240,14 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
   private release(session: number, [owner, name, permits]: ArgumentOf<'sem.release'>, effects: Effects): Outcome {
     const row = this.rows.get(name);
     if (row === undefined) return noSuch(name);
-    if (permits === 0) return refusal('INVALID', 'release at least one permit');
+    if (permits === 0) return refusal('INVALID', 'the number of permits to release must be at least 1');
     const has = this.permits.get([session, owner, name]) ?? 0;
-    if (has < permits) return refusal('NOT_HOLDER', `this owner has ${has} permits of ${name}`, { name, held: has });
+    if (has < permits)
+      return refusal(
+        'NOT_HOLDER',
+        `cannot release ${permits} of the permits of semaphore ${name}: this owner holds ${has}`,
+        { name, held: has },
+      );
     this.give(name, session, owner, -permits);
     this.serve(name, effects);
     return this.granted(has - permits, row);
@@ -297,7 +302,10 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
   }
 
   private full(): Outcome {
-    return refusal('LOCK_LIMIT', `${this.limits.semaphore_holders_max} owners have permits, as many as may`);
+    return refusal(
+      'LOCK_LIMIT',
+      `limit of semaphore holders reached (${this.limits.semaphore_holders_max} per cluster)`,
+    );
   }
 
   private granted(has: number, row: Semaphore): Outcome {
@@ -325,9 +333,12 @@ function free(row: Semaphore | undefined): number {
 }
 
 function noSuch(name: string): Outcome {
-  return refusal('NO_SUCH_SEMAPHORE', `there is no semaphore ${name}`, { name });
+  return refusal('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { name });
 }
 
 function tooMany(name: string, permits: number, limit: number): Outcome {
-  return refusal('INVALID', `${permits} permits are more than ${name} has: ${limit}`, { name, limit });
+  return refusal('INVALID', `cannot acquire ${permits} permits: semaphore ${name} has a limit of ${limit}`, {
+    name,
+    limit,
+  });
 }

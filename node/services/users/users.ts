@@ -190,13 +190,15 @@ export class Users implements Service<typeof USERS> {
     // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
     if (at.rules < RULES_V4 && packed?.some(([level]) => level === 'backup')) return malformed('user.set');
     const known = this.table.get(name);
-    if (!USER_NAME.test(name)) return refusal('INVALID', `the name of a user is ${USER_RULE}`);
-    if (hash !== null && hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', 'a SHA-256 has 32 bytes');
+    if (!USER_NAME.test(name)) return refusal('INVALID', `a user name must be ${USER_RULE}`);
+    if (hash !== null && hash.length !== SECRET_HASH_BYTES)
+      return refusal('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
     const rights = packed === null ? known?.rights : unpackRights(packed);
-    if (rights === undefined) return refusal('NO_SUCH_USER', `there is no user ${name}`, { name });
-    if (!rights.every(({ names }) => isPrintable(names))) return refusal('INVALID', 'names have no control characters');
+    if (rights === undefined) return refusal('NO_SUCH_USER', `user ${name} does not exist`, { name });
+    if (!rights.every(({ names }) => isPrintable(names)))
+      return refusal('INVALID', 'the names in a permission must not contain control characters');
     if (known === undefined && this.table.size >= this.limits.users_max)
-      return refusal('USER_LIMIT', `the cluster has the ${this.limits.users_max} users that it may`);
+      return refusal('USER_LIMIT', `user limit reached (${this.limits.users_max} per cluster): remove a user first`);
     const kept = known === undefined ? [] : secretsOf(known).slice(0, stay);
     const secrets = [...(hash === null ? [] : [copySecret(hash, null)]), ...kept].slice(0, this.limits.secrets_max);
     this.table.put(name, { rights, ...packSecrets(secrets), ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
@@ -211,10 +213,11 @@ export class Users implements Service<typeof USERS> {
   }
 
   #addSecret([name, hash, authority, replaces]: ArgumentOf<'user.secret'>): Outcome {
-    if (hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', 'a SHA-256 has 32 bytes');
-    if (authority.length !== AUTHORITY_ID_BYTES) return refusal('INVALID', 'the ID of an authority has 16 bytes');
+    if (hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
+    if (authority.length !== AUTHORITY_ID_BYTES)
+      return refusal('INVALID', 'the ID of a certificate authority must be 16 bytes long');
     const user = this.table.get(name);
-    if (user === undefined) return refusal('NO_SUCH_USER', `there is no user ${name}`, { name });
+    if (user === undefined) return refusal('NO_SUCH_USER', `user ${name} does not exist`, { name });
     const previous = secretsOf(user);
     const others = replaces ? previous.filter((secret) => !secret.authority?.equals(authority)) : [];
     const kept = others.length > 0 ? others : previous;

@@ -1,4 +1,4 @@
-/** configs/ tells the settings of a node as the table in protocol/settings.ts has them. UPDATE=1 writes both texts anew. */
+/** node/docs/settings.md and the example file match protocol/settings.ts. UPDATE=1 regenerates both. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -24,34 +24,52 @@ const FIRST: Readonly<Record<string, string>> = {
 };
 
 function standardOf(name: string, { default: standard, kind }: Setting): string {
-  if (standard === undefined) return 'has to be given';
+  if (standard === undefined) return 'required';
   return typeof standard === 'number' && kind === 'number'
     ? formatQuantity(standard, unitOf(name))
     : String(standard) || '-';
 }
 
+function capitalize(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/** The allowed range of a number, or '' for other kinds. */
+function rangeOf(name: string, { min, max }: Setting): string {
+  if (min === undefined || max === undefined) return '';
+  return `${formatQuantity(min, unitOf(name))} to ${formatQuantity(max, unitOf(name))}`;
+}
+
 function list(): string {
-  const rows = ALL_SETTINGS.map(
-    ([name, setting]) => `| \`${flagOf(name)}\` | ${standardOf(name, setting)} | ${setting.meaning} |`,
-  );
-  return ['| Flag | Default | What it says |', '|---|---|---|', ...rows].join('\n');
+  const parts = new Set(ALL_SETTINGS.map(([, { part }]) => part));
+  const sections = [...parts].map((part) => {
+    const rows = ALL_SETTINGS.filter(([, setting]) => setting.part === part).map(([name, setting]) => {
+      const cells = [`\`${name}\``, `\`${flagOf(name)}\``, standardOf(name, setting), rangeOf(name, setting) || '-'];
+      return `| ${cells.join(' | ')} | ${capitalize(setting.meaning)}. |`;
+    });
+    const header = ['| Setting | Flag | Default | Range | Description |', '|---|---|---|---|---|'];
+    return [`## ${capitalize(part)}`, '', ...header, ...rows].join('\n');
+  });
+  return sections.join('\n\n');
 }
 
 function example(): string {
   let part = '';
   const lines = ALL_SETTINGS.flatMap(([name, setting]) => {
-    const heading = setting.part === part ? [] : ['', `# --- ${setting.part} ---`];
+    const heading = setting.part === part ? [] : ['', `# --- ${capitalize(setting.part)} ---`];
     part = setting.part;
-    const { default: standard, min, max, meaning } = setting;
+    const { default: standard, min, meaning } = setting;
     const shown = (value: unknown) => (typeof value === 'number' ? formatQuantity(value, unitOf(name)) : String(value));
-    const range = min === undefined ? '' : `, ${shown(min)} to ${shown(max)}`;
+    const range = min === undefined ? '' : ` Range: ${rangeOf(name, setting)}.`;
     const value = FIRST[name] ?? shown(standard);
     // What stands behind a # is as it would be without it.
-    return [...heading, `# ${meaning}${range}`, `${name in FIRST ? '' : '#'}${name}: ${value}`.trimEnd()];
+    return [...heading, `# ${capitalize(meaning)}.${range}`, `${name in FIRST ? '' : '#'}${name}: ${value}`.trimEnd()];
   });
   const head = [
-    '# The first of three nodes, each on a machine of its own: start it by `concord-node --config node.yaml`.',
-    `# Each setting is a flag too (${flagOf('election_ms')}) and a variable (${variableOf('election_ms')}). Flags count before variables, variables before this file.`,
+    '# Settings for the first of three nodes on separate machines. Start it with `concord-node --config node.yaml`.',
+    '# Settings that are commented out show their defaults.',
+    `# Each setting is also a flag (${flagOf('election_ms')}) and an environment variable (${variableOf('election_ms')}).`,
+    '# Flags override environment variables, which override this file.',
     '',
     "# Version of this file's format.",
     'version: 1',
@@ -60,8 +78,8 @@ function example(): string {
 }
 
 describe('the settings of a node', () => {
-  it('are listed in configs/README.md', () => {
-    const page = pageWith('configs/README.md', 'settings', list());
+  it('are listed in node/docs/settings.md', () => {
+    const page = pageWith('node/docs/settings.md', 'settings', list());
     expect(page).to.equal(withPart(page, 'settings', list()));
   });
 
