@@ -77,7 +77,7 @@ function presentForm(state: ScreenState, look: Look): ScreenRow {
 /** A fault that somebody put there is never forgotten, whatever else is wrong. */
 function faultSegments(state: ScreenState, { texts: [text] }: Verdict): Segment[] {
   const faulty = nodesInOrder(state).filter((node) => faultsOf(state, node).length > 0);
-  if (faulty.length === 0 || text.includes('fault')) return [];
+  if (faulty.length === 0 || /\bfaults\b/.test(text)) return [];
   return [
     {
       forms: [
