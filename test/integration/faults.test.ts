@@ -246,7 +246,7 @@ describe('fault injection', function () {
       const said = () => cluster.node(follower).log();
       await until('it is whole again', () => said().some(({ msg }) => msg === 'repaired'));
       const damaged = said().find(({ msg }) => msg === 'damaged');
-      expect(damaged?.['error']).to.match(/0000000001\.log, byte \d+: .*damaged/);
+      expect(damaged?.['error']).to.match(/0000000001\.log, byte \d+: .*corrupt/);
       expect(damaged?.['aside']).to.match(/log\.damaged-1$/);
       expect(await client.queue().size()).to.equal(size + 20);
     });

@@ -280,7 +280,7 @@ describe('a member whose data folder was copied while it ran', () => {
     });
   });
 
-  it('notices that another process is running on the copy', async () => {
+  it('notices that another process runs on the copy', async () => {
     const cluster = await make();
     await cluster.start();
     const client = await cluster.client();

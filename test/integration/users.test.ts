@@ -62,7 +62,7 @@ describe('users', () => {
     await client.files.put('img/a.png', Buffer.from('picture'));
     expect(await client.cache().get('conf:size')).to.equal(undefined);
     const error = await refusal(client.queue('mail').produce('spam'), 'FORBIDDEN');
-    expect(error.message).to.contain('resizer may not write queue=mail');
+    expect(error.message).to.contain('user resizer lacks the permission `write queue=mail`');
     await refusal(client.cache().set('conf:size', 5), 'FORBIDDEN');
     await refusal(client.lock('deploy').acquire(), 'FORBIDDEN');
     await refusal(client.admin('status', {}), 'FORBIDDEN');
@@ -74,7 +74,7 @@ describe('users', () => {
     const reasons = new Set<string>();
     client.observe((news) => news.kind === 'down' && reasons.add(news.reason));
     await until('a node has said why', () => reasons.size > 0);
-    expect([...reasons]).to.deep.equal(['subscribe: blind may not read all']);
+    expect([...reasons]).to.deep.equal(['subscribe: user blind lacks the permission `read all`']);
   });
 
   it('raise no fence of a lock that is not theirs', async () => {

@@ -50,7 +50,7 @@ export async function playRoutine(site: Site): Promise<void> {
     }
   })();
   const { refused, seen } = JSON.parse(await work) as { refused: string; seen: number[] };
-  need(refused.includes('worker may not write queue=mail'), `the worker may not send mail: ${refused}`);
+  need(refused.includes('worker lacks the permission `write queue=mail`'), `the worker may not send mail: ${refused}`);
   need(
     new Set(seen).size === JOBS && seen.length === JOBS,
     `each of ${JOBS} jobs was done once, while cables were pulled`,

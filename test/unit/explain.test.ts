@@ -166,7 +166,7 @@ describe('entries in words', () => {
     expect(inWords(foundEntry('test#1', 32, 3, [newcomer('n1'), newcomer('n2')]))).to.deep.equal([
       'found',
       0,
-      'found 32 shards on n1 n2',
+      'bootstrap 32 shards on n1 n2',
     ]);
     const moves = [
       ['s3', 1, ['n1', 'n4'], 'n4'],

@@ -82,7 +82,7 @@ describe('a group that is sent fences', () => {
     expect(outcome).to.deep.equal({
       form: 'refusal',
       code: 'FENCED',
-      message: 'deploy:5 is too old: 9 was seen here',
+      message: 'fencing token deploy:5 is stale: the newer token 9 has already been used',
       details: { lock: 'deploy', token: 5, seen: 9 },
     });
   });
@@ -261,7 +261,9 @@ describe('a group that is sent fences', () => {
       s0.apply(fencesEntry(8));
       const { outcome } = s0.run(A, next(A), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:7' });
       expect(outcome).to.deep.include({ details: { lock: 'deploy', token: 7, seen: 0 } });
-      expect(outcome).to.deep.include({ message: 'deploy:7 is too old: tokens below 8 are no longer held' });
+      expect(outcome).to.deep.include({
+        message: 'fencing token deploy:7 is stale: tokens below 8 are no longer held',
+      });
     });
 
     it('forgets what lies below, and keeps what does not', () => {

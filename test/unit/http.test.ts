@@ -78,7 +78,7 @@ describe('a node', () => {
     expect(behind(false, [{ ...caughtUp, applied: 0, told: 0 }, caughtUp])).to.equal(
       'the node is catching up in Raft group c',
     );
-    expect(behind(true, [caughtUp])).to.contain('damaged');
+    expect(behind(true, [caughtUp])).to.contain('corrupt');
     const installing = { ...caughtUp, installing: true };
     expect(behind(false, [installing, installing])).to.equal('the node is catching up in Raft group c and 1 more');
   });

@@ -130,7 +130,7 @@ describe('deadlocks', () => {
       const closing = b.acquire('red:u', { wait: 1000 });
       expect(closing.now).to.equal('DEADLOCK');
       expect(closing.message).to.equal(
-        `a circle: bert (${b.session}/1) waits for red (u) blocked by anna (${a.session}/1), anna (${a.session}/1) waits for blue (s) because of bert (${b.session}/1)`,
+        `deadlock cycle: bert (${b.session}/1) waits for red (u) blocked by anna (${a.session}/1), anna (${a.session}/1) waits for blue (s) blocked by bert (${b.session}/1)`,
       );
       expect(closing.details).to.deep.equal({
         reason: 'cycle',

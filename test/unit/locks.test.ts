@@ -99,7 +99,7 @@ describe('a lock', () => {
       expect(late.now).to.equal('PENDING');
       group.wait(1);
       expect(late.now).to.equal('LOCK_TIMEOUT');
-      expect(late.message).to.match(/^k is held by anna \(session \d+\) in mode x, after 500 ms$/);
+      expect(late.message).to.match(/^k is held by anna \(session \d+\) in mode x; timed out after 500 ms$/);
       expect(late.details).to.deep.include({ lock: 'k', position: 2 });
     });
 

@@ -97,7 +97,7 @@ describe('the store of messages', () => {
       );
       expect(() => met(Buffer.concat([row, Buffer.from('x')]))).to.throw('31 bytes of bodies instead of 30');
       expect(() => met(row.subarray(0, 20))).to.throw('is truncated');
-      expect(() => met(Buffer.concat([Buffer.from([9]), row.subarray(1)]))).to.throw('form 9');
+      expect(() => met(Buffer.concat([Buffer.from([9]), row.subarray(1)]))).to.throw('format 9');
       stateStore.rows.delete(key);
       expect(() => store.of('jobs').body(2)).to.throw('message page at 1 of queue jobs is neither in memory nor');
       expect(() => [...store.rows()]).to.throw('neither in memory');
@@ -158,7 +158,7 @@ describe('the store of messages', () => {
       expect(() => load([first, bodies], [second, Buffer.from([1, 255, 255, 15])])).to.throw(
         'marks all its messages as deleted',
       );
-      expect(() => load([first, bodies], [second, Buffer.from([7, 0, 0, 0])])).to.throw('form 7');
+      expect(() => load([first, bodies], [second, Buffer.from([7, 0, 0, 0])])).to.throw('format 7');
       expect(() => load([first, Buffer.from([1, 0, 0])])).to.throw('is truncated');
       expect(() => load([`${first.slice(0, -2)}05`, bodies])).to.throw('unknown kind 5');
       const disordered = Buffer.from(bodies);

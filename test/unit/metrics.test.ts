@@ -143,7 +143,7 @@ describe('the registry of metrics', () => {
     const add = () => {
       for (let i = 0; i < 100_000; i++) metrics.add('term', { group: `s${i}` }, () => i);
     };
-    expect(add).to.throw(/more than 16384 series/);
+    expect(add).to.throw(/more than 16384 metric series/);
   });
 });
 

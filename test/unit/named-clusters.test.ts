@@ -59,7 +59,7 @@ describe('a cluster by its name', () => {
     expect(() => namedCluster('prod', file)).to.throw(`no cluster of ${file}; write "prod: host:port,..." there`);
     written('prod: a:1\nlocal: 7101\n');
     expect(() => namedCluster('prd', file)).to.throw('did you mean prod?');
-    expect(() => namedCluster('local', file)).to.throw('local must be host:port,host:port');
+    expect(() => namedCluster('local', file)).to.throw('local has to be host:port,host:port');
     expect(() => namedCluster('toString', file)).to.throw('no cluster of');
     written('- a:1\n');
     expect(() => namedCluster('prod', file)).to.throw('expected lines such as');

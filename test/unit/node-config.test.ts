@@ -260,13 +260,13 @@ describe("a node's configuration", () => {
 
     const cases: [why: string, flags: Record<string, string | undefined>, complaint: RegExp][] = [
       ['without an id', { id: undefined }, /^command line: id: /],
-      ['with an id that is no name', { id: '1n' }, /^command line: id: is a letter and up to 31/],
+      ['with an id that is no name', { id: '1n' }, /^command line: id: must be a letter and up to 31/],
       ['without a folder', { data: undefined }, /^command line: data: /],
       ['without peers', { peers: undefined }, /^command line: peers: /],
       [
         'when it would begin a cluster and join another',
         { join: '127.0.0.1:7102' },
-        /^command line: peers: a node that joins/,
+        /^command line: peers: cannot be combined with join/,
       ],
       ['when a peer has no name', { peers: '127.0.0.1:7101' }, /--peers.*name=host:port/],
       ['when a peer has no port', { peers: `${PEERS},n4=127.0.0.1` }, /peers\.n4: must be host:port/],
@@ -304,7 +304,7 @@ describe("a node's configuration", () => {
     });
 
     it('with nothing that it has to know', () => {
-      expect(complaint({})).to.equal('command line: id: is missing; listen: is missing; data: is missing');
+      expect(complaint({})).to.equal('command line: id: is required; listen: is required; data: is required');
     });
 
     it('with all its mistakes named at once', () => {

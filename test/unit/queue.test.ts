@@ -305,7 +305,7 @@ describe('the queues of a shard', () => {
     expect(answer(enqueue(A, 'x'.repeat(80), 'd').outcome)).to.equal(1);
     for (const name of ['a', 'b']) dequeue(A, 0, name);
     expect(answer(enqueue(A, 'x'.repeat(80), 'e').outcome)).to.equal(1);
-    expect(refused(enqueue(A, 'x'.repeat(50), 'b').outcome)).to.contain('together');
+    expect(refused(enqueue(A, 'x'.repeat(50), 'b').outcome)).to.contain('combined limit');
     for (const name of ['f', 'f', 'g', 'g']) expect(dequeue(B, 1000, name).outcome, name).to.equal(PENDING);
     expect(answer(dequeue(B, 1000, 'h').outcome)).to.equal('WAIT_LIMIT');
   });

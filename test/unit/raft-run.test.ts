@@ -141,7 +141,7 @@ describe('a run', () => {
       ['version', (bytes) => bytes.writeUInt16BE(ENTRIES_VERSION + 1, head + 18)],
       ['count', (bytes) => bytes.writeUInt32BE(0, head + 20)],
       ['more entries than bytes', (bytes) => bytes.writeUInt32BE(2 ** 32 - 1, head + 20)],
-      ['the entry batch contains an empty entry', (bytes) => bytes.writeUInt32BE(0, head + 24)],
+      ['an entry without a kind', (bytes) => bytes.writeUInt32BE(0, head + 24)],
       ['a longer entry', (bytes) => bytes.writeUInt32BE(3, head + 24)],
     ];
     expect(() => decodeRun(good())).not.to.throw();

@@ -48,7 +48,7 @@ describe('a semaphore', () => {
   it('tells who gets none what is free, and who is before them', () => {
     acquire(a, 2);
     const none = acquire(b, 2, 100);
-    const taken = `semaphore pool has 1 of 3 permits free: anna (session ${a.session}) has 2`;
+    const taken = `semaphore pool has 1 of 3 permits free: anna (session ${a.session}) holds 2`;
     expect(acquire(b, 2).message).to.equal(taken);
     const behind = acquire(b, 1, 50);
     const told = 'semaphore pool has 1 of 3 permits free, but an earlier request is waiting for them';
@@ -61,7 +61,7 @@ describe('a semaphore', () => {
 
   it('tells of many holders the first ones', () => {
     for (const owner of [1, 2, 3]) acquire(a, 1, 0, owner);
-    const each = `anna (session ${a.session}) has 1`;
+    const each = `anna (session ${a.session}) holds 1`;
     expect(acquire(b, 1).message).to.equal(
       `semaphore pool has 0 of 3 permits free: ${each}, ${each}, other clients hold the rest`,
     );

@@ -99,7 +99,7 @@ describe('a state store on a real disk', () => {
     await tamper(folder, (_, put) => put(FORMAT_KEY, seal(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))));
     const error = await open().then(close, (failed) => failed);
     expect(error).to.include({ code: 'FORMAT', path: `${folder}/data.mdb` });
-    expect(error.message).to.match(/format 9, known is 1\. Run the version of Concord/);
+    expect(error.message).to.match(/format 9, but this version reads format 1\. Run the version of Concord/);
   });
 
   it('refuses a head that is not what was written', async () => {

@@ -26,7 +26,7 @@ describe('why a queue lives where it does', () => {
 
   it('names who was passed over, and why', () => {
     expect(why('jobs', 'n3 n1/full n4 n5/room n2', 'n3/full n4')).to.equal(
-      'its hash selects shard s7, which the hash ring places on n3 n4 n2, skipping n1, full with others, past n5 (to avoid moving a replica); ' +
+      'its hash selects shard s7, which the hash ring places on n3 n4 n2, skipping n1 (enough replicas already), skipping n5 (to avoid moving a replica); ' +
         'n4 is the preferred leader, because n3 leads enough shards',
     );
   });

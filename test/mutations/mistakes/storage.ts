@@ -89,7 +89,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
       {
         file: SCAN,
         before:
-          "if (zeroSectors(bytes) <= head.zero_sectors) rot(at + where, 'a record is damaged');\n    else checkRest(",
+          "if (zeroSectors(bytes) <= head.zero_sectors) rot(at + where, 'a log record is corrupt');\n    else checkRest(",
         after: 'if (where >= 0) finish(size);\n    else checkRest(',
       },
     ],
