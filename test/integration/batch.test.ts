@@ -78,7 +78,7 @@ describe('concord run', function () {
       const { code, out, err } = await run([join(BATCHES, name), '--temp']);
       expect(code, `${out}${err}`).to.equal(0);
       expect(err).to.equal('');
-      expect(out).to.match(new RegExp(`^${basename(name).replace(/\..*/, '')}: all \\d+ steps .*held`, 'm'));
+      expect(out).to.match(new RegExp(`^${basename(name).replace(/\..*/, '')}: all \\d+ steps .*passed`, 'm'));
       expect(readdirSync(home)).to.deep.equal([]);
     });
 

@@ -106,7 +106,7 @@ describe('concord by lines, without a cluster', () => {
       expect(err)
         .to.match(/^error: cannot write to standard output: EFBIG/)
         .and.to.contain(written);
-      expect(written).to.match(/^queue\n/);
+      expect(written).to.match(/^Queues:\n/);
     } finally {
       rmSync(folder, { recursive: true });
     }
