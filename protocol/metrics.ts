@@ -60,11 +60,15 @@ export const METRICS = {
     [],
     'In-flight requests of the busiest client connection. At the limit, the node stops reading from that connection.',
   ),
-  commands_parked: limited('commands', [], 'Commands that are waiting for this node to learn of their sessions.'),
+  commands_parked: limited(
+    'commands',
+    [],
+    'Commands held back because this node has not yet learned of the client session that sent them.',
+  ),
   commands_parked_bytes: limited(
     'bytes',
     [],
-    'Total size of the commands that are waiting for this node to learn of their sessions.',
+    'Total size of the commands held back because this node has not yet learned of the client session that sent them.',
   ),
   commands_waiting: limited('commands', ['group'], 'Commands proposed to the Raft group that have no response yet.'),
   reads_waiting: limited(
@@ -98,8 +102,12 @@ export const METRICS = {
     ['group'],
     'Number of additional voter failures that the Raft group can tolerate; negative if it has no quorum. The leader counts the voters that respond, and other nodes count those they are connected to.',
   ),
-  elections_started_total: counter('elections', ['group'], 'Elections that this node started as a candidate.'),
-  elections_won_total: counter('elections', ['group'], 'Elections that this node won.'),
+  elections_started_total: counter(
+    'elections',
+    ['group'],
+    'Raft leader elections that this node started as a candidate.',
+  ),
+  elections_won_total: counter('elections', ['group'], 'Raft leader elections that this node won.'),
   leaderships_lost_total: counter(
     'leaderships',
     ['group'],
@@ -110,7 +118,11 @@ export const METRICS = {
     ['group'],
     'Leader changes seen by this node. The same leader in a new term counts as a change.',
   ),
-  proposal_entries: histogram('entries', ['group'], 'Number of log entries per proposal batch.'),
+  proposal_entries: histogram(
+    'entries',
+    ['group'],
+    'Number of entries in each batch that this node proposed to the Raft log.',
+  ),
   proposed_bytes_total: counter('bytes', ['group'], 'Total payload size of the log entries that this node proposed.'),
   proposals_refused_total: counter(
     'entries',
@@ -135,7 +147,7 @@ export const METRICS = {
   checkpoint_index: gauge(
     '',
     ['group'],
-    'Log index of the latest flushed checkpoint. Entries up to this index can be compacted.',
+    'Raft log index up to which the state is saved on disk (checkpointed). Log entries up to this index can be compacted.',
   ),
   replica_stopped: gauge(
     '',
@@ -181,7 +193,7 @@ export const METRICS = {
   appends_in_flight: limited(
     'appends',
     ['group'],
-    'Unacknowledged Raft append messages to the follower that has the most. At the limit, the leader waits for a response.',
+    'Highest number of unacknowledged Raft append messages to any one follower. At the limit, the leader waits for a response.',
   ),
   log_cache_bytes: limited(
     'bytes',
@@ -224,16 +236,24 @@ export const METRICS = {
   checkpoint_seconds: histogram(
     'seconds',
     [],
-    'Duration of each checkpoint, from its start until it is flushed to the state store.',
+    'Duration of each checkpoint, which saves changed state to the on-disk state store, from its start until it is flushed.',
   ),
-  checkpoint_bytes: histogram('bytes', [], 'Size of the rows that each checkpoint wrote to the state store.'),
+  checkpoint_bytes: histogram(
+    'bytes',
+    [],
+    'Size of the changed state that each checkpoint wrote to the on-disk state store.',
+  ),
   dirty_bytes: limited(
     'bytes',
     ['group'],
     'Size of the state that has changed since the last checkpoint began. At the limit, a new checkpoint is due.',
   ),
   base_bytes: gauge('bytes', [], 'Size of the state store on disk. The file never shrinks; freed space is reused.'),
-  base_full: gauge('', [], '1 if a checkpoint is waiting for free disk space.'),
+  base_full: gauge(
+    '',
+    [],
+    '1 if a checkpoint (a write of changed state to the state store) is waiting for free disk space.',
+  ),
   message_memory_bytes: limited(
     'bytes',
     [],
@@ -242,13 +262,13 @@ export const METRICS = {
   message_bodies_bytes: gauge(
     'bytes',
     ['group'],
-    'Size of the message bodies and cache values held in memory. The rest are only in the state store.',
+    'Size of the message bodies and cache values held in memory, excluding those that are only on disk.',
   ),
   message_index_bytes: gauge('bytes', ['group'], 'Memory used by the index of messages and cache values.'),
   snapshots_sending: limited(
     'snapshots',
     [],
-    'Snapshots being sent to members that need compacted log entries. At the limit, further snapshots wait.',
+    'Raft snapshots being sent to members that are too far behind to catch up from the log. At the limit, further snapshots wait.',
   ),
   snapshot_chunks: limited(
     'messages',
@@ -293,7 +313,7 @@ export const METRICS = {
   connections_turned_away_total: counter(
     'connections',
     [],
-    'Connections closed immediately because too many others had not finished their handshake.',
+    'New connections closed immediately because too many other connections had not finished their handshake.',
   ),
   client_connections_led: gauge(
     'connections',
@@ -324,7 +344,7 @@ export const METRICS = {
   connections_silent: limited(
     'connections',
     [],
-    'Connections that have not sent their hello message yet. At the limit, the oldest is closed.',
+    'Connections that have not yet sent the first message of the handshake (hello). At the limit, the oldest is closed.',
   ),
 } as const satisfies Record<string, MetricType<MetricKind, string>>;
 

@@ -80,13 +80,14 @@ export const SETTINGS = {
     kind: 'peers',
     default: '',
     part: 'cluster membership',
-    meaning: 'all initial members, as n1=host:port,n2=...; a node that is not listed joins the cluster through them',
+    meaning:
+      'all initial members of the cluster, as n1=host:port,n2=...; if this node is not listed, it joins the cluster through them',
   },
   join: {
     kind: 'addresses',
     default: '',
     part: 'cluster membership',
-    meaning: 'addresses of one or more members of an existing cluster to join; use instead of peers',
+    meaning: 'addresses of one or more members of an existing cluster to join; use instead of the peers setting',
   },
   bootstrap: {
     kind: 'yes',
@@ -98,7 +99,8 @@ export const SETTINGS = {
     kind: 'yes',
     default: false,
     part: 'cluster membership',
-    meaning: 'if the node has lost its data and was removed, join again under the name ID-r2, ID-r3 and so on',
+    meaning:
+      'if the node has lost its data and was removed from the cluster, join again under a new ID: n1 becomes n1-r2, then n1-r3',
   },
   cert: {
     kind: 'path',
@@ -122,7 +124,8 @@ export const SETTINGS = {
     kind: 'text',
     default: '',
     part: 'security and connections',
-    meaning: 'DNS name that node certificates must be valid for; if unset, the first DNS name in cert',
+    meaning:
+      "DNS name that node certificates must be valid for; if unset, the first DNS name in this node's certificate",
   },
   insecure: {
     kind: 'yes',
@@ -162,7 +165,7 @@ export const SETTINGS = {
     min: 1,
     max: REPLICAS_MAX,
     part: 'new clusters',
-    meaning: 'former name of the replicas setting',
+    meaning: 'former name of the replicas setting, the initial replication factor',
   },
   from: {
     kind: 'path',
@@ -202,7 +205,8 @@ export const SETTINGS = {
     min: 0,
     max: 604_800_000,
     part: 'timing',
-    meaning: 'interval at which the replicas of each Raft group compare their state; 0: only on demand',
+    meaning:
+      'interval at which the replicas of each Raft group compare their state; 0: only when you run `concord compare`',
   },
   segment_bytes: {
     kind: 'number',
@@ -219,7 +223,8 @@ export const SETTINGS = {
     min: MIB,
     max: 2 ** 36,
     part: 'memory and disk',
-    meaning: 'memory for messages and for state that is not yet checkpointed; a node needs about 100 MB in addition',
+    meaning:
+      'memory for messages and for changed state that is not yet checkpointed to disk; a node needs about 100 MB in addition',
   },
   log_budget: {
     kind: 'number',
@@ -275,7 +280,7 @@ export const SETTINGS = {
     min: MIB,
     max: 2 ** 40,
     part: 'monitoring',
-    meaning: 'size at which the log file is renamed to NAME.old, which replaces the previous one',
+    meaning: 'size at which the log file is rotated: it is renamed to NAME.old, replacing any earlier NAME.old',
   },
   queue_metrics: {
     kind: 'number',
@@ -283,14 +288,14 @@ export const SETTINGS = {
     min: 0,
     max: 500,
     part: 'monitoring',
-    meaning: 'maximum number of queues for which this node reports metrics by name',
+    meaning: 'maximum number of queues for which this node reports per-queue metrics, labelled with the queue name',
   },
   public_queue_metrics: {
     kind: 'yes',
     default: false,
     part: 'monitoring',
     meaning:
-      'show queue names on /metrics, which has no authentication; if unset, on only if the node has no certificate and its client port is at least as exposed as its HTTP port',
+      'show queue names on /metrics, which has no authentication; if unset, they are shown only if the node has no certificate and its client port is at least as exposed as its HTTP port',
   },
   faults: {
     kind: 'yes',

@@ -32,11 +32,11 @@ export function runCommand(): Command {
 
 const HELP = [
   'All files are validated first, and then run in order. Each file selects its',
-  'cluster with `temp` or `connect` (default: the local cluster); --temp and',
-  '--connect override the file. After one Ctrl-C, the `finally` steps still run;',
-  'a second Ctrl-C skips them. Exit codes: 0 all steps passed, 1 a step failed,',
-  '2 invalid file, 3 cluster unreachable, 4 the outcome of a command is unknown,',
-  '130 interrupted.',
+  'cluster with `temp` or `connect` (default: CONCORD_CONNECT, the node deployed',
+  'on this machine, or the local cluster); --temp and --connect override the file.',
+  'After one Ctrl-C, the `finally` steps still run; a second Ctrl-C skips them.',
+  'Exit codes: 0 all steps passed, 1 a step failed, 2 invalid file, 3 cluster',
+  'unreachable, 4 the outcome of a command is unknown, 130 interrupted.',
   'configs/batches/tour.yaml demonstrates the features of the format.',
 ].join('\n');
 

@@ -5,9 +5,13 @@ import type { Flag, ParsedArguments, ParsedFlags, Word } from './word.js';
 /** Flags that all words take; but `fence` only words that a group serves, and `raw` only words that answer with values. */
 export const GLOBAL_FLAGS = [
   { name: 'json', kind: 'switch', help: 'print the reply as one JSON object' },
-  { name: 'raw', kind: 'switch', help: 'print only the value, for scripts' },
+  { name: 'raw', kind: 'switch', help: 'print only the returned value, without field names, for scripts' },
   { name: 'timeout', kind: 'wait', help: 'how long to wait for the reply (default: 5s)' },
-  { name: 'fence', kind: 'fence', help: 'fail if a newer token of the lock has been seen' },
+  {
+    name: 'fence',
+    kind: 'fence',
+    help: "guard the command with a lock's fencing token: fail if a newer token of that lock has been seen",
+  },
   { name: 'yes', kind: 'switch', help: 'confirm a destructive command without a prompt' },
 ] as const satisfies readonly Flag[];
 

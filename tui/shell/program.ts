@@ -151,7 +151,7 @@ export function createProgram(
       '--yes',
       'finish the rotation once clients have their new secrets: serve the new certificate and stop trusting the old one',
     )
-    .option('--force', 'with --yes: finish even if some users have no secret for the new certificate')
+    .option('--force', 'with --yes: finish the rotation even if some users have no secret for the new certificate')
     .copyInheritedSettings(program);
   certs.addCommand(
     renew.action(

@@ -45,12 +45,16 @@ export const BACKUP_WORDS = {
       {
         name: 'file',
         kind: 'path',
-        help: 'a local file or directory; - for standard output (with --verify: standard input)',
+        help: 'the local backup file, or a directory for it; - for standard output (with --verify: standard input)',
       },
     ],
     flags: [
       { name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a backup' },
-      { name: 'allow-missing-shards', kind: 'switch', help: 'leave out unavailable shards; they are restored empty' },
+      {
+        name: 'allow-missing-shards',
+        kind: 'switch',
+        help: 'leave unavailable shards out of the backup; a restore creates them empty',
+      },
       {
         name: 'verify',
         kind: 'switch',
@@ -61,7 +65,7 @@ export const BACKUP_WORDS = {
     returns:
       '{file, bytes, groups, chunks, missing, missing_shards}; with --verify {file, date, bytes, shards, queues, messages, keys, files, users, missing_shards, missing_chunks}',
     help: 'back up all cluster data to a file, or verify a backup',
-    text: 'The cluster keeps serving requests during the backup. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply.',
+    text: 'The cluster keeps serving requests during the backup. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply.\n`bytes`: the size of the backup.',
     examples: ['backup monday.backup', 'backup --verify monday.backup'],
     shown: 'record',
     ownsOutput: ({ arguments: { file }, flags }) => flags.verify !== true && isStandardOutput(file),

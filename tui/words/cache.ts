@@ -10,19 +10,19 @@ import { type Asked, askMembers, type Question } from '../session/survey.js';
 import { PARTIAL_HELP, withSilentNodes } from './partial.js';
 import { row } from './row.js';
 
-const key = { name: 'key', kind: 'key', help: 'the key' } as const;
-const value = { name: 'value', kind: 'value', help: 'the value to store' } as const;
+const key = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
+const value = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
 const ifVersion = {
   name: 'if-version',
   kind: 'version',
-  help: 'apply only if the key has this version; 0: only if the key does not exist',
+  help: 'change the key only if it has this version; 0: only if the key does not exist',
 } as const;
 
 /** The states of a copy, by the letters that stand for them. */
 const LETTERS = {
   M: { help: 'modified: the newest value is in the memory of two nodes, not yet in the Raft log', effect: 'reads' },
-  E: { help: 'exclusive: this is the only cached copy', effect: 'reads' },
-  S: { help: 'shared: other nodes may also have a cached copy', effect: 'reads' },
+  E: { help: 'exclusive: only this node has a cached copy of the key', effect: 'reads' },
+  S: { help: 'shared: other nodes may also have a cached copy of the key', effect: 'reads' },
   I: { help: 'invalid: the key was written elsewhere, so the next read fetches it', effect: 'reads' },
 } as const;
 type Letter = keyof typeof LETTERS;
@@ -42,13 +42,17 @@ export const CACHE_WORDS = {
     section: 'cache',
     arguments: [key],
     flags: [
-      { name: 'full', kind: 'switch', help: 'also return the version, the cache state and the source of the value' },
+      {
+        name: 'full',
+        kind: 'switch',
+        help: "also return the key's version, its cache state, and whether the read was a cache hit or miss",
+      },
     ],
     fenced: true,
     effect: 'reads',
     returns: 'the value; with --full {value, version, state, source}',
     help: 'get the value of a key',
-    text: 'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.',
+    text: 'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).\n`source`: whether the read was a cache `hit` or `miss`.',
     examples: ['read city', 'read city @n2', 'read city --full'],
     shown: 'value',
     async run({ arguments: { key }, flags }, call) {
@@ -69,7 +73,7 @@ export const CACHE_WORDS = {
       {
         name: 'durability',
         kind: 'durability',
-        help: 'memory: reply when two nodes have the value in memory, and persist it after cache_flush_ms; quorum: reply when a majority has it on disk (default: memory; always quorum with --fence)',
+        help: 'when the write is acknowledged. memory: reply when two nodes have the value in memory, and persist it after the node setting cache_flush_ms; quorum: reply when a majority has it on disk (default: memory; always quorum with --fence)',
       },
       { name: 'expire', kind: 'span', help: 'delete the key after this time (default: never)' },
     ],
@@ -77,7 +81,7 @@ export const CACHE_WORDS = {
     effect: 'changes',
     returns: '{key, version, state, durability}',
     help: 'set the value of a key',
-    text: 'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.',
+    text: 'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: [
       'write city Oslo',
       'write(city, "Oslo") @n2',
@@ -105,15 +109,19 @@ export const CACHE_WORDS = {
     section: 'cache',
     arguments: [
       key,
-      { name: 'old', kind: 'value', help: 'the expected current value; null if the key must not exist' },
-      { name: 'new', kind: 'value', help: 'the value to store' },
+      {
+        name: 'old',
+        kind: 'value',
+        help: 'the value that the key must currently have; null if the key must not exist',
+      },
+      { name: 'new', kind: 'value', help: 'the value to store under the key' },
     ],
     flags: [],
     fenced: true,
     effect: 'changes',
     returns: '{key, version}',
     help: 'compare and swap: set a key if it has the expected value',
-    text: 'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.',
+    text: 'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
     examples: ['cas seat null 11', 'cas seat 11 12'],
     shown: 'record',
     async run({ arguments: { key, old, new: next } }, call) {
@@ -161,7 +169,7 @@ export const CACHE_WORDS = {
     effect: 'changes',
     returns: '{key, state}',
     help: "evict a key from one node's cache",
-    text: 'No data is lost: a value that is only in memory is first written to the Raft log.',
+    text: 'No data is lost: a value that is only in memory is first written to the Raft log.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: ['evict city @n1'],
     shown: 'record',
     async run({ arguments: { key } }, call) {
@@ -186,7 +194,7 @@ export const CACHE_WORDS = {
     effect: 'reads',
     returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
     help: 'list cached keys and their cache state on each node',
-    text: `Each node reports at most ${LINES_MAX} keys, in alphabetical order.`,
+    text: `Each node reports at most ${LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node.`,
     unwell: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
     shown: 'rows',
@@ -206,7 +214,7 @@ export const CACHE_WORDS = {
     effect: 'reads',
     returns: '{key, group, owner, backup, sharers, version, waiting, states}',
     help: 'show which nodes cache a key, and which wait for it',
-    text: `A client with a near cache is listed as near:<client name>. The cache states are: ${STATES}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.`,
+    text: `A client with a near cache is listed as near:<client name>. The cache states are: ${STATES}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
     examples: ['line city'],
     shown: 'record',
     async run({ arguments: { key } }, call) {
@@ -246,15 +254,23 @@ export const CACHE_WORDS = {
       {
         name: 'action',
         kind: 'choice',
-        help: 'the action to apply to every node, or to @node (default: only show statistics)',
+        help: 'the action to apply to the cache of every node, or of the node given as @node (default: only show statistics)',
         optional: true,
         choices: {
           flush: { help: 'persist one key, or all values that are only in memory, to the Raft log', effect: 'changes' },
-          policy: { help: 'set the eviction policy: lru or sieve', effect: 'changes' },
+          policy: {
+            help: 'set the cache eviction policy: lru (least recently used) or sieve (the SIEVE algorithm)',
+            effect: 'changes',
+          },
           capacity: { help: 'set the maximum number of keys in each cache', effect: 'changes' },
         },
       },
-      { name: 'value', kind: 'text', help: 'the key to flush, the eviction policy, or the capacity', optional: true },
+      {
+        name: 'value',
+        kind: 'text',
+        help: 'for `flush`, a key; for `policy`, lru or sieve; for `capacity`, the maximum number of cached keys',
+        optional: true,
+      },
     ],
     flags: [],
     effect: 'reads',

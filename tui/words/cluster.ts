@@ -24,7 +24,7 @@ const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
 const group = {
   name: 'group',
   kind: 'group',
-  help: 'the Raft group to use (default: the group selected with `focus`)',
+  help: 'the Raft group: `c` (the coordination group) or a shard such as `s0` (default: the group selected with the `focus` command)',
 } as const;
 
 export const CLUSTER_WORDS = {
@@ -95,7 +95,7 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}]',
     help: 'list the nodes with their state and Raft role',
-    text: "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.",
+    text: "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.",
     examples: ['nodes', 'nodes --group c'],
     shown: { is: 'a table', text: (rows: readonly NodeRow[]) => rowsText(zonesIfAny(rows)) },
     async run({ flags }, call) {
@@ -111,7 +111,7 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}',
     help: 'show the state and Raft role of one node',
-    text: '',
+    text: '`commit`, `applied`: the highest committed and the highest applied index of the Raft log.\n`lag`: the number of committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current Raft role, in milliseconds.',
     examples: ['node n2'],
     shown: 'record',
     async run({ arguments: { node }, flags }, call) {
@@ -128,7 +128,7 @@ export const CLUSTER_WORDS = {
       {
         name: 'group',
         kind: 'group',
-        help: 'a Raft group, or a queue stored in it (default: all groups)',
+        help: 'show only this Raft group; a queue name selects the shard that stores the queue (default: all groups)',
         optional: true,
       },
     ],
@@ -136,7 +136,7 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '[{group, replicas, learners, leader, term, commit, applied, bytes, doing}]',
     help: 'list the Raft groups with their replicas and leaders',
-    text: 'The coordination group `c` stores members, users, sessions, locks and file names. The shards `s0`, `s1` and so on store the queues and keys.\n`replicas`: the voting members.\n`learners`: the members that receive the log but do not vote.\n`doing`: a membership change or replica catch-up in progress.\n`bytes`: always null, because the groups share one write-ahead log.',
+    text: 'The coordination group `c` stores members, users, sessions, locks and file names. The shards `s0`, `s1` and so on store the queues and keys.\n`replicas`: the voting members.\n`learners`: the members that receive the log but do not vote.\n`doing`: a membership change or replica catch-up in progress.\n`bytes`: always null, because the groups share one write-ahead log.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.',
     examples: ['groups', 'groups s0', 'groups jobs'],
     shown: 'rows',
     async run({ arguments: { group } }, call) {
@@ -151,7 +151,7 @@ export const CLUSTER_WORDS = {
       {
         name: 'name',
         kind: 'queue',
-        help: 'a queue whose placement to explain (default: show all nodes)',
+        help: "show which shard and nodes store this queue, and why (default: show each node's share of the shards)",
         optional: true,
       },
     ],
@@ -159,7 +159,7 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '{nodes: [{id, share, replicas, leads}]} or {name, group, replicas, leader, epoch, why}',
     help: 'show how shards are placed on nodes, or locate a queue',
-    text: "With a queue name, shows the queue's shard and the nodes that the shard has been assigned to since placement epoch `epoch`.\n`share`: the node's fraction of all replicas, from 0 to 1.",
+    text: "With a queue name, shows the queue's shard and the nodes that the shard is assigned to.\n`share`: the node's fraction of all replicas, from 0 to 1.\n`leads`: the number of shards that the node leads.\n`epoch`: the version of the shard's placement, which rises whenever its assigned replicas or leader change.\n`why`: an explanation of the placement.",
     examples: ['ring', 'ring jobs'],
     shown: { is: 'a table; with a queue name, one line', text: ringText },
     async run({ arguments: { name = '' } }, call) {
@@ -179,13 +179,19 @@ export const CLUSTER_WORDS = {
   log: row({
     section: 'cluster',
     arguments: [
-      { name: 'n', kind: 'count', help: `the number of entries, at most ${COUNT_MAX}`, optional: true, default: 20 },
+      {
+        name: 'n',
+        kind: 'count',
+        help: `the number of log entries to show, at most ${COUNT_MAX}`,
+        optional: true,
+        default: 20,
+      },
     ],
     flags: [{ name: 'from', kind: 'index', help: 'start at this log index (default: show the newest entries)' }, group],
     effect: 'reads',
     returns: '[{index, term, kind, session, command, bytes, on}]',
     help: 'show entries of the Raft log',
-    text: "Reads the log of the group's leader, or of the node given as @node.\n`on`: the members that are known to have the entry on disk.",
+    text: "Reads the log of the group's leader, or of the node given as @node.\n`on`: the members that are known to have the entry on disk.\n`bytes`: the size of the log entry.",
     examples: ['log', 'log 5', 'log(50) --from 100 @n2'],
     shown: 'rows',
     async run({ arguments: { n }, flags }, call) {
@@ -222,11 +228,14 @@ export const CLUSTER_WORDS = {
     section: 'cluster',
     otherNames: ['stepdown', 'elect'],
     arguments: [node],
-    flags: [{ name: 'all', kind: 'switch', help: 'transfer every Raft group in which the node is a voter' }, group],
+    flags: [
+      { name: 'all', kind: 'switch', help: 'make the node the leader of every Raft group in which it is a voter' },
+      group,
+    ],
     effect: 'changes',
     returns: '{group, from, to, term}',
     help: 'transfer the leadership of a Raft group to a node',
-    text: 'The target node must be up and caught up. With --all, the result is an array.',
+    text: 'The target node must be up and caught up. With --all, the result is an array.\n`from`, `to`: the previous and the new leader.',
     examples: ['transfer n2', 'transfer n1 --group c', 'transfer n3 --all'],
     shown: 'record',
     run: ({ arguments: { node }, flags }, call) => transfer(node, flags, call),
@@ -285,7 +294,7 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '[{id, client, user, address, node, ttl, age, locks, inflight}]',
     help: 'list the sessions of clients and node caches',
-    text: "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: null for a session without a login.\n`address`: null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
+    text: "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: the user that logged in; null for a session without a login.\n`address`: the client's network address; null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
     examples: ['sessions'],
     shown: 'rows',
     run: (_, call) => listSessions(call, call.namedNode),
@@ -306,7 +315,7 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '{id, client, user, address, node, ttl, age, locks, inflight}',
     help: 'show or kill a session',
-    text: 'A killed session cannot be resumed: its client gets SESSION_EXPIRED.',
+    text: "A killed session cannot be resumed: its client gets SESSION_EXPIRED.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
     examples: ['session 14', 'session 14 kill --yes'],
     shown: 'record',
     async run({ arguments: { id, action } }, call) {

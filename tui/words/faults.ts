@@ -12,7 +12,7 @@ const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
 
 const FAULTS = { is: 'a table, or `no faults`', text: faultsText } as const;
 const NEEDS_FAULTS =
-  'Requires nodes started with --faults, as those of --temp are. The fault lasts until `heal`, or until the node exits.';
+  'Requires nodes started with --faults, which --temp implies. The fault lasts until `heal`, or until the node exits.';
 
 export const FAULT_WORDS = {
   partition: row({
@@ -23,10 +23,16 @@ export const FAULT_WORDS = {
         name: 'sides',
         kind: 'sides',
         shown: 'n1 | n2 n3',
-        help: 'two lists of nodes, separated by |',
+        help: 'the two sides of the network partition: two lists of node IDs, separated by |',
       },
     ],
-    flags: [{ name: 'one-way', kind: 'switch', help: 'drop only the messages from the left side to the right side' }],
+    flags: [
+      {
+        name: 'one-way',
+        kind: 'switch',
+        help: 'drop only the messages from the nodes left of the | to the nodes right of it',
+      },
+    ],
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a network partition between nodes',
@@ -54,7 +60,7 @@ export const FAULT_WORDS = {
   slow: row({
     section: 'nodes',
     otherNames: ['lag', 'latency'],
-    arguments: [node, { name: 'time', kind: 'duration', help: 'the delay; 0 removes the fault' }],
+    arguments: [node, { name: 'time', kind: 'duration', help: 'the latency to add; 0 removes the added latency' }],
     flags: [
       {
         name: 'disk',
@@ -103,7 +109,7 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a full disk on a node',
-    text: `The node's files can no longer grow. Once its log needs more space, the node rejects commands that use disk space.\n${NEEDS_FAULTS}`,
+    text: `The node's files can no longer grow. Once its log needs more space, the node transfers its leaderships to other nodes. Commands that need space fail with NO_SPACE only if no majority of the replicas has space.\n${NEEDS_FAULTS}`,
     examples: ['fill n2'],
     shown: FAULTS,
     run: ({ arguments: { node } }, call) => breaking('fill', [node], call, [{ node, argument: {} }]),
@@ -119,7 +125,7 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'make an operation throw an exception, as a bug would',
-    text: `A read then fails with INTERNAL. A write stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS}`,
+    text: `If the operation is a read, it then fails with INTERNAL. If it is a write, it stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS}`,
     examples: ['throw queue.produce', 'throw lock.acquire n2'],
     shown: FAULTS,
     async run({ arguments: { operation, node } }, call) {
@@ -156,7 +162,7 @@ export const FAULT_WORDS = {
     effect: 'reads',
     returns: '{faults}',
     help: 'list the active injected faults',
-    text: 'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.',
+    text: 'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of messages that `lose` drops.',
     examples: ['faults', 'faults n2'],
     shown: FAULTS,
     async run({ arguments: { node } }, call) {

@@ -9,7 +9,7 @@ import { row } from './row.js';
 const path = { name: 'path', kind: 'file', help: 'check only this file (default: all files)', optional: true } as const;
 
 const FOUND =
-  '\n`checked`: the number of chunks checked.\n`bad`: the number of missing or corrupt chunks.\n`repaired`: the number of chunks restored from another node.';
+  '\n`checked`: the number of file chunks checked.\n`bad`: the number of missing or corrupt chunks.\n`repaired`: the number of chunks restored from another node.\n`bytes`: the number of bytes checked.';
 const UNWELL = 'a chunk is still missing or corrupt, or a node could not be reached';
 const RETURNS = '[{node, checked, bad, repaired, bytes}]';
 
@@ -55,11 +55,11 @@ export const FILE_CARE_WORDS = {
       {
         name: 'how',
         kind: 'choice',
-        help: 'how thoroughly to check (default: deep)',
+        help: 'how thoroughly to check the stored files (default: deep)',
         optional: true,
         choices: {
-          light: { help: 'check only that every chunk is present', effect: 'changes' },
-          deep: { help: 'read and verify every chunk', effect: 'changes' },
+          light: { help: 'check only that every file chunk is present, without reading it', effect: 'changes' },
+          deep: { help: 'read every file chunk and check it for corruption', effect: 'changes' },
         },
       },
     ],
@@ -83,7 +83,7 @@ export const FILE_CARE_WORDS = {
     effect: 'changes',
     returns: '{node, path, offset, before, after}',
     help: "simulate bit rot: flip a bit of a file on one node's disk",
-    text: 'Reads from that node still return the correct bytes, and the node repairs its copy. Requires nodes started with --faults.',
+    text: "Reads from that node still return the correct bytes, and the node repairs its copy. Requires nodes started with --faults.\n`offset`: the position of the changed byte in the node's storage file.\n`before`, `after`: the value of that byte before and after the bit was flipped.",
     examples: ['rot n2 docs/notes.txt'],
     shown: 'record',
     run: ({ arguments: { node, path } }, call) => rot(node, path, call),

@@ -34,17 +34,17 @@ const local = { name: 'local', kind: 'path', help: 'the local file to upload; - 
 const version = {
   name: 'version',
   kind: 'version',
-  help: 'the version to read, as listed by `versions` (default: the newest)',
+  help: 'the file version to read, as listed by `versions` (default: the newest)',
 } as const;
 const ifVersion = {
   name: 'if-version',
   kind: 'version',
-  help: 'apply only if the file has this version; 0: only if the file does not exist',
+  help: 'change the file only if it has this version; 0: only if the file does not exist',
 } as const;
 const copies = {
   name: 'w',
   kind: 'choice',
-  help: 'the nodes that must store the file before the reply: a majority or all (default: quorum)',
+  help: 'how many nodes must store the file before the command returns: quorum (a majority) or all (default: quorum)',
   choices: { quorum: { help: 'a majority', effect: 'none' }, all: { help: 'every node', effect: 'none' } },
 } as const;
 
@@ -72,7 +72,7 @@ export const FILE_WORDS = {
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
     help: 'upload a local file to the cluster',
-    text: 'The upload is atomic: readers never see a partial file. The previous version is kept: see `versions` and `revert`. To set a key, use `write` instead.\nTo upload from a pipe: `pg_dump shop | concord put - backup/shop.sql`\n`on`: the nodes that have the file.\n`missing`: the nodes that will fetch the file later.',
+    text: 'The upload is atomic: readers never see a partial file. The previous version is kept: see `versions` and `revert`. To set a key, use `write` instead.\nTo upload from a pipe: `pg_dump shop | concord put - backup/shop.sql`\n`on`: the nodes that have the file.\n`missing`: the nodes that will fetch the file later.\n`size`: the file size in bytes.',
     examples: [
       'put logo.png img/logo.png',
       'put logo.png img/logo.png --if-version 3',
@@ -112,7 +112,7 @@ export const FILE_WORDS = {
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
     help: 'append a local file to a file in the cluster',
-    text: 'Creates the file if it does not exist. Concurrent appends are applied one after the other.',
+    text: 'Creates the file if it does not exist. Concurrent appends are applied one after the other.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.',
     examples: ['append today.log logs/all.log', 'append - logs/all.log'],
     shown: 'record',
     run: ({ arguments: { local, path }, flags }, call) =>
@@ -137,7 +137,7 @@ export const FILE_WORDS = {
     effect: 'reads',
     returns: '{path, version, size, sha256, from, to}',
     help: 'download a file from the cluster',
-    text: 'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.',
+    text: 'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.\n`to`: where the file was written.\n`size`: the file size in bytes.',
     examples: ['get img/logo.png', 'get img/logo.png old.png --version 3', 'get backup/shop.sql -'],
     badPathAdvice: '`get` downloads a file; to get the value of a key, use `read <key>`',
     shown: 'text',
@@ -159,7 +159,7 @@ export const FILE_WORDS = {
     effect: 'reads',
     returns: '{path, version, size, sha256, from, text}',
     help: 'print the contents of a file',
-    text: 'In a shell, writes the bytes unchanged. On the interactive screen, in a batch file and with --json, the limit is 1 MB, and binary content is returned in `bytes` instead of `text`.',
+    text: 'In a shell, writes the bytes unchanged. On the interactive screen, in a batch file and with --json, the limit is 1 MB, and binary content is returned in `bytes` instead of `text`.\n`from`: the node that served the file.\n`size`: the file size in bytes.',
     examples: ['cat docs/notes.txt', 'cat docs/notes.txt @n3'],
     shown: 'text',
     run: ({ arguments: { path }, flags }, call) => printed(path, flags.version, call),
@@ -179,7 +179,7 @@ export const FILE_WORDS = {
     effect: 'reads',
     returns: '[{path, version, size, on, missing, at, sha256}]',
     help: 'list the files in the cluster',
-    text: '`on`: the nodes that have the complete file.\n`missing`: the nodes that do not have it yet.\n`at`: the time when the version was written.',
+    text: '`on`: the nodes that have the complete file.\n`missing`: the nodes that do not have the file yet.\n`at`: when the version was written, as an ISO 8601 time.\n`size`: the file size in bytes.',
     examples: ['ls', 'ls docs/'],
     shown: 'rows',
     async run({ arguments: { prefix = '' } }, call) {
@@ -201,7 +201,7 @@ export const FILE_WORDS = {
     effect: 'reads',
     returns: '{path, version, size, on, missing, at, sha256, contentType, metadata}',
     help: "show a file's version, size, hash and replicas",
-    text: '`contentType`, `metadata`: the values that were set with `put`.',
+    text: '`contentType`, `metadata`: the values that were set with `put`.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['stat docs/notes.txt'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
@@ -236,11 +236,11 @@ export const FILE_WORDS = {
   mv: row({
     section: 'files',
     arguments: [
-      { name: 'from', kind: 'file', help: 'the current path' },
-      { name: 'to', kind: 'file', help: 'the new path' },
+      { name: 'from', kind: 'file', help: 'the current path of the file in the cluster' },
+      { name: 'to', kind: 'file', help: 'the new path of the file in the cluster' },
     ],
     flags: [
-      { ...ifVersion, help: 'apply only if the file at the new path has this version; 0: only if no file is there' },
+      { ...ifVersion, help: 'rename only if the file at the new path has this version; 0: only if no file is there' },
     ],
     fenced: true,
     effect: 'changes',
@@ -264,7 +264,7 @@ export const FILE_WORDS = {
     effect: 'reads',
     returns: '[{version, size, sha256, at}]',
     help: 'list the stored versions of a file',
-    text: 'Lists the last six versions, newest first. Also works for a file that was deleted in the last 24 hours. A version without a sha256 marks a deletion.',
+    text: 'Lists the last six versions, newest first. Also works for a file that was deleted in the last 24 hours. A version without a sha256 marks a deletion.\n`size`: the file size in bytes.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['versions docs/notes.txt'],
     shown: 'rows',
     async run({ arguments: { path } }, call) {
@@ -276,13 +276,13 @@ export const FILE_WORDS = {
   }),
   revert: row({
     section: 'files',
-    arguments: [path, { ...version, help: 'the version to restore, as listed by `versions`' }],
+    arguments: [path, { ...version, help: 'the file version to restore, as listed by `versions`' }],
     flags: [],
     fenced: true,
     effect: 'changes',
     returns: '{path, version, size, on, missing, at, sha256}',
     help: 'restore an earlier version of a file',
-    text: 'The restored content becomes the newest version. Also works for a file that was deleted in the last 24 hours.',
+    text: 'The restored content becomes the newest version. Also works for a file that was deleted in the last 24 hours.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['revert docs/notes.txt 7'],
     shown: 'record',
     async run({ arguments: { path, version } }, call) {

@@ -21,7 +21,7 @@ export const KEY_WORDS = {
     ],
     flags: [
       { name: 'n', kind: 'count', help: `the maximum number of keys to list (default: ${ROWS})` },
-      { name: 'after', kind: 'key', help: 'start after this key, to continue an earlier listing' },
+      { name: 'after', kind: 'key', help: 'list only keys that sort after this key, to continue an earlier listing' },
     ],
     effect: 'reads',
     returns: '[{key}]',

@@ -29,7 +29,7 @@ const HOLD_FLAGS = [
   {
     name: 'mode',
     kind: 'modes',
-    help: 'x (exclusive), u (update) or s (shared), or one mode per lock, as in s,x (default: x)',
+    help: 'the lock mode: x (exclusive), u (update) or s (shared), or one mode per lock, as in s,x (default: x)',
   },
   { name: 'hold', kind: 'duration', help: 'release the lock automatically after this time (default: no limit)' },
   {
@@ -37,7 +37,7 @@ const HOLD_FLAGS = [
     kind: 'duration',
     help: 'if this session expires, keep the lock unavailable for this long (default: 0)',
   },
-  { name: 'note', kind: 'text', help: 'attach a note, which `lock` shows next to the holder' },
+  { name: 'note', kind: 'text', help: 'attach a note to the lock; the `lock` command shows it next to the holder' },
 ] as const;
 
 const HELD = '{lock, mode, token, session}; an array if several';
@@ -53,7 +53,7 @@ export const LOCK_WORDS = {
     effect: 'changes',
     returns: HELD,
     help: 'acquire one or more locks, waiting if necessary',
-    text: 'Mode x excludes all other holders. Mode s is compatible with s and u. Mode u is for a reader that may later `convert` to x. Waiters are served in order. --wait is added to --timeout.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.',
+    text: 'Mode x (exclusive) excludes all other holders. Mode s (shared) is compatible with s and u. Mode u (update) is for a reader that may later `convert` to x. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: [
       'acquire build',
       'acquire build --wait 5s --note "nightly build"',
@@ -74,7 +74,7 @@ export const LOCK_WORDS = {
     effect: 'changes',
     returns: HELD,
     help: 'acquire one or more locks without waiting',
-    text: 'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.',
+    text: 'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: ['try build', 'try(a, b) --mode s'],
     shown: 'record',
     run: ({ arguments: { locks }, flags }, call) => take(locks, flags, 0, call),
@@ -84,7 +84,7 @@ export const LOCK_WORDS = {
     section: 'locks',
     otherNames: ['unlock', 'free', 'unhold'],
     arguments: [lock],
-    flags: [{ name: 'token', kind: 'token', help: "release only if this is still the lock's fencing token" }],
+    flags: [{ name: 'token', kind: 'token', help: 'release the lock only if this is still its fencing token' }],
     fenced: true,
     effect: 'changes',
     returns: '{lock, held}',
@@ -115,14 +115,19 @@ export const LOCK_WORDS = {
     otherNames: ['upgrade', 'downgrade'],
     arguments: [
       lock,
-      { name: 'mode', kind: 'mode', shown: 's|u|x', help: 'the new mode: s (shared), u (update) or x (exclusive)' },
+      {
+        name: 'mode',
+        kind: 'mode',
+        shown: 's|u|x',
+        help: 'the new lock mode: s (shared), u (update) or x (exclusive)',
+      },
     ],
-    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for an upgrade (default: 30s)' }],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the lock to be upgraded (default: 30s)' }],
     fenced: true,
     effect: 'changes',
     returns: '{lock, mode, token, session}',
     help: 'upgrade or downgrade the mode of a held lock',
-    text: 'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two holders in mode s both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire mode u if you may need to upgrade.',
+    text: 'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two holders in mode s both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire mode u if you may need to upgrade.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: ['convert build x', 'convert(build, s)', 'convert build x --wait 5s'],
     shown: 'record',
     async run({ arguments: { lock, mode }, flags: { wait: wait_ms = WAIT_MS } }, call) {
@@ -152,7 +157,7 @@ export const LOCK_WORDS = {
     effect: 'reads',
     returns: `[{${ROW}}]`,
     help: 'list the locks that this session holds',
-    text: '',
+    text: '`holders`, `queue`: the numbers of holders and of waiters of the lock.\n`lastToken`: the newest fencing token of the lock.\n`sessions`: the session IDs of the first few holders.',
     examples: ['holds'],
     shown: 'rows',
     async run(_, call) {
@@ -174,7 +179,7 @@ export const LOCK_WORDS = {
     effect: 'reads',
     returns: `[{${ROW}, clients}]`,
     help: 'list the locks that have holders or waiters',
-    text: '`holders`: the number of holders.\n`queue`: the number of waiters.\n`sessions`, `clients`: the session IDs and client names of the first few holders.',
+    text: '`holders`: the number of holders of the lock.\n`queue`: the number of waiters for the lock.\n`sessions`, `clients`: the session IDs and client names of the first few holders.\n`lastToken`: the newest fencing token of the lock.',
     examples: ['locks', 'locks build*'],
     shown: 'rows',
     async run({ arguments: { glob = '*' } }, call) {
@@ -197,7 +202,7 @@ export const LOCK_WORDS = {
     effect: 'reads',
     returns: '{lock, mode, holders, queue, lastToken, delay}',
     help: 'show the holders and waiters of a lock',
-    text: "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
+    text: "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
     examples: ['lock build'],
     tooMany:
       '`lock <name>` only shows a lock. To take it, use `acquire <name>`; to run a program under it, use `concord with-lock <name> -- <program>`',
@@ -232,7 +237,7 @@ export const LOCK_WORDS = {
     effect: 'reads',
     returns: '{edges: [{waiter, holder, lock}]}',
     help: 'show which lock owners are waiting for which',
-    text: 'Draws a tree. Its roots are the holders that are not waiting, and each waiter is indented below the owner that blocks it. If a client has several owners, session/owner identifies each one.\n`waiter`, `holder`: {session, client, owner, mode}.',
+    text: 'Draws a tree. Its roots are the holders that are not waiting, and each waiter is indented below the owner that blocks it. If a client has several owners, session/owner identifies each one.\n`waiter`, `holder`: the owner that waits for the lock and the owner that blocks it, each as {session, client, owner, mode}.',
     examples: ['waits', 'waits --json'],
     shown: { is: 'a drawing', text: waitsText },
     async run(_, call) {
@@ -264,7 +269,7 @@ export const LOCK_WORDS = {
     effect: 'destroys',
     returns: '{lock, burnt, holders}',
     help: 'forcibly take a lock from its holders',
-    text: 'The holders are notified immediately. With --after, a lock that is released within the grace period is not revoked.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders.',
+    text: 'The holders are notified immediately. With --after, a lock that is released within the grace period is not revoked.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
     examples: ['revoke build --yes', 'revoke build --after 10s --yes'],
     shown: 'record',
     async run({ arguments: { lock }, flags: { after = 0 } }, call) {
@@ -285,7 +290,7 @@ export const LOCK_WORDS = {
     effect: 'reads',
     returns: '{lock, token, valid, current}',
     help: 'check that a fencing token is still valid',
-    text: "Use it before you write to a resource outside Concord.\n`current`: the lock's current token, or null if the lock is not held.",
+    text: "Check the token before you write to a resource outside Concord.\n`current`: the lock's current token, or null if the lock is not held.",
     unwell: 'the token is not valid',
     examples: ['fence build:118'],
     shown: 'record',

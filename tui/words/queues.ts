@@ -16,16 +16,20 @@ import { changeQueue, queueRows } from './queue-rows.js';
 import { row } from './row.js';
 
 const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
-const receipt = { name: 'receipt', kind: 'receipt', help: 'the receipt that `consume` returned' } as const;
+const receipt = {
+  name: 'receipt',
+  kind: 'receipt',
+  help: 'the receipt that `consume` returned with the message; it identifies the delivery',
+} as const;
 const file = { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' } as const;
 
 /** The states of a message. */
 const STATES = {
-  ready: { help: 'available for delivery', effect: 'reads' },
-  delayed: { help: 'waiting for its delay or retry backoff to end', effect: 'reads' },
-  blocked: { help: 'waiting for an earlier message of its message group', effect: 'reads' },
-  taken: { help: 'in flight: delivered, but not yet acknowledged', effect: 'reads' },
-  dead: { help: 'in the dead-letter queue: failed too often, or was rejected', effect: 'reads' },
+  ready: { help: 'messages that are available for delivery', effect: 'reads' },
+  delayed: { help: 'messages that wait for their delay or retry backoff to end', effect: 'reads' },
+  blocked: { help: 'messages that wait for an earlier message of their message group', effect: 'reads' },
+  taken: { help: 'messages in flight: delivered, but not yet acknowledged', effect: 'reads' },
+  dead: { help: 'messages in the dead-letter queue, which failed too often or were rejected', effect: 'reads' },
 } as const;
 
 /** How many messages `peek` and `dead` show without a number. */
@@ -58,12 +62,12 @@ export const QUEUE_WORDS = {
     section: 'queue',
     otherNames: ['pop', 'take', 'receive', 'poll'],
     arguments: [],
-    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait if the queue is empty (default: 0)' }],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for a message if the queue is empty (default: 0)' }],
     fenced: true,
     effect: 'changes',
     returns: 'the value',
     help: 'remove and return the next message of the queue `default`',
-    text: 'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. --wait is added to --timeout.',
+    text: 'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
     examples: ['dequeue', 'dequeue --wait 5s'],
     tooMany: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
     shown: 'value',
@@ -83,7 +87,9 @@ export const QUEUE_WORDS = {
   size: row({
     section: 'queue',
     otherNames: ['length', 'len', 'count', 'llen'],
-    arguments: [{ name: 'queue', kind: 'queue', help: 'the queue name (default: `default`)', optional: true }],
+    arguments: [
+      { name: 'queue', kind: 'queue', help: 'the queue name (default: the queue named `default`)', optional: true },
+    ],
     flags: [],
     fenced: true,
     effect: 'reads',
@@ -105,11 +111,15 @@ export const QUEUE_WORDS = {
     arguments: [queue, { name: 'body', kind: 'value', help: 'the message body', insteadFlag: 'file' }],
     flags: [
       { name: 'delay', kind: 'span', help: 'deliver the message only after this time (default: 0)' },
-      { name: 'priority', kind: 'priority', help: 'set the priority, from 0 (lowest) to 9 (highest) (default: 4)' },
+      {
+        name: 'priority',
+        kind: 'priority',
+        help: 'set the message priority, from 0 (lowest) to 9 (highest) (default: 4)',
+      },
       {
         name: 'dedup',
         kind: 'text',
-        help: "set a deduplication ID: a repeat within the queue's dedup-window, 5m by default, adds nothing",
+        help: "set a deduplication ID: another message with this ID is not added within the queue's dedup-window (default: 5m)",
       },
       {
         name: 'expire',
@@ -168,7 +178,7 @@ export const QUEUE_WORDS = {
     arguments: [queue],
     flags: [
       { name: 'n', kind: 'count', help: 'the maximum number of messages to receive (default: 1)' },
-      { name: 'wait', kind: 'wait', help: 'how long to wait if the queue is empty (default: 0)' },
+      { name: 'wait', kind: 'wait', help: 'how long to wait for a message if the queue is empty (default: 0)' },
       {
         name: 'visibility',
         kind: 'duration',
@@ -184,7 +194,7 @@ export const QUEUE_WORDS = {
     effect: 'changes',
     returns: '[{id, body, receipt, deliveries, failures}]',
     help: 'receive messages from a queue, to ack or nack later',
-    text: 'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. --wait is added to --timeout.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.',
+    text: 'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
     examples: ['consume jobs', 'consume jobs --n 10 --wait 5s'],
     shown: 'rows',
     run: ({ arguments: { queue }, flags }, call) => consumed(queue, flags, call),
@@ -205,7 +215,12 @@ export const QUEUE_WORDS = {
     section: 'queue',
     otherNames: ['acknowledge', 'commit', 'complete', 'done', 'xack'],
     arguments: [
-      { name: 'receipts', kind: 'receipts', help: 'one or more receipts that `consume` returned', shown: 'receipt...' },
+      {
+        name: 'receipts',
+        kind: 'receipts',
+        help: 'the receipts that `consume` returned with the messages to acknowledge',
+        shown: 'receipt...',
+      },
     ],
     flags: [
       {
@@ -260,7 +275,7 @@ export const QUEUE_WORDS = {
       {
         name: 'time',
         kind: 'duration',
-        help: "the new timeout, counted from now (default: the queue's visibility timeout)",
+        help: "the message's new visibility timeout, counted from now (default: the queue's setting)",
         optional: true,
       },
     ],
@@ -284,14 +299,19 @@ export const QUEUE_WORDS = {
     otherNames: ['bury', 'term', 'discard'],
     arguments: [
       receipt,
-      { name: 'reason', kind: 'text', help: 'the reason for the rejection, which `dead` shows', optional: true },
+      {
+        name: 'reason',
+        kind: 'text',
+        help: 'why the message is rejected; the `dead` command shows this text',
+        optional: true,
+      },
     ],
     flags: [],
     fenced: true,
     effect: 'changes',
     returns: '{id, state, until}',
     help: 'move a message to the dead-letter queue without retrying',
-    text: '',
+    text: '`state`, `until`: `dead` and null, because the message is not delivered again.',
     examples: ['reject s7.jobs.1042.1 "no such file"'],
     shown: 'record',
     run: ({ arguments: { receipt, reason = '' } }, call) =>
@@ -319,7 +339,7 @@ export const QUEUE_WORDS = {
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
     help: 'list the messages in a queue without consuming them',
-    text: 'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.',
+    text: 'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
     examples: ['peek jobs', 'peek jobs delayed 5'],
     shown: 'rows',
     run: ({ arguments: { queue, state = '', n } }, call) => looked(queue, state, n, call),
@@ -335,7 +355,7 @@ export const QUEUE_WORDS = {
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
     help: "list the messages in a queue's dead-letter queue",
-    text: 'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, or delete one with `queue <queue> remove <id>`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.',
+    text: 'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, or delete one with `queue <queue> remove <id>`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
     examples: ['dead jobs'],
     shown: 'rows',
     run: ({ arguments: { queue, n } }, call) => deadIn(queue, n, call),
@@ -349,7 +369,7 @@ export const QUEUE_WORDS = {
       {
         name: 'n',
         kind: 'index',
-        help: 'the maximum number of dead letters to retry (default: all)',
+        help: 'the maximum number of dead letters to retry, or `all` (default: all)',
         optional: true,
         also: ['all'],
       },
@@ -358,7 +378,7 @@ export const QUEUE_WORDS = {
     effect: 'changes',
     returns: '{queue, count}',
     help: 'retry dead letters, resetting their failure counts',
-    text: '',
+    text: '`count`: the number of dead letters that were requeued.',
     examples: ['redrive jobs', 'redrive jobs 1'],
     shown: 'record',
     run: ({ arguments: { queue, n } }, call) =>
@@ -381,7 +401,7 @@ export const QUEUE_WORDS = {
     effect: 'destroys',
     returns: '{queue, count}',
     help: 'delete the messages in a queue, except those in flight',
-    text: 'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.',
+    text: 'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.\n`count`: the number of messages that were deleted.',
     examples: ['purge jobs --yes', 'purge jobs dead --yes'],
     shown: 'record',
     run: ({ arguments: { queue, state } }, call) =>
@@ -405,7 +425,7 @@ export const QUEUE_WORDS = {
     effect: 'reads',
     returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
     help: 'list queues with their message counts',
-    text: '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.',
+    text: '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.',
     unwell: PARTIAL_HELP,
     examples: ['queues', 'queues mail*'],
     shown: 'rows',
@@ -426,7 +446,7 @@ export const QUEUE_WORDS = {
           pause: { help: 'stop delivering messages; producers can still add messages', effect: 'changes' },
           resume: { help: 'resume delivering messages', effect: 'changes' },
           set: {
-            help: 'change settings, given as name=value',
+            help: "change the queue's settings, given as name=value",
             effect: 'changes',
           },
           remove: {
@@ -434,13 +454,13 @@ export const QUEUE_WORDS = {
             effect: 'destroys',
             needs: 'a message ID, as listed by `peek`',
           },
-          delete: { help: 'delete all messages, settings and schedules', effect: 'destroys' },
+          delete: { help: 'delete the queue with all its messages, settings and schedules', effect: 'destroys' },
         },
       },
       {
         name: 'what',
         kind: 'texts',
-        help: 'the settings for `set`, or the message ID for `remove`',
+        help: 'for `set`, queue settings as name=value; for `remove`, the ID of the message to delete',
         optional: true,
         shown: 'argument...',
       },

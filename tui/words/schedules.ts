@@ -47,17 +47,25 @@ export const SCHEDULE_WORDS = {
         kind: 'text',
         help: 'the time zone of --cron: an IANA name such as Europe/Berlin, or an offset such as +02:00 (default: UTC)',
       },
-      { name: 'every', kind: 'span', help: 'run at this interval, instead of --cron' },
+      {
+        name: 'every',
+        kind: 'span',
+        help: 'run the schedule at this fixed interval, instead of at the times of --cron',
+      },
       {
         name: 'missed',
         kind: 'choice',
-        help: 'after runs were missed by more than a minute, run once to catch up, or skip them (default: once)',
+        help: 'if scheduled runs were missed by more than a minute: `once` runs one to catch up, `skip` drops them (default: once)',
         choices: {
           once: { help: 'run once, however many runs were missed', effect: 'none' },
           skip: { help: 'skip the missed runs', effect: 'none' },
         },
       },
-      { name: 'priority', kind: 'priority', help: 'set the priority, from 0 (lowest) to 9 (highest) (default: 4)' },
+      {
+        name: 'priority',
+        kind: 'priority',
+        help: 'set the message priority, from 0 (lowest) to 9 (highest) (default: 4)',
+      },
       { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' },
     ],
     fenced: true,

@@ -11,7 +11,14 @@ import { row } from './row.js';
 export const TERMINAL_WORDS = {
   use: row({
     section: 'terminal',
-    arguments: [{ name: 'node', kind: 'node', help: 'a node ID, or `auto`', also: ['auto'] }],
+    arguments: [
+      {
+        name: 'node',
+        kind: 'node',
+        help: 'the ID of the node to send commands to, or `auto` to send writes to the leader and other requests to any node',
+        also: ['auto'],
+      },
+    ],
     flags: [],
     effect: 'none',
     returns: '{node}',
@@ -32,7 +39,7 @@ export const TERMINAL_WORDS = {
       {
         name: 'group',
         kind: 'group',
-        help: 'a Raft group such as `c` or `s0`, a queue name, or `auto`',
+        help: 'the Raft group to select: `c` (the coordination group), a shard such as `s0`, a queue name (selects its shard), or `auto` (the shard of the queue `default`)',
         also: ['auto'],
       },
     ],
@@ -52,12 +59,12 @@ export const TERMINAL_WORDS = {
   save: row({
     section: 'terminal',
     otherNames: ['record'],
-    arguments: [{ name: 'file', kind: 'path', help: 'the local file or directory to write to' }],
+    arguments: [{ name: 'file', kind: 'path', help: 'the local file or directory to write the recording to' }],
     flags: [{ name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a recording' }],
     effect: 'none',
     returns: '{file, bytes}',
     help: 'save the last ten minutes of the screen as a recording',
-    text: 'Works only on the interactive screen. The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.',
+    text: 'Works only on the interactive screen. The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.\n`bytes`: the size of the recording file.',
     examples: ['save outage.recording'],
     shown: 'record',
     async run({ arguments: { file }, flags }, call) {

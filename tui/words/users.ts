@@ -72,8 +72,11 @@ export const USER_WORDS = {
             effect: 'changes',
           },
           backup: { help: 'allow taking backups, which contain all data', effect: 'changes' },
-          secret: { help: 'issue a new secret; the previous one stays valid until `forget`', effect: 'changes' },
-          forget: { help: "revoke the user's older secret", effect: 'changes' },
+          secret: {
+            help: 'issue a new login secret; the previous one stays valid until `user <name> forget`',
+            effect: 'changes',
+          },
+          forget: { help: "revoke the user's older login secret, to finish a rotation", effect: 'changes' },
           remove: { help: 'delete the user', effect: 'destroys' },
         },
       },
@@ -89,7 +92,7 @@ export const USER_WORDS = {
       {
         name: 'authority',
         kind: 'text',
-        help: 'issue the secret for this CA: its ID, or a part of its subject (default: the new CA during a change)',
+        help: 'issue the login secret for this certificate authority (CA), given by its ID or a part of its subject (default: the new CA while the CA is being replaced)',
       },
     ],
     effect: 'reads',
