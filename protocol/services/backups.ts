@@ -22,7 +22,7 @@ export const BACKUPS = {
       argument: tuple(identifier('client_time', u53)),
       result: named('recorded time', u53),
       meaning:
-        "`[client time in ms since 1970]` -> the recorded time. Records that a complete backup has been written. If the cluster knows the wall-clock time, it records its own time instead of the client's.",
+        "Records the time at which a complete backup was written. Argument: `[client time in ms since 1970]`. Result: the recorded time. If the cluster knows the wall-clock time, it records its own time instead of the client's.",
       text: () => 'backup completed',
     }),
   },

@@ -137,7 +137,7 @@ const LIST_LINES = read(87, {
   takes: 'invalid argument for line.list: expected [glob, after, limit]',
   result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
   meaning:
-    '`[glob, after, limit]` -> `[[key, version, ownership, owner, sharers, waiting requests]...]`. Lists the cache lines of one shard in key order, starting after the key `after`. For `ownership`, see `line.find`.',
+    'Lists the cache lines (cached keys) of one shard in key order. Argument: `[glob, key after which to start, maximum rows]`. Result: one row per key, `[key, version, ownership, owner, sharers, waiting requests]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
   text: ([glob]) => `lines ${glob}`,
 });
 
@@ -147,7 +147,7 @@ const LIST_KEYS = read(89, {
   argument: tuple(key, key, rows),
   result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
   meaning:
-    '`[prefix, after, limit]` -> `[[key, has a value]...]`. Lists the keys of one shard in order, starting after the key `after`. The flag is nil if a cache holds the key exclusively, because only that cache knows. Only an empty list marks the end.',
+    'Lists the cache keys of one shard in order, one page at a time. Argument: `[prefix, key after which to start, page size]`. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows. A page can be short, so continue until a page is empty.',
   text: ([prefix]) => `keys ${prefix}`,
 });
 
@@ -218,7 +218,7 @@ export const CACHE = {
       takes: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
       meaning:
-        '`[mode, backup]` -> `[grant, state, record, backup]`. Acquires a cache line. Mode 1: shared. Mode 2: exclusive if no other cache holds the line, otherwise shared. Mode 3: exclusive. `backup` is the session of the backup replica. Responds with `pending` while other caches must relinquish the line. A grant of 0 returns the value without a hold, so it must not be cached.',
+        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
       text: ([mode], name) => `take ${name} ${letterOf(TAKE, mode)}`,
     }),
     'line.give': command(81, {
@@ -233,7 +233,7 @@ export const CACHE = {
       takes: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
       result: list(flag, lines_per_command_max.value),
       meaning:
-        '`[[key, grant, state to keep, backup, record]...]` -> a success flag per item. Relinquishes or downgrades cache lines, and writes their values back. States: 0 none, 1 shared, 2 exclusive. The record is nil if the shard already has the value. A record whose list is `[[0, 0, 0]]` keeps the stored expiry. An item fails if its grant is not the current one. All keys must belong to the same shard.',
+        "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. Argument: one item `[key, grant, state to keep, backup, record]` per key, all of the same shard. Result: a success flag per item. `grant` and `backup` are as in `line.take`, and an item fails if its grant is not the current one. The state to keep is 0 (none), 1 (shared) or 2 (exclusive). `record` has the value and its version, or is nil if the shard already has the value. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry.",
       text: (lines) =>
         lines.length === 1
           ? `give ${lines[0]?.[0]}, keep ${letterOf(HELD, lines[0]?.[2])}`
@@ -246,7 +246,7 @@ export const CACHE = {
       takes: 'invalid argument for line.recover: expected [owner, last, [[key, record]...]]',
       result: u53,
       meaning:
-        "`[owner, last, [[key, record]...]]` -> the number of records that were newer than the stored ones. Sent by the backup replica of a cache whose session has ended. `last` frees that owner's cache lines that name the sender as their backup replica.",
+        "Stores the unflushed writes of a cache whose session has ended. The sender is that cache's backup replica, which has copies of those writes. Argument: `[session of the ended cache, last, [[key, record]...]]`. Result: the number of records that were newer than the stored ones. If `last` is true, the shard also frees the ended cache's lines for which the sender is the backup replica.",
       text: ([owner, , lines]) => `recover ${lines.length} lines of ${owner}`,
     }),
     'line.save': command(88, {
@@ -256,7 +256,7 @@ export const CACHE = {
       takes: 'invalid argument for line.save: expected [owner, [[key, record]...]]',
       result: u53,
       meaning:
-        '`[owner, [[key, record]...]]` -> the number of records that were newer than the stored ones. Sent by a backup replica that has lost contact with the owner, to persist its records in case it fails too. The owner keeps its cache lines, but from then on its records apply only if they are newer.',
+        "Stores the unflushed writes of a cache that has become unreachable. That cache's backup replica, which has copies of the writes, sends them in case it fails too. Argument: `[session of the unreachable cache, [[key, record]...]]`. Result: the number of records that were newer than the stored ones. The unreachable cache keeps its cache lines, but from then on the shard accepts its records only if they are newer.",
       text: ([owner, lines]) => `save ${lines.length} lines of ${owner}`,
     }),
     'line.reclaim': command(154, {
@@ -265,7 +265,7 @@ export const CACHE = {
       argument: tuple(session, flag),
       result: u53,
       meaning:
-        '`[session, as backup]` -> the number of cache lines. Takes up to 1,000 cache lines from a session, recalled lines first. With `as backup`, frees the lines of ended owners that name the session as their backup replica. The leader of a shard sends it for a holder that exceeds the recall time limit.',
+        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. The leader of a shard sends it if a cache does not relinquish a line in time. Argument: `[session, as backup]`. Result: the number of cache lines. If `as backup` is true, the command instead frees the lines whose owner has ended and whose backup replica is that session.',
       text: ([of, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${of}`,
     }),
     'line.write': command(83, {
@@ -278,7 +278,7 @@ export const CACHE = {
       takes: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
       meaning:
-        '`[value, expire_ms, condition]` -> `[version]`. Writes a key through the log. A nil value deletes the key, and an `expire_ms` of 0 means no expiry. If the condition does not hold, fails with `CONFLICT` and the details `version` and `value`. Can respond with `pending`.',
+        "Writes a cache key through the Raft log. Argument: `[value or nil to delete the key, TTL in ms or 0 for none, condition]`. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
       text: ([written, expire_ms, condition], name) => {
         const iff = condition?.[0] === 'version' ? ` --if-version ${condition[1]}` : '';
         const from = condition?.[0] === 'value' ? ` ${textOf(condition[1])}` : '';
@@ -296,7 +296,7 @@ export const CACHE = {
       argument: tuple(opaque('value', limits.value_bytes_max.value), version),
       result: tuple(u53),
       meaning:
-        '`[value, version]` -> `[version]`. Writes the value if the key has that version (0: the key does not exist), and keeps the expiry of the key. Otherwise fails with `CONFLICT` and the details `version` and `value`. Can respond with `pending`.',
+        'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Argument: `[value, expected version]`, where version 0 means that the key does not exist. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: ([written, version], name) => `update ${name} ${valueText(written)} --if-version ${version}`,
     }),
     'line.read': command(84, {
@@ -308,7 +308,7 @@ export const CACHE = {
       takes: 'invalid argument for line.read: expected []',
       result: tuple(value, u53),
       meaning:
-        '`[]` -> `[value, version]`. Reads a key through the log, as a fenced read requires. Can respond with `pending`.',
+        'Reads a cache key through the Raft log, which is required for a read with a fencing token. Argument: `[]`. Result: `[value, version]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `read ${name}`,
     }),
     'line.watch': read(85, {
@@ -318,7 +318,7 @@ export const CACHE = {
       takes: 'invalid argument for line.watch: expected [session]',
       result: tuple(list(tuple(key, u53, u32), LIMITS.items_max), list(tuple(session, key), LIMITS.items_max)),
       meaning:
-        "`[session]` -> `[[[key, grant, state to keep]...], [[owner, key]...]]`. Returns the cache lines that the cache with this session must relinquish, and the lines of ended owners for which it is the backup replica. Later ones arrive as `recalls` on the same connection. Send it to the shard's leader, and again after a leader change or a reconnect.",
+        "Subscribes a cache to a shard's requests to relinquish or recover cache lines (copies of keys). Send it to the shard's leader, and again after a leader change or a reconnect. Argument: `[session of the cache]`. Result: two lists of open requests. The first has `[key, grant, state to keep]` for each line that the cache must relinquish. The second has `[owner, key]` for each line that the cache must recover, as the backup replica of an owner whose session has ended. Later requests arrive as `recalls` messages on the same connection.",
       text: ([of]) => `watch lines of ${of}`,
     }),
     'line.find': read(86, {
@@ -333,7 +333,7 @@ export const CACHE = {
         ),
       ),
       meaning:
-        '`[]` -> nil, or `[version, ownership, owner, backup, [sharers], waiting requests, bytes, ms to live]`. Returns the state of a cache line in its shard. Ownership: 0 free, 1 shared, 2 owned, 3 owned by a session that has ended.',
+        'Returns which caches hold a key, according to its shard. Argument: `[]`. Result: nil, or `[version, ownership, session of the owner, session of its backup replica, [sessions with a shared copy], waiting requests, bytes, remaining TTL in ms]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
       text: (_, name) => `line ${name}`,
     }),
     'line.list': LIST_LINES,

@@ -57,7 +57,7 @@ export const CLUSTER = {
         index,
       ),
       meaning:
-        '`[id, address, incarnation]` -> `[full cluster name, shard count, initial members, current members, index]`. Adds a node to the cluster. The log of every Raft group starts with the initial members, and `index` is the entry as of which the member list is current. Idempotent. For an existing member, it records a changed address and cancels a pending removal. A node ID belongs to one incarnation permanently: another incarnation fails with `NAME_TAKEN`.',
+        "Adds a node to the cluster. Argument: `[node ID, address, incarnation]`, where the incarnation is the random ID of the node's data directory. Result: `[full cluster name, shard count, initial members, current members, index]`. The log of every Raft group starts with the initial members. `index` is the log entry as of which the member list is current. The command is idempotent. For an existing member, it records a changed address and cancels a removal in progress. A node ID belongs to one incarnation permanently: joining with another fails with `NAME_TAKEN`.",
       text: ([of, at]) => `join ${of} at ${at}`,
     }),
     'member.move': command(176, {
@@ -67,7 +67,7 @@ export const CLUSTER = {
       takes: 'invalid argument for member.move: expected [id, address, incarnation]',
       result: flag,
       meaning:
-        '`[id, address, incarnation]` -> whether the node is a member. Records the new address of a member. Unlike `member.join`, it never admits a node and never cancels a removal. Nodes send it when their address has changed.',
+        'Records the new address of a cluster member. A node sends it when its address has changed. Argument: `[node ID, address, incarnation]`. Result: whether the node is a member. Unlike `member.join`, it never admits a node and never cancels a removal.',
       text: ([of, at]) => `move ${of} to ${at}`,
     }),
     'member.leave': command(65, {
@@ -77,7 +77,7 @@ export const CLUSTER = {
       takes: 'invalid argument for member.leave: expected [id]',
       result: state,
       meaning:
-        '`[id]` -> `"leaving"`, or `"removed"` once the removal is complete. Starts to remove a member: it gets no new replicas, and is removed when all its data has moved. Fails with `LAST_MEMBER` if no other member would remain.',
+        'Starts to remove a member from the cluster. The member gets no new replicas, and is removed when all its data has moved. Argument: `[node ID]`. Result: `"leaving"`, or `"removed"` once the removal is complete. Fails with `LAST_MEMBER` if no other member would remain.',
       text: ([of]) => `leave ${of}`,
     }),
     'member.list': read(66, {
@@ -87,7 +87,7 @@ export const CLUSTER = {
       takes: 'invalid argument for member.list: expected []',
       result: MEMBER_ROWS,
       meaning:
-        '`[]` -> all current and former members, in ID order. The state is `"member"`, `"leaving"` or `"removed"`, and `index` is the log entry that last admitted the member. Fails with `TOO_BIG` if the rows do not fit one response: use `member.page`.',
+        'Lists all current and former members of the cluster, in ID order. Argument: `[]`. Result: one row `[node ID, address, incarnation, state, index]` per member. The state is `"member"`, `"leaving"` or `"removed"`, and `index` is the log entry that last admitted the member. If the rows do not fit one response, the read fails with `TOO_BIG`: use `member.page`.',
       text: () => 'member.list',
     }),
     'member.page': read(68, {
@@ -96,7 +96,7 @@ export const CLUSTER = {
       argument: tuple(id, clamped('most', u32, LIMITS.member_names_max)),
       result: tuple(MEMBER_ROWS, named('more', flag)),
       meaning:
-        '`[after, most]` -> `[rows of member.list, whether more members follow]`. Lists members, starting after the ID `after`.',
+        'Lists the current and former members of the cluster, one page at a time. Argument: `[node ID after which to start, page size]`. Result: `[rows as in member.list, whether more members follow]`.',
       text: () => 'member.page',
     }),
     'member.zone': command(170, {
@@ -105,7 +105,7 @@ export const CLUSTER = {
       argument: tuple(id, named('zone', text(ZONE_LENGTH_MAX))),
       result: named('changed', flag),
       meaning:
-        '`[id, zone]` -> whether the zone changed. Sets the zone of a member; `""` is no zone. A node sends it whenever the cluster map differs from its `zone` setting. Fails with `UNKNOWN_NODE` if the node is not a member.',
+        'Sets the zone (failure domain) of a member. A node sends it whenever the zone that the cluster has recorded differs from its own `zone` setting. Argument: `[node ID, zone or "" for none]`. Result: whether the zone changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
       text: ([of, zone]) => (zone === '' ? `${of} has no zone` : `${of} is in zone ${zone}`),
     }),
     'shard.replicas': command(171, {
@@ -114,7 +114,7 @@ export const CLUSTER = {
       argument: tuple(ranged('replicas', u32, 1, REPLICAS_MAX)),
       result: named('previous', u32),
       meaning:
-        '`[replicas]` -> the previous replication factor. Sets the replication factor. The shards then move in the background, each to that many members or to all members if there are fewer: see `shard.map`.',
+        'Sets the replication factor: the number of replicas of each shard. Argument: `[replication factor]`. Result: the previous replication factor. Each shard then moves in the background to that many members, or to all members if there are fewer. `shard.map` shows the progress.',
       text: ([replicas]) => `replicas ${replicas}`,
     }),
     'shard.map': read(67, {
@@ -133,7 +133,7 @@ export const CLUSTER = {
         LIMITS.shards_max,
       ),
       meaning:
-        '`[]` -> the target placement of each shard: the nodes that should have a replica, and the preferred leader or `""`. `settled` is true once the Raft group has reached that placement. The epoch increases with every change.',
+        'Returns the nodes on which each shard should be placed. Argument: `[]`. Result: one row per shard, `[shard, nodes that should have a replica, preferred leader or "", epoch, settled]`. The epoch increases with every change of the placement. `settled` is true once the shard has reached that placement.',
       text: () => 'shard.map',
     }),
   },

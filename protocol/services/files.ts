@@ -43,12 +43,12 @@ const limits = {
   versions_max: limit(6, 'Retained versions of a file, including the newest.'),
   files_per_list_max: limit(1000, 'Files in one `file.list` response.'),
   hashes_per_message_max: limit(1000, 'Hashes in one `chunks_have`.'),
-  missing_max: limit(1000, 'Missing versions in one `file.holds`.'),
+  missing_max: limit(1000, 'File versions that a node can report as missing in one `file.holds` command.'),
   content_type_length_max: limit(255, 'Length of the content type of a file.'),
   metadata_max: limit(16, 'Metadata entries of a file version.'),
   metadata_length_max: limit(1000, 'Total length of the metadata names and values of a file version.'),
   described_max: limit(50_000, 'File versions that have a content type or metadata. At the limit: `FILE_LIMIT`.'),
-  staged_ms_max: limit(1_800_000, 'Cluster time between the staging of chunks and their `file.put`.'),
+  staged_ms_max: limit(1_800_000, 'Cluster time from staging the chunks of a file to committing it with `file.put`.'),
 };
 
 /** Bytes of a SHA-256. */
@@ -124,7 +124,7 @@ const LIST = read(118, {
   takes: 'invalid argument for file.list: expected [prefix, after, limit]',
   result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
   meaning:
-    '`[prefix, after, limit]` -> `[[path, version, size, sha256, age_ms, nodes that have it]...]`. Lists files in path order, starting after the path `after`. Only an empty list marks the end.',
+    'Lists files in path order, one page at a time. Argument: `[path prefix, path after which to start, page size]`. Result: one row per file, `[path, version, size, sha256, age_ms, nodes that have the file]`. A page can be short, so continue until a page is empty.',
   text: ([prefix]) => `ls ${prefix}`,
 });
 
@@ -160,7 +160,7 @@ export const FILES = {
         'invalid argument for file.put: expected [path, root, size, sha256, hash state, staged_at, nodes, condition]',
       result: tuple(version),
       meaning:
-        '`[path, root, size, sha256, hash state, staged_at, nodes, condition]` -> `[version]`. Commits a new version of a file whose chunks are staged. `nodes` and `staged_at` come from `chunks_spread`. `sha256` is nil for a file of at most one chunk, whose root is its SHA-256. The hash state is nil, or the eight big-endian state words of SHA-256 after the last full chunk, which later appends continue from. If the condition does not hold, fails with `CONFLICT` and the detail `version`. After `RESTAGE`, send `chunks_spread` again and retry. If the condition names a version, the new version keeps its content type and metadata.',
+        'Commits a new version of a file whose chunks the client has already uploaded. Argument: `[path, root hash, size, sha256, hash state, staged_at, nodes, condition]`. Result: `[new version]`. `nodes` and `staged_at` are the nodes and the time that the `chunks_spread` request returned. `sha256` is nil for a file of at most one chunk, whose root hash is its SHA-256. The hash state lets later appends continue the SHA-256: it is the eight big-endian state words after the last full chunk, or nil. The condition can require that the file has a given version, whose content type and metadata the new version then keeps. If the condition does not hold, the command fails with `CONFLICT` and the detail `version`. If it fails with `RESTAGE`, send `chunks_spread` again and retry.',
       text: ([name, , bytes, , , , , iff]) => `put ${name}, ${bytes} bytes${conditionText(iff)}`,
     }),
     'file.remove': command(113, {
@@ -170,7 +170,7 @@ export const FILES = {
       takes: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
       meaning:
-        '`[path, condition]` -> `[version]` of the removal. Removes a file. Its versions can be read and restored for 24 hours.',
+        "Removes a file. Its versions can still be read and restored for 24 hours. Argument: `[path, condition on the file's version or nil]`. Result: `[version that records the removal]`.",
       text: ([name, iff]) => `rm ${name}${conditionText(iff)}`,
     }),
     'file.move': command(114, {
@@ -181,7 +181,7 @@ export const FILES = {
       takes: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
       meaning:
-        '`[from, to, condition]` -> `[version]` of the file at `to`. Renames a file. The condition applies to the destination. Earlier versions stay at their old path.',
+        'Renames a file. Earlier versions stay at the old path. Argument: `[old path, new path, condition on the version at the new path or nil]`. Result: `[version of the file at the new path]`.',
       text: ([from, to, iff]) => `mv ${from} ${to}${conditionText(iff)}`,
     }),
     'file.revert': command(115, {
@@ -192,7 +192,7 @@ export const FILES = {
       takes: 'invalid argument for file.revert: expected [path, version]',
       result: tuple(version),
       meaning:
-        '`[path, version]` -> `[new version]`. Restores an earlier version of a file as a new version, even if the file was removed.',
+        'Restores an earlier version of a file as a new version, even if the file was removed. Argument: `[path, version to restore]`. Result: `[new version]`.',
       text: ([name, to]) => `revert ${name} ${to}`,
     }),
     'file.holds': command(116, {
@@ -202,7 +202,7 @@ export const FILES = {
       takes: 'invalid argument for file.holds: expected [node, version, [missing version...]]',
       result: flag,
       meaning:
-        '`[node, version, missing]` -> whether the node is a member. Records that the node has the chunks of all file versions up to `version`, except those in `missing`. Sent by nodes.',
+        'Records which file versions a node has on its disk. Only nodes send it. Argument: `[node, version, missing]`: the node has the chunks of all file versions up to `version`, except those in the list `missing`. Result: whether the node is a member.',
       text: ([id, upTo, missing]) => `${id} has all file versions up to ${upTo}, with ${missing.length} missing`,
     }),
     'file.find': read(117, {
@@ -212,7 +212,7 @@ export const FILES = {
       takes: 'invalid argument for file.find: expected [path, version]',
       result: orNull(FOUND),
       meaning:
-        '`[path, version]` -> nil, or `[version, root, size, sha256, hash state, age_ms, nodes that have it, nodes that lack it]`. Looks up a file version. Version 0 selects the newest, and returns nil if the file was removed.',
+        'Looks up one version of a file. Argument: `[path, version or 0 for the newest]`. Result: nil, or `[version, root hash, size, sha256, hash state, age_ms, nodes that have the file, nodes that lack it]`. The hashes are as in `file.put`. For a removed file, version 0 returns nil.',
       text: ([name, of]) => `stat ${name}${of === 0 ? '' : ` --version ${of}`}`,
     }),
     'file.list': LIST,
@@ -224,7 +224,7 @@ export const FILES = {
       takes: 'invalid argument for file.versions: expected [path]',
       result: list(tuple(version, size, orNull(hash), age_ms), limits.versions_max.value + 1),
       meaning:
-        '`[path]` -> `[[version, size, sha256, age_ms]...]`. Lists the versions of a file, newest first. `sha256` is nil for a removal. The list is empty if the file has not existed within the last 24 hours.',
+        'Lists the versions of a file, newest first. Argument: `[path]`. Result: one row `[version, size, sha256, age_ms]` per version. `sha256` is nil for a version that records a removal. The list is empty if the file has not existed within the last 24 hours.',
       text: ([name]) => `versions ${name}`,
     }),
     'file.describe': command(120, {
@@ -235,7 +235,7 @@ export const FILES = {
       staged: ([put]) => stagedBy(put),
       result: tuple(version),
       meaning:
-        '`[argument of file.put, [content type, [[name, value]...]]]` -> `[version]`. Works like `file.put`, and also sets the content type (`""` for none) and the metadata (`[]` for none).',
+        'Commits a new version of a file, as `file.put` does, and also sets its content type and metadata. Argument: `[argument of file.put, [content type, [[metadata name, value]...]]]`. Pass `""` for no content type and `[]` for no metadata. Result: `[new version]`.',
       text: ([[name, , bytes, , , , , iff], [type]]) =>
         `put ${name}, ${bytes} bytes${type === '' ? '' : ` of ${type}`}${conditionText(iff)}`,
     }),
@@ -245,7 +245,7 @@ export const FILES = {
       argument: tuple(path, version),
       result: orNull(tuple(FOUND, description)),
       meaning:
-        '`[path, version]` -> nil, or `[result of file.find, [content type, [[name, value]...]]]`. Looks up a file version with its content type and metadata.',
+        'Looks up one version of a file, including its content type and metadata. Argument: `[path, version]`. Result: nil, or `[result of file.find, [content type, [[metadata name, value]...]]]`.',
       text: ([name, of]) => `stat ${name}${of === 0 ? '' : ` --version ${of}`}`,
     }),
   },

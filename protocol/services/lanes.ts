@@ -41,7 +41,7 @@ export const LANES = {
       ignoresArgument: true,
       result: named('the reply of the cancelled command', any),
       meaning:
-        '`[]`. Cancels the command that has the same sequence number. Returns the cached reply if that command was already executed, and otherwise fails with `VOID`.',
+        'Cancels an earlier command of the session. Send it with the sequence number of the command to cancel. Argument: `[]`. If that command was already executed, the result is its cached reply. Otherwise `lane.void` fails with `VOID`.',
       text: (_argument, _name, lane) => `void command ${lane}`,
     }),
     'lane.confirm': command(4, {
@@ -51,7 +51,7 @@ export const LANES = {
       takes: 'invalid argument for lane.confirm: expected [[sequence number...]]',
       result: named('nil', any),
       meaning:
-        '`[[sequence number...]]` -> nil. Confirms that the client has received the outcomes of these commands, so that the Raft group can discard them.',
+        'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take` or `queue.consume`. Argument: `[[sequence number of a command...]]`. Result: nil.',
       text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_MAX).join(' ')}`,
     }),
   },

@@ -97,7 +97,7 @@ const LIST = read(38, {
     rows_max,
   ),
   meaning:
-    '`[glob, session, limit]` or `[glob, session, limit, after]`. Lists the locks that are held or waited for, in name order, starting after the name `after`. A `session` other than 0 selects the locks of that session.',
+    'Lists the locks that are held or waited for, in name order. Argument: `[glob, session, limit]` or `[glob, session, limit, after]`, which selects up to `limit` locks whose names match `glob` and sort after the name `after`. A `session` other than 0 selects only the locks of that session.',
   text: ([glob, of]) => (of === 0 ? `locks ${glob}` : `locks ${glob} of ${of}`),
 });
 
@@ -111,7 +111,7 @@ const WAITS = read(39, {
     rows_max,
   ),
   meaning:
-    '`[limit]` or `[limit, skip]`. Lists the edges of the wait-for graph, omitting the first `skip`. Each row names a waiter and then the owner that blocks it. The mode held is 0 if that owner is only ahead in the wait queue.',
+    'Lists which lock requests are blocked by which owners: the edges of the wait-for graph. Argument: `[maximum rows]` or `[maximum rows, rows to skip]`. Each row of the result names a waiter and then the owner that blocks it. The mode held is 0 if that owner does not hold the lock, but is ahead in the wait queue.',
   text: () => 'waits',
 });
 
@@ -182,7 +182,7 @@ export const LOCKS = {
         'invalid argument for lock.acquire: expected [owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]',
       result: list(granted, limits.locks_per_request_max.value),
       meaning:
-        '`[owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]` -> the holds, in request order. Acquires all of the locks or none for one owner of the session. Modes: 1 shared, 2 update, 3 exclusive. If the owner already holds a lock in that mode or a stronger one, its hold count increases. On a conflict, fails with `WOULD_BLOCK` if `wait_ms` is 0; otherwise responds with `pending`, and fails with `LOCK_TIMEOUT` after `wait_ms`. A `hold_ms` above 0 releases the locks automatically after that time. If the session ends while it holds the locks, they stay unavailable for `delay_ms`. `birth` is 0, or the `birth` detail of a `DEADLOCK` error when retrying.',
+        'Acquires one or more locks atomically. Argument: `[owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]`. Result: `[lock, mode, fencing token]` for each lock, in request order. `owner` is a number that the client chooses to identify the holder within its session. The modes are 1 (shared), 2 (update) and 3 (exclusive). If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`. A `hold_ms` above 0 releases the locks automatically after that time. If the session ends while it holds the locks, they stay unavailable for `delay_ms`. `birth` is 0, except in a retry after `DEADLOCK`: pass the `birth` detail of that error, so that the owner keeps its seniority in later deadlocks.',
       text: ([by, locks, wait_ms, hold_ms, delay_ms, , why]) => {
         const names = locks.map(([one]) => one).join(' ');
         const modes = locks.map(([, number]) => letterOf(number));
@@ -200,7 +200,7 @@ export const LOCKS = {
       takes: 'invalid argument for lock.release: expected [owner, lock, token, times]',
       result: tuple(mode, count('times still held'), token),
       meaning:
-        "`[owner, lock, token, times]`. Decreases the owner's hold count by `times`, or releases the lock completely if `times` is 0. Fails with `STALE_TOKEN` if `token` is neither 0 nor the lock's current token.",
+        "Releases a reentrant lock. Argument: `[owner, lock, fencing token or 0, times]`. The owner's hold count decreases by `times`; if `times` is 0, the lock is released completely. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
       text: ([by, one, its, times]) =>
         `release ${one}${its === 0 ? '' : ` --token ${its}`}${times === 0 ? '' : ` x${times}`}${ownerText(by)}`,
     }),
@@ -213,7 +213,7 @@ export const LOCKS = {
       takes: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
       result: granted,
       meaning:
-        "`[owner, lock, mode, wait_ms, birth]`. Changes the mode of the owner's hold. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.",
+        'Changes the mode in which an owner holds a lock. Argument: `[owner, lock, new mode, wait_ms, birth]`, with the fields of `lock.acquire`. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
       text: ([by, one, to, wait_ms]) => `convert ${one} ${letterOf(to)}${flagText('wait', wait_ms)}${ownerText(by)}`,
     }),
     'lock.revoke': command(35, {
@@ -223,7 +223,7 @@ export const LOCKS = {
       takes: 'invalid argument for lock.revoke: expected [lock, after_ms]',
       result: tuple(named('token or 0', u53), count('holders')),
       meaning:
-        '`[lock, after_ms]`. Revokes a lock from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked token. Otherwise the holders are asked to release the lock within `after_ms`.',
+        'Takes a lock away from all its holders, and notifies them through `lock.news`. Argument: `[lock, after_ms]`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`.',
       text: ([one, after_ms]) => `revoke ${one}${flagText('after', after_ms)}`,
     }),
     'lock.news': command(36, {
@@ -237,7 +237,7 @@ export const LOCKS = {
         limits.session_news_max.value,
       ),
       meaning:
-        "`[seq, wait_ms]`. Confirms the session's lock events up to `seq`, and returns the later ones. Kinds: 1 the hold exceeded `hold_ms`; 2 the lock was revoked; 3 the holder is asked to release it within `ms`; 4 the user has lost the permission for this lock (kind 2 follows) or semaphore (token 0). If there are no events, responds with `pending`, and with an empty list after `wait_ms`. A second `lock.news` of the session ends the first.",
+        "Returns the events that affect a session's locks, and can wait for the next one. Argument: `[seq, wait_ms]`. The command confirms the events up to the number `seq`, and returns the later ones. Event kind 1: the lock was held longer than its `hold_ms`. Kind 2: the lock was revoked. Kind 3: the holder is asked to release the lock within the event's `ms`. Kind 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (the token is 0). If there are no events, the leader responds with `pending` and sends the result later: an empty list if `wait_ms` passes first. A second `lock.news` of the session ends the wait of the first.",
       text: ([seq, wait_ms]) => `lock events after ${seq}${flagText('wait', wait_ms)}`,
     }),
     'lock.find': read(37, {
@@ -257,7 +257,7 @@ export const LOCKS = {
         ),
       ),
       meaning:
-        '`[lock]` or `[lock, holders to skip, waiters to skip]`. Returns up to 500 holders and 500 waiters of a lock, and their total counts.',
+        'Returns up to 500 holders and 500 waiters of a lock, and their total counts. Argument: `[lock]`, or `[lock, holders to skip, waiters to skip]` for a later page.',
       text: ([one]) => `lock ${one}`,
     }),
     'lock.list': LIST,
@@ -271,7 +271,7 @@ export const LOCKS = {
       takes: 'invalid argument for lock.fence: expected [lock, token]',
       result: tuple(named('valid', flag), token),
       meaning:
-        '`[lock, token]` -> `[valid, current token or 0]`. Checks a fencing token: `valid` is true if the lock is currently held under that token.',
+        'Checks whether a fencing token is still valid, which means that the lock is currently held under that token. Argument: `[lock, token]`. Result: `[valid, current token or 0]`.',
       text: ([one, its]) => `fence ${one}:${its}`,
     }),
   },

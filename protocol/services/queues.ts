@@ -161,7 +161,7 @@ const LIST = read(31, {
   needs: READ_ALL,
   argument: tuple(name, name, most),
   result: list(either(tuple(name, ...SUMMARY), tuple(name, ...SUMMARY, u32)), many.value),
-  meaning: `\`[glob, after, most]\` -> \`[[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]...]\`. Lists the queues of one shard in name order, starting after the name \`after\`. Workers are sessions that have messages in flight or wait for messages. ${BLOCKED_NOTE}`,
+  meaning: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_NOTE}`,
   text: ([glob]) => `queues ${glob}`,
 });
 
@@ -283,7 +283,7 @@ export const QUEUES = {
       takes: 'invalid argument for queue.enqueue: expected [body], with the body as bytes',
       result: u53,
       meaning:
-        '`[body]` -> the message ID, which is higher than all earlier IDs in this queue. Appends a message with priority 4. The body is any MessagePack value, encoded as bytes.',
+        'Appends a message with priority 4 to a queue. Argument: `[body]`, where the body is any MessagePack value, encoded as bytes. Result: the message ID, which is higher than all earlier IDs in this queue.',
       text: ([value], queue) => `${of(queue)}enqueue(${valueText(value)})`,
     }),
     'queue.dequeue': command(17, {
@@ -295,7 +295,7 @@ export const QUEUES = {
       takes: 'invalid argument for queue.dequeue: expected [wait_ms]',
       result: orNull(tuple(id, body)),
       meaning:
-        '`[wait_ms]` -> `[id, body]`, or nil if there is no message. Removes the first message permanently, even if the reply is lost; prefer `queue.take`. If the queue is empty and `wait_ms` is above 0, responds with `pending`, and with nil after `wait_ms`.',
+        'Removes the first message of a queue and returns it. The message is gone even if the reply is lost, so prefer `queue.take`. Argument: `[wait_ms]`, the longest time to wait if the queue is empty (0: do not wait). Result: `[id, body]`, or nil if no message arrived in time. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: dequeueText,
     }),
     'queue.take': command(19, {
@@ -307,7 +307,7 @@ export const QUEUES = {
       takes: 'invalid argument for queue.take: expected [wait_ms]',
       result: orNull(tuple(id, body)),
       meaning:
-        '`[wait_ms]` -> `[id, body]` or nil. Works like `queue.dequeue`, but only reserves the message until the session confirms the command. The message is requeued if the command is cancelled or the session ends first. A `lane.void` for the command returns `VOID`, even if a message was delivered.',
+        'Returns the first message of a queue, and removes it only when the client confirms that it has received the result. Argument: `[wait_ms]`, the longest time to wait if the queue is empty, as in `queue.dequeue`. Result: `[id, body]`, or nil if there is no message. If the client cancels the command or its session ends before it confirms, the message is requeued. Cancelling with `lane.void` returns `VOID`, even if a message was delivered.',
       text: dequeueText,
     }),
     'queue.size': read(18, {
@@ -317,7 +317,7 @@ export const QUEUES = {
       argument: tuple(),
       takes: 'invalid argument for queue.size: expected []',
       result: u53,
-      meaning: '`[]` -> the number of ready messages.',
+      meaning: 'Counts the messages of a queue that are ready for delivery. Argument: `[]`. Result: the count.',
       text: (_, queue) => `${of(queue)}queue.size`,
     }),
     'queue.produce': command(20, {
@@ -328,7 +328,7 @@ export const QUEUES = {
       argument: tuple(PRODUCTS, every_ms),
       result: list(tuple(id, flag), many.value),
       meaning:
-        '`[[[body, delay_ms, priority, dedup ID or "", expire_ms]...], every_ms]` -> `[[id, duplicate]...]`. Adds all of the messages or none. Priority 9 is delivered first; `queue.enqueue` uses 4. A deduplication ID that was used within the deduplication window adds nothing, and returns the ID of the earlier message. A message expires if it is not taken within `expire_ms` after its delay ends (0: never). With `every_ms`, each message is delayed by that interval and recurs until its ID is removed. It replaces a recurring message with the same deduplication ID if the body, priority or interval differs.',
+        'Adds several messages to a queue atomically. Argument: `[[message...], every_ms]`, where a message is `[body, delay_ms, priority, deduplication ID or "", expire_ms]`. Result: `[id, whether it is a duplicate]` for each message. Priority 9 is delivered first; `queue.enqueue` uses 4. If a deduplication ID was used within the deduplication window of the queue, nothing is added and the result has the ID of the earlier message. A message expires if it is not taken within `expire_ms` after its delay ends (0: never). If `every_ms` is above 0, each message is delayed by that interval and recurs until its ID is removed. A recurring message replaces one with the same deduplication ID if the body, priority or interval differs.',
       text: ([messages, every_ms], queue) => {
         const [first] = messages;
         if (first === undefined || messages.length > 1) return `${of(queue)}produce ${messages.length} messages`;
@@ -347,7 +347,7 @@ export const QUEUES = {
       argument: tuple(clamped('most', u32, many.value, 1), wait_ms, visibility_ms, flag),
       result: list(tuple(id, body, delivery, u32), many.value),
       meaning:
-        "`[most, wait_ms, visibility_ms, auto_ack]` -> `[[id, body, delivery, failures]...]`. Delivers up to `most` ready messages, as many as fit one response. If there are none and `wait_ms` is above 0, responds with `pending`, and with `[]` after `wait_ms`. A message that is not acknowledged within `visibility_ms` (0: the queue's setting) after the command is confirmed counts as failed and becomes ready again. The messages are requeued without a failure if the command is cancelled, or is not confirmed before the session ends or within `visibility_ms` (at most 30 s). With `auto_ack`, confirming the command removes the messages, as with `queue.take`.",
+        "Delivers ready messages to a worker, which must then acknowledge them. Argument: `[most, wait_ms, visibility_ms, auto_ack]`. Result: `[id, body, delivery number, failure count]` for up to `most` messages, as many as fit one response. If no message is ready and `wait_ms` is above 0, the leader responds with `pending` and sends the result later: `[]` if `wait_ms` passes first. The worker must confirm that it has received the result, which starts the visibility timeout `visibility_ms` (0: the queue's setting). A message that is not acknowledged within that timeout counts as failed and becomes ready again. The messages are requeued without a failure if the worker cancels the command, or does not confirm it before the session ends or within `visibility_ms` (at most 30 s). If `auto_ack` is true, the confirmation itself removes the messages, as with `queue.take`.",
       text: ([most, wait_ms, visibility_ms, auto_ack], queue) =>
         `${of(queue)}consume${most === 1 ? '' : ` --n ${most}`}${flagText('wait', wait_ms)}${flagText('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
     }),
@@ -360,7 +360,7 @@ export const QUEUES = {
       argument: tuple(list(tuple(id, delivery), many.value), list(tuple(name, body, delay_ms, priority), many.value)),
       result: list(tuple(u32, delivery), many.value),
       meaning:
-        '`[[[id, delivery]...], [[queue, body, delay_ms, priority]...]]` -> `[[status, current delivery]...]`. Acknowledges messages and adds follow-up messages atomically. Status: 0 acknowledged; 1 acknowledged late (the message was requeued but not yet redelivered, or is already gone); 2 stale (the message was redelivered, and stays); 3 unknown delivery. With follow-up messages, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if a follow-up queue is full, or in another shard (`INVALID`).',
+        'Acknowledges delivered messages, and can add follow-up messages in the same atomic step. Argument: `[[receipt...], [follow-up...]]`. A receipt is `[id, delivery number]`, and a follow-up is `[queue, body, delay_ms, priority]`. Result: `[status, current delivery number]` for each receipt. Status 0: acknowledged. Status 1: acknowledged late (the message was requeued but not yet redelivered, or is already gone). Status 2: stale (the message was redelivered, and stays in the queue). Status 3: unknown delivery. If there are follow-ups, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if the queue of a follow-up is full, or is in another shard (`INVALID`).',
       text: ([receipts, effects], queue) => {
         const [first] = receipts;
         const what =
@@ -376,7 +376,7 @@ export const QUEUES = {
       argument: tuple(id, delivery, orNull(delay_ms), flag),
       result: tuple(state, u53),
       meaning:
-        '`[id, delivery, delay_ms or nil, release]` -> `[state, ms until ready]`. Reports a failure, and retries the message after `delay_ms`. Nil selects exponential backoff: 1 s, doubling with each failure up to 5 minutes, reduced by a random jitter of up to 50 %. After `max_deliver` failures the message becomes a dead letter. With `release`, the message is requeued without counting a failure, and nil means immediately.',
+        'Reports that a worker failed to process a message, so that the message is retried after a delay. Argument: `[id, delivery number, delay_ms or nil, release]`. Result: `[new state of the message, ms until it is ready]`. A nil delay selects exponential backoff: 1 s, doubling with each failure up to 5 minutes, reduced by a random jitter of up to 50 %. After `max_deliver` failures (a setting of the queue), the message becomes a dead letter. If `release` is true, no failure is counted, and a nil delay requeues the message immediately.',
       text: ([message, number, delay_ms, release], queue) =>
         `${of(queue)}nack ${message}.${number}${delay_ms === null ? '' : ` --delay ${durationText(delay_ms)}`}${release ? ' --release' : ''}`,
     }),
@@ -387,7 +387,7 @@ export const QUEUES = {
       argument: tuple(id, delivery, visibility_ms),
       result: u53,
       meaning:
-        "`[id, delivery, visibility_ms]` -> the new visibility timeout in ms. Restarts the visibility timeout of a delivery (0: the queue's setting). If the timeout has expired but the message was not redelivered, the worker gets it back, unless the queue is at its concurrency limit.",
+        "Gives a worker more time for a message by restarting its visibility timeout. Argument: `[id, delivery number, visibility_ms]`, where a `visibility_ms` of 0 selects the queue's setting. Result: the new visibility timeout in ms. If the timeout has expired but the message was not redelivered, the worker gets the message back, unless the queue is at its concurrency limit.",
       text: ([message, number, visibility_ms], queue) =>
         `${of(queue)}extend ${message}.${number}${visibility_ms === 0 ? '' : ` ${durationText(visibility_ms)}`}`,
     }),
@@ -397,7 +397,8 @@ export const QUEUES = {
       needs: TO_WRITE,
       argument: tuple(id, delivery, reason),
       result: state,
-      meaning: '`[id, delivery, reason]` -> `dead`. Moves a message to the dead-letter queue without a retry.',
+      meaning:
+        'Moves a delivered message to the dead-letter queue without a retry. Argument: `[id, delivery number, reason]`. Result: the new state, `dead`.',
       text: ([message, number, reason], queue) =>
         `${of(queue)}reject ${message}.${number}${reason === '' ? '' : ` ${JSON.stringify(reason)}`}`,
     }),
@@ -408,7 +409,7 @@ export const QUEUES = {
       argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
       result: moved,
       meaning:
-        '`[most, or 0 for all]` -> `[redriven, dead letters left]`. Makes dead letters ready again, at their original positions and with a failure count of 0, as far as the queue has capacity. Moves at most 10,000 messages: repeat the command for the rest.',
+        'Moves dead letters back into their queue, as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all]`. Result: `[number moved, dead letters left]`. One command moves at most 10,000 messages: repeat it for the rest.',
       text: ([most], queue) => `${of(queue)}redrive ${most === 0 ? 'all' : most}`,
     }),
     'queue.purge': command(27, {
@@ -418,7 +419,7 @@ export const QUEUES = {
       argument: tuple(stateOrAll),
       result: moved,
       meaning:
-        '`[state]` -> `[removed, left]`. Removes the messages in a state (`""`: all that are not taken). Removes at most 10,000 messages: repeat the command for the rest.',
+        'Removes the messages of a queue that are in a given state. Argument: `[state]`, where `""` selects all messages that are not in flight. Result: `[number removed, number left]`. One command removes at most 10,000 messages: repeat it for the rest.',
       text: ([which], queue) => `${of(queue)}purge${which === '' ? '' : ` ${which}`}`,
     }),
     'queue.remove': command(28, {
@@ -428,7 +429,7 @@ export const QUEUES = {
       argument: tuple(id),
       result: state,
       meaning:
-        '`[id]` -> the state that the message had. Removes one message. Fails with `NOT_FOUND` if it does not exist.',
+        'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Fails with `NOT_FOUND` if the message does not exist.',
       text: ([message], queue) => `${of(queue)}remove ${message}`,
     }),
     'queue.set': command(29, {
@@ -443,7 +444,7 @@ export const QUEUES = {
         orNull(flag),
       ),
       result: named('settings', QUEUE_SETTINGS),
-      meaning: `\`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\` -> the resulting settings. Changes the settings of a queue; nil leaves a setting unchanged. Defaults: \`${JSON.stringify(Object.values(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. \`concurrency\` limits the messages in flight across all workers. \`max_deliver\` is the number of failures after which a message becomes a dead letter (0: never). \`dedup_window_ms\` is how long a deduplication ID is retained (0 also discards the retained IDs). A paused queue delivers no messages.`,
+      meaning: `Changes the settings of a queue. Argument: \`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\`, where nil leaves a setting unchanged. Result: the resulting settings. Defaults: \`${JSON.stringify(Object.values(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. \`concurrency\` limits the messages in flight across all workers. \`max_deliver\` is the number of failures after which a message becomes a dead letter (0: never). \`visibility_ms\` is the time that a worker has to acknowledge a message. \`dedup_window_ms\` is how long a deduplication ID is retained (0 also discards the retained IDs). A paused queue delivers no messages.`,
       text: (given, queue) => {
         const names = ['concurrency', 'max-deliver', 'visibility', 'dedup-window', 'paused'];
         const shown = given.map((value, i) =>
@@ -459,7 +460,7 @@ export const QUEUES = {
       argument: tuple(stateOrAll, clamped('priority', u32, PRIORITY.highest), id, most),
       result: list(tuple(id, state, body, u32, u32, u53, reason, u32), many.value),
       meaning:
-        '`[state, priority, id, most]` -> `[[id, state, body, deliveries, failures, ms until ready or until the visibility timeout, reason, priority]...]`. Lists messages in delivery order without taking them, starting after the message with that `priority` and `id` (`9, 0` for the first page). The state is `ready`, `delayed`, `taken` or `dead`. Only an empty list marks the end.',
+        'Lists the messages of a queue in delivery order, one page at a time, without taking them. Argument: `[state, priority, id, page size]`. `state` selects `ready`, `delayed`, `taken` (in flight) or `dead` messages. `priority` and `id` are those of the last message of the previous page, or 9 and 0 for the first page. Result: one row per message, `[id, state, body, delivery count, failure count, ms until it is ready or its visibility timeout expires, failure reason, priority]`. A page can be short, so continue until a page is empty.',
       text: ([which], queue) => `${of(queue)}peek ${which}`,
     }),
     'queue.list': LIST,
@@ -471,7 +472,7 @@ export const QUEUES = {
       argument: tuple(id, delivery, orNull(delay_ms), reason, stack),
       result: tuple(state, u53),
       meaning:
-        '`[id, delivery, delay_ms or nil, reason, stack]` -> `[state, ms until ready]`. Works like `queue.nack`, with a failure reason and a stack trace. Both are stored if the message becomes a dead letter.',
+        'Reports that a worker failed to process a message, as `queue.nack` does, and adds a reason and a stack trace. Both are stored if the message becomes a dead letter. Argument: `[id, delivery number, retry delay in ms or nil, reason, stack trace]`. Result: `[new state of the message, ms until it is ready]`.',
       text: ([message, number, delay_ms, why], queue) =>
         `${of(queue)}nack ${message}.${number}${delay_ms === null ? '' : ` --delay ${durationText(delay_ms)}`} ${JSON.stringify(why)}`,
     }),
@@ -482,7 +483,7 @@ export const QUEUES = {
       argument: tuple(list(id, many.value)),
       result: list(stack, many.value),
       meaning:
-        '`[[id...]]` -> `[stack...]`. Returns the stack traces of dead letters, or `""` where none is stored. Fails with `TOO_BIG` if they do not fit one response; those of 170 messages always fit.',
+        'Returns the stack traces that workers reported for dead letters. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
       text: (_, queue) => `${of(queue)}queue.stacks`,
     }),
     'queue.find': read(98, {
@@ -491,7 +492,7 @@ export const QUEUES = {
       needs: TO_READ,
       argument: tuple(),
       result: either(tuple(...SUMMARY, u53, u32), tuple(...SUMMARY, u53, u32, u32)),
-      meaning: `\`[]\` -> \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. Returns the \`queue.list\` values of one queue, with its retention period and rate limit. ${BLOCKED_NOTE}`,
+      meaning: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_NOTE}`,
       text: (_, queue) => `${of(queue)}queue.find`,
     }),
     'queue.keep': command(99, {
@@ -501,7 +502,7 @@ export const QUEUES = {
       argument: tuple(quantity('keep_ms', u53)),
       result: u53,
       meaning:
-        '`[keep_ms]` -> `keep_ms`. Sets the retention period for job events and results. Default: 0 (not retained).',
+        'Sets how long a queue retains job events and results. Argument: `[retention period in ms]`. Result: the new period. Default: 0 (not retained).',
       text: ([keep_ms], queue) => `${of(queue)}set keep=${durationText(keep_ms)}`,
     }),
     'queue.finish': command(100, {
@@ -513,7 +514,7 @@ export const QUEUES = {
       argument: tuple(id, delivery, said),
       result: tuple(u32, delivery),
       meaning:
-        '`[id, delivery, result]` -> `[status, current delivery]`. Acknowledges one message and stores its result. For the status, see `queue.ack`.',
+        'Acknowledges one message and stores the result of its job. Argument: `[id, delivery number, job result]`. Result: `[status, current delivery number]`, where the status is 0 for success and otherwise as in `queue.ack`.',
       text: ([message, number], queue) => `${of(queue)}ack ${message}.${number}`,
     }),
     'queue.progress': command(101, {
@@ -523,7 +524,8 @@ export const QUEUES = {
       grows: true,
       argument: tuple(id, delivery, progress),
       result: flag,
-      meaning: '`[id, delivery, value]` -> whether the queue retains the value. Reports the progress of a job.',
+      meaning:
+        "Reports a worker's progress on a job. Argument: `[id, delivery number, progress value]`. Result: whether the queue retains the value.",
       text: ([message, number, value], queue) =>
         `${of(queue)}progress ${message}.${number}${value === null ? '' : ` ${valueText(value)}`}`,
     }),
@@ -535,7 +537,7 @@ export const QUEUES = {
       argument: tuple(orNull(identifier('number', u53)), most, wait_ms),
       result: tuple(u53, u53, list(tuple(id, event, u53, said), many.value)),
       meaning:
-        '`[number, most, wait_ms]` -> `[last event number, missed events, [[id, event, ms ago, value]...]]`. Returns the job events after the event `number`, in order: `progress` with its value, `completed` with the result, `failed` and `dead` with the reason. If there are none, it can respond with `pending`. A nil `number` returns only the current event number. Events are missed if they were discarded before the request.',
+        'Returns the job events of a queue in order, and can wait for the next one. Argument: `[number, most, wait_ms]`, which selects up to `most` events after the event with that number. Result: `[last event number, count of missed events, [[job ID, event, ms ago, value]...]]`. The events are `progress` with its value, `completed` with the job result, and `failed` and `dead` with the reason. Missed events are those that were discarded before the request. If there are no events, the leader can respond with `pending` and send the result later. A nil `number` returns only the current event number.',
       text: (_, queue) => `${of(queue)}listen`,
     }),
     'queue.schedule': command(104, {
@@ -546,7 +548,7 @@ export const QUEUES = {
       argument: tuple(ranged('name', name, 1, LIMITS.name_length_max), body, priority, name, name, every_ms, flag),
       result: flag,
       meaning:
-        '`[name, body, priority, cron or "", time zone, every_ms, skips]` -> true. Creates or updates a schedule, which adds a message at the times of the cron expression in the time zone (`""` for UTC), or every `every_ms`. Runs that are missed by more than a minute are made up by a single run, or skipped if `skips` is true.',
+        'Creates or updates a schedule, which adds a message to a queue at recurring times. Argument: `[schedule name, body, priority, cron expression or "", time zone, every_ms, skips]`. Result: true. The schedule runs at the times of the cron expression in the time zone (`""` for UTC), or else every `every_ms`. Runs that are missed by more than a minute are made up by a single run, or skipped if `skips` is true.',
       text: ([called, value, , cron, , every_ms], queue) =>
         `${of(queue)}schedule ${called} ${valueText(value)} ${cron === '' ? durationText(every_ms) : JSON.stringify(cron)}`,
     }),
@@ -556,7 +558,7 @@ export const QUEUES = {
       needs: TO_WRITE,
       argument: tuple(name),
       result: flag,
-      meaning: '`[name]` -> whether the schedule existed. Removes a schedule.',
+      meaning: 'Removes a schedule from a queue. Argument: `[schedule name]`. Result: whether the schedule existed.',
       text: ([called], queue) => `${of(queue)}unschedule ${called}`,
     }),
     'queue.schedules': read(106, {
@@ -566,7 +568,7 @@ export const QUEUES = {
       argument: tuple(name, most),
       result: list(either(tuple(...SCHEDULE), tuple(...SCHEDULE, text(LIMITS.message_length_max))), many.value),
       meaning:
-        '`[after, most]` -> `[[name, body, priority, cron, time zone, every_ms, skips, ms until the next run or nil]...]`. Lists schedules in name order, starting after the name `after`. Only an empty list marks the end. If a schedule cannot run or may run at unintended times, the reason follows as a ninth element.',
+        'Lists the schedules of a queue in name order, one page at a time. Argument: `[name after which to start, page size]`. Result: one row per schedule, `[name, body, priority, cron expression, time zone, every_ms, skips, ms until the next run or nil]`. The first seven values are those given to `queue.schedule`. If a schedule cannot run or may run at unintended times, the reason follows as a ninth value. A page can be short, so continue until a page is empty.',
       text: (_, queue) => `${of(queue)}schedules`,
     }),
     'queue.rate': command(107, {
@@ -576,7 +578,7 @@ export const QUEUES = {
       argument: tuple(quantity('rate', between(0, limits.rate_max.value))),
       result: u32,
       meaning:
-        '`[rate]` -> `rate`. Sets the rate limit of a queue, in deliveries per second across all workers. Default: 0 (unlimited). Deliveries are paced evenly, with bursts of at most a tenth of the rate.',
+        'Sets the rate limit of a queue. Argument: `[deliveries per second across all workers]`. Result: the new limit. Default: 0 (unlimited). Deliveries are paced evenly, with bursts of at most a tenth of the rate.',
       text: ([rate], queue) => `${of(queue)}set rate=${rate}`,
     }),
     'queue.line': command(108, {
@@ -587,7 +589,7 @@ export const QUEUES = {
       argument: tuple(name, PRODUCTS),
       result: list(tuple(id, flag), many.value),
       meaning:
-        '`[message group, [[body, 0, priority, dedup ID, expire_ms]...]]` -> `[[id, duplicate]...]`. Works like `queue.produce`, but adds the messages to a message group. A message group delivers one message at a time, in the order added: the next message waits until the previous one is acknowledged or dead. Waiting messages count as `delayed`, except where an operation reports `blocked`.',
+        'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. Argument: `[message group, [[body, 0, priority, deduplication ID, expire_ms]...]]`, with the message fields of `queue.produce`. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
       text: ([group, messages], queue) => `${of(queue)}produce ${messages.length} --group ${group}`,
     }),
     'queue.batch': command(109, {
@@ -598,7 +600,7 @@ export const QUEUES = {
       argument: tuple(list(body, many.value)),
       result: list(u53, many.value),
       meaning:
-        '`[[body...]]` -> `[id or 0...]`. Runs `queue.enqueue` for each body in order. An ID of 0 means that the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
+        'Appends several messages to a queue, as if by one `queue.enqueue` each, in order. Argument: `[[body...]]`. Result: the ID of each message, or 0 if the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
       text: ([bodies], queue) => `${of(queue)}enqueue ${bodies.length} messages`,
     }),
     'queue.recall': read(103, {
@@ -608,7 +610,7 @@ export const QUEUES = {
       argument: tuple(id),
       result: orNull(tuple(event, u53, said)),
       meaning:
-        '`[id]` -> `[event, ms ago, value]` or nil. Returns the last retained event of a job, of the kinds that `queue.listen` returns.',
+        'Returns the last retained `progress`, `completed`, `failed` or `dead` event of a job. Argument: `[job ID]`. Result: `[event, ms ago, value]` as in `queue.listen`, or nil if there is no such event.',
       text: ([message], queue) => `${of(queue)}recall ${message}`,
     }),
     'queue.events': command(136, {
@@ -619,7 +621,7 @@ export const QUEUES = {
       argument: tuple(orNull(identifier('number', u53)), most, wait_ms),
       result: tuple(u53, u53, list(tuple(id, anyEvent, u53, said), many.value)),
       meaning:
-        '`[number, most, wait_ms]`. Works like `queue.listen`, but also returns the events `removed`, `purged`, `expired`, `redriven` and `released`. A `purged` or `redriven` event with a value covers several jobs: the value is a bitmap, in which bit `n % 8` of byte `n / 8` represents job `id + n`.',
+        "Returns the job events of a queue, including five kinds that `queue.listen` omits: `removed`, `purged`, `expired`, `redriven` and `released`. The argument and the result are those of `queue.listen`. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n.",
       text: (_, queue) => `${of(queue)}listen`,
     }),
     'queue.report': read(137, {
@@ -629,7 +631,7 @@ export const QUEUES = {
       argument: tuple(id),
       result: tuple(flag, orNull(tuple(anyEvent, u53, said))),
       meaning:
-        '`[id]` -> `[ended, [event, ms ago, value] or nil]`. Returns the last retained event of a job, of any kind. `ended` is true if the job is dead or no longer in the queue.',
+        'Returns whether a job has ended, and its last retained event of any kind. Argument: `[job ID]`. Result: `[ended, [event, ms ago, value] or nil]`. `ended` is true if the job is a dead letter or is no longer in the queue.',
       text: ([message], queue) => `${of(queue)}recall ${message}`,
     }),
     'queue.peek': read(138, {
@@ -639,7 +641,7 @@ export const QUEUES = {
       argument: tuple(anyStateOrAll, clamped('priority', u32, PRIORITY.highest), id, most),
       result: list(tuple(id, anyState, body, u32, u32, u53, reason, u32), many.value),
       meaning:
-        '`[state, priority, id, most]`. Works like `queue.look`, but reports messages that wait for their message group as `blocked` instead of `delayed`.',
+        'Lists the messages of a queue without taking them. The argument and the result are those of `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
       text: ([which], queue) => `${of(queue)}peek ${which}`,
     }),
     'queue.clear': command(139, {
@@ -649,7 +651,7 @@ export const QUEUES = {
       argument: tuple(anyStateOrAll, identifier('below', u53)),
       result: moved,
       meaning:
-        '`[state, below]` -> `[removed, next]`. Removes up to 10,000 messages in a state of `queue.peek` (`""`: all that are not taken), highest ID first. Send 0 as `below`, then each `next` until it is 0. Messages that are added or unblocked between the commands have higher IDs, and stay.',
+        'Removes the messages of a queue that are in a given state, up to 10,000 per command, highest ID first. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added or unblocked between the commands have higher IDs, and stay.',
       text: ([which], queue) => `${of(queue)}purge${which === '' ? '' : ` ${which}`}`,
     }),
     'queue.discard': command(140, {
@@ -658,7 +660,8 @@ export const QUEUES = {
       needs: TO_WRITE,
       argument: tuple(id),
       result: anyState,
-      meaning: '`[id]` -> the state that the message had. Works like `queue.remove`, but the state can be `blocked`.',
+      meaning:
+        'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Unlike `queue.remove`, it returns `blocked` for a message that was waiting for an earlier message of its message group.',
       text: ([message], queue) => `${of(queue)}remove ${message}`,
     }),
     'queue.missing': read(141, {
@@ -669,7 +672,7 @@ export const QUEUES = {
       argument: tuple(list(id, many.value)),
       result: list(id, many.value),
       meaning:
-        '`[[id...]]` -> `[id...]`. Returns those of the given messages that are not in the queue. Workers poll it to abort the handlers of removed jobs.',
+        'Checks which of the given messages are no longer in a queue. Workers poll it to abort the handlers of removed jobs. Argument: `[[id...]]`. Result: the IDs that are not in the queue.',
       text: (_, queue) => `${of(queue)}queue.missing`,
     }),
   },

@@ -26,7 +26,7 @@ export function scoped<A, R>(number: number, kind: Kind, name: string, listing: 
     needs: ([patterns]) => patterns.map((pattern) => readsMatching(kind, pattern)),
     argument: tuple(PATTERNS, listing.argument),
     result: listing.result,
-    meaning: `\`[[pattern...], argument of ${name}]\`. Works like \`${name}\`, but returns only the ${kind}s that match a pattern. Each pattern must be one of the user's permissions. A node substitutes this operation if a user without \`read all\` sends \`${name}\`.`,
+    meaning: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. Argument: \`[[name pattern...], argument of ${name}]\`. Each pattern must be one of the user's permissions, and the result has only the ${kind}s that match a pattern.`,
     text: ([patterns, argument], about, lane) =>
       `${listing.explain(argument, about, lane)} within ${patterns.join(' ')}`,
   });

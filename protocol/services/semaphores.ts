@@ -36,7 +36,7 @@ export const SEMAPHORES = {
       takes: 'invalid argument for sem.set: expected [name, limit]',
       result: tuple(count('limit'), count('free'), count('held in total')),
       meaning:
-        '`[name, limit]`. Creates a semaphore or changes its limit. A limit of 0 deletes the semaphore as soon as it has no holders or waiters.',
+        'Creates a semaphore or changes its number of permits. Argument: `[name, number of permits]`. The number 0 deletes the semaphore as soon as it has no holders or waiters.',
       text: ([of, most]) => `sem ${of} set ${most}`,
     }),
     'sem.acquire': command(49, {
@@ -48,7 +48,7 @@ export const SEMAPHORES = {
       takes: 'invalid argument for sem.acquire: expected [owner, name, permits, wait_ms]',
       result: permits,
       meaning:
-        '`[owner, name, permits, wait_ms]`. Acquires permits, in order of arrival. If they are not available, fails with `WOULD_BLOCK` if `wait_ms` is 0; otherwise responds with `pending`, and fails with `LOCK_TIMEOUT` after `wait_ms`.',
+        'Acquires permits of a semaphore. Requests are served in order of arrival. Argument: `[owner, name, permits, wait_ms]`, where `owner` is a number that identifies the holder within its session. If the permits are unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`.',
       text: ([owner, of, wanted, wait_ms]) =>
         `sem ${of} acquire ${wanted}${flagText('wait', wait_ms)}${ownerText(owner)}`,
     }),
@@ -58,7 +58,8 @@ export const SEMAPHORES = {
       argument: tuple(byOwner, name, somePermits),
       takes: 'invalid argument for sem.release: expected [owner, name, permits]',
       result: permits,
-      meaning: '`[owner, name, permits]`. Releases permits that the owner holds.',
+      meaning:
+        'Releases permits of a semaphore. Argument: `[owner that holds them, semaphore name, number of permits]`.',
       text: ([owner, of, given]) => `sem ${of} release ${given}${ownerText(owner)}`,
     }),
     'sem.find': read(51, {
@@ -70,7 +71,7 @@ export const SEMAPHORES = {
         tuple(count('limit'), count('free'), list(holder, LOCKS.limits.lock_rows_max.value), count('waiters')),
       ),
       meaning:
-        '`[name]`. Returns the limit, free permits, holders and number of waiting commands of a semaphore, or nil if it does not exist.',
+        'Returns the limit, free permits, holders and number of waiting commands of a semaphore, or nil if it does not exist. Argument: `[name]`.',
       text: ([of]) => `sem ${of}`,
     }),
   },

@@ -39,7 +39,7 @@ export const SESSIONS = {
       takes: 'invalid argument for session.open: expected [client name, ttl_ms]',
       result: session,
       meaning:
-        "`[client name, ttl_ms]` -> the session ID. Opens a session. The name must not be empty or contain control characters. Send it with `session` 0 and `lane` 0. A node's cache identifies itself with the envelope name `cache`.",
+        'Opens a session: the lease under which a client sends commands and holds locks and messages. Argument: `[client name, ttl_ms]`. Result: the session ID. The name must not be empty or contain control characters. Set `session` and `lane` to 0 in the envelope. The cache of a node identifies itself by setting `name` in the envelope to `cache`.',
       text: ([name, ttl_ms]) => `open session ${name} ${durationText(ttl_ms)}`,
     }),
     'session.close': command(2, {
@@ -48,7 +48,8 @@ export const SESSIONS = {
       argument: tuple(identifier('session', u53)),
       takes: 'invalid argument for session.close: expected [session]',
       result: flag,
-      meaning: "`[session]` -> false if the session had already ended. Ends a session, which need not be the sender's.",
+      meaning:
+        "Ends a session, which need not be the sender's own. Argument: `[session ID]`. Result: false if the session had already ended.",
       text: ([id]) => `close session ${id}`,
     }),
     'session.list': read(5, {
@@ -60,7 +61,8 @@ export const SESSIONS = {
         tuple(session, named('client', client), named('ttl_ms', u53), named('opened', u53)),
         limits.session_rows_max.value,
       ),
-      meaning: '`[]` -> the open sessions in ID order. `opened` is the index of the log entry that opened the session.',
+      meaning:
+        'Lists the open sessions in ID order. Argument: `[]`. Result: one row `[session ID, client name, ttl_ms, opened]` per session. `opened` is the index of the log entry that opened the session.',
       text: () => 'session.list',
     }),
   },

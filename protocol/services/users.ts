@@ -70,7 +70,7 @@ export const USERS = {
       ),
       result: tuple(named('rights', RIGHTS), named('secrets', u32)),
       meaning:
-        '`[name, permissions or nil, secrets to keep, SHA-256 of a new secret or nil, ttl_ms]`. Creates or updates a user. Nil leaves the permissions unchanged. The newest existing secrets are kept, up to the given number. A `ttl_ms` above 0 removes the user after that time.',
+        'Creates or updates a user. Argument: `[name, permissions or nil to leave them unchanged, number of existing secrets to keep, SHA-256 of a new secret or nil, ttl_ms]`. A secret is the credential with which the user authenticates; the newest ones are kept. A `ttl_ms` above 0 removes the user after that time.',
       text: ([of, rights, , secret, ttl_ms]) => {
         const may = rights === null ? '' : ` ${rightsText(unpackRights(rights))}`;
         return `user ${of}${may}${secret === null ? '' : ' with a new secret'}${flagText('expire', ttl_ms)}`;
@@ -82,7 +82,7 @@ export const USERS = {
       argument: tuple(name),
       result: named('name or null', orNull(name)),
       meaning:
-        '`[name]` -> the name, or nil if the user did not exist. Removes a user, closes their connections and ends their sessions.',
+        'Removes a user, closes their connections and ends their sessions. Argument: `[name]`. Result: the name, or nil if the user did not exist.',
       text: ([of]) => `user ${of} remove`,
     }),
     'user.list': read(130, {
@@ -91,7 +91,7 @@ export const USERS = {
       argument: tuple(name, most),
       result: USER_ROWS,
       meaning:
-        '`[after, most]`. Lists users and their permissions in name order, starting after the name `after`. Returns fewer than `most` if they do not fit one response: only an empty list marks the end.',
+        'Lists users and their permissions in name order, one page at a time. Argument: `[name after which to start, page size]`. A page is shorter if its rows do not fit one response, so continue until a page is empty.',
       text: () => 'user.list',
     }),
     'user.page': read(131, {
@@ -100,7 +100,7 @@ export const USERS = {
       argument: tuple(name, most),
       result: tuple(USER_ROWS, named('more', flag)),
       meaning:
-        '`[after, most]` -> `[rows of user.list, whether more users follow]`. Lists users, starting after the name `after`.',
+        'Lists users and their permissions, one page at a time. Argument: `[name after which to start, page size]`. Result: `[rows as in user.list, whether more users follow]`.',
       text: () => 'user.page',
     }),
     'user.secret': command(166, {
@@ -115,7 +115,7 @@ export const USERS = {
       ),
       result: tuple(named('rights', RIGHTS), named('secrets', u32)),
       meaning:
-        '`[name, SHA-256 of a new secret, CA ID, replaces]`. Adds a secret to a user and records its certificate authority (CA). The newest previous secret is kept. With `replaces`, the newest secret for a different CA is kept instead, if there is one.',
+        'Adds a secret (a login credential) to a user, and records the certificate authority (CA) that the secret identifies. Argument: `[name, SHA-256 of the new secret, CA ID, replaces]`. The user also keeps their newest previous secret. If `replaces` is true and the user has a secret for a different CA, they keep the newest such secret instead.',
       text: ([of]) => `user ${of} with a new secret`,
     }),
     'user.authorities': read(167, {
@@ -127,7 +127,7 @@ export const USERS = {
         named('more', flag),
       ),
       meaning:
-        '`[after, most]` -> `[rows, whether more users follow]`. Lists the certificate authority of each secret of each user, newest secret first, starting after the name `after`. The authority is nil for a secret that `user.set` added. An invitation has an empty list.',
+        "Lists the certificate authority (CA) of each user's secrets (login credentials), one page of users at a time. Argument: `[name after which to start, page size]`. Result: `[[[name, [CA ID...]]...], whether more users follow]`, with the newest secret first. The CA ID is nil for a secret that `user.set` added. The list is empty for an invitation, the temporary user with which a new node joins.",
       text: () => 'user.authorities',
     }),
   },
