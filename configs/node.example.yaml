@@ -23,13 +23,13 @@ data: /var/lib/concord
 # --- Cluster membership ---
 # Name of the cluster; nodes with a different cluster name are rejected.
 #cluster: concord
-# All initial members, as n1=host:port,n2=...; a node that is not listed joins the cluster through them.
+# All initial members of the cluster, as n1=host:port,n2=...; if this node is not listed, it joins the cluster through them.
 peers: { n1: "10.0.0.11:7101", n2: "10.0.0.12:7101", n3: "10.0.0.13:7101" }
-# Addresses of one or more members of an existing cluster to join; use instead of peers.
+# Addresses of one or more members of an existing cluster to join; use instead of the peers setting.
 #join:
 # Let an empty data directory start a new cluster; set it to false once the cluster exists.
 #bootstrap: true
-# If the node has lost its data and was removed, join again under the name ID-r2, ID-r3 and so on.
+# If the node has lost its data and was removed from the cluster, join again under a new ID: n1 becomes n1-r2, then n1-r3.
 #rejoin: false
 
 # --- Security and connections ---
@@ -39,7 +39,7 @@ cert: /etc/concord/cert.pem
 key: /etc/concord/key.pem
 # File with the CA certificates that are trusted to sign the certificates of other nodes (PEM).
 ca: /etc/concord/ca.pem
-# DNS name that node certificates must be valid for; if unset, the first DNS name in cert.
+# DNS name that node certificates must be valid for; if unset, the first DNS name in this node's certificate.
 #tls_name:
 # Listen on a non-loopback address without a certificate: traffic is unencrypted, and every client has full access.
 #insecure: false
@@ -51,7 +51,7 @@ ca: /etc/concord/ca.pem
 #shards: 32
 # Initial replication factor: 3 tolerates one node failure, 5 tolerates two; change it later with `concord replicas`. Range: 1 to 9.
 #replicas: 3
-# Former name of the replicas setting. Range: 1 to 9.
+# Former name of the replicas setting, the initial replication factor. Range: 1 to 9.
 #copies: 3
 # Backup file to restore as a new single-node cluster; ignored if the data directory already holds a node.
 #from:
@@ -63,13 +63,13 @@ ca: /etc/concord/ca.pem
 #election_ms: 1s
 # Interval between Raft heartbeats; at most a third of election_ms. Range: 5ms to 10s.
 #heartbeat_ms: 100ms
-# Interval at which the replicas of each Raft group compare their state; 0: only on demand. Range: 0 to 7d.
+# Interval at which the replicas of each Raft group compare their state; 0: only when you run `concord compare`. Range: 0 to 7d.
 #compare_ms: 15m
 
 # --- Memory and disk ---
 # Size of each write-ahead log segment; smaller segments free disk space sooner, larger ones have less overhead. Range: 64KiB to 1GiB.
 #segment_bytes: 16MiB
-# Memory for messages and for state that is not yet checkpointed; a node needs about 100 MB in addition. Range: 1MiB to 64GiB.
+# Memory for messages and for changed state that is not yet checkpointed to disk; a node needs about 100 MB in addition. Range: 1MiB to 64GiB.
 #memory_budget: 256MiB
 # Disk space for the write-ahead log, at least four segments; half is retained so that members can catch up after a short outage. Range: 1MiB to 1TiB.
 #log_budget: 512MiB
@@ -85,11 +85,11 @@ ca: /etc/concord/ca.pem
 #log_level: info
 # Log file, or stdout; if unset, stdout under systemd and in a container, otherwise node.log in the data directory.
 #log_file:
-# Size at which the log file is renamed to NAME.old, which replaces the previous one. Range: 1MiB to 1TiB.
+# Size at which the log file is rotated: it is renamed to NAME.old, replacing any earlier NAME.old. Range: 1MiB to 1TiB.
 #log_file_bytes: 64MiB
-# Maximum number of queues for which this node reports metrics by name. Range: 0 to 500.
+# Maximum number of queues for which this node reports per-queue metrics, labelled with the queue name. Range: 0 to 500.
 #queue_metrics: 100
-# Show queue names on /metrics, which has no authentication; if unset, on only if the node has no certificate and its client port is at least as exposed as its HTTP port.
+# Show queue names on /metrics, which has no authentication; if unset, they are shown only if the node has no certificate and its client port is at least as exposed as its HTTP port.
 #public_queue_metrics: false
 
 # --- Testing ---

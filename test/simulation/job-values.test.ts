@@ -72,7 +72,9 @@ describe('a simulated queue that keeps events', () => {
   it('warns that a job with an oversized result has completed', async () => {
     const { report } = await handle(() => 'x'.repeat(70_000));
     expect(report).to.have.property('resultError').that.contains('70005 bytes, and the limit is 65536');
-    expect(warnings.join()).to.match(/^queue jobs: message 1 completed, but its result was not stored: the job's result has/);
+    expect(warnings.join()).to.match(
+      /^queue jobs: message 1 completed, but its result was not stored: the job's result has/,
+    );
   });
 
   it('completes a job and reports the reason if the disks have no room for its result', async () => {

@@ -168,7 +168,12 @@ describe('client: unknown options', () => {
     ['purge', calls.purge, { status: 'dead' }, 'state'],
     ['purge', calls.purge, { dead: true }, 'state'],
     ['purge', calls.purge, { only: 'dead' }, 'state'],
-    ['redrive', calls.redrive, { id: 2 }, 'n, which counts from the first dead job'],
+    [
+      'redrive',
+      calls.redrive,
+      { id: 2 },
+      'n, the number of dead jobs to retry from the front of the dead-letter queue',
+    ],
     ['files.put', calls['files.put'], { create: true }, 'ifVersion: 0'],
     ['files.remove', calls['files.remove'], { version: 1 }, 'ifVersion'],
     ['set', set, { version: 1 }, 'ifVersion'],

@@ -119,8 +119,8 @@ const PURGE_ALIASES = {
 
 const REDRIVE_ALIASES = {
   ...COUNT_ALIASES,
-  id: 'n, which counts from the first dead job',
-  ids: 'n, which counts from the first dead job',
+  id: 'n, the number of dead jobs to retry from the front of the dead-letter queue',
+  ids: 'n, the number of dead jobs to retry from the front of the dead-letter queue',
 };
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
