@@ -173,7 +173,7 @@ export class StoppedReplicas {
     const names = unknown.join(', ');
     if (!replica.raft.canDecide((id) => !unknown.includes(id)))
       throw reject(
-        `a majority of its replicas must be up and stopped at it; start ${names}, or wait for it to catch up`,
+        `a majority of the Raft group's replicas must be up and stopped at that entry; start ${names}, or wait for ${names} to catch up`,
       );
     if (force) return [group, index, recovery.stop.term];
     throw reject(`${names} may have applied it; start ${names}, or use --force, which can undo acknowledged commands`);

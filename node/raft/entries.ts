@@ -32,7 +32,7 @@ export function truncate(s: State, index: number): void {
 /** Moves the commit index forward, never back. */
 export function advanceCommit(s: State, index: number): void {
   if (index <= s.commit) return;
-  invariant(index <= s.log.last, `commit ${index} beyond the log's end ${s.log.last}`);
+  invariant(index <= s.log.last, `cannot commit entry ${index}: the log ends at entry ${s.log.last}`);
   if (s.role === 'leader') {
     releaseBytes(s, index);
     s.committed.note(index, s.now);

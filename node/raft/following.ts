@@ -69,7 +69,7 @@ function decode(s: State, message: Append): Run[] {
     const run = decodeRun(bytes);
     if (run.group !== s.group || run.first !== next || run.term < term || run.term > message.term)
       throw new RunError(
-        `a run of ${run.group} at ${run.first} in term ${run.term} does not continue ${next - 1} in ${term}`,
+        `an entry batch (Raft group ${run.group}, first index ${run.first}, term ${run.term}) cannot follow entry ${next - 1} of term ${term}`,
       );
     configurationIn(run);
     next = lastOf(run) + 1;
@@ -83,7 +83,7 @@ function merge(s: State, run: Run): void {
   const { start } = s.log;
   const last = lastOf(run);
   if (run.first <= start.index && start.index <= last)
-    invariant(run.term === start.term, `entry ${start.index} is applied with term ${start.term}, not ${run.term}`);
+    invariant(run.term === start.term, `entry ${start.index} was applied with term ${start.term}, but the leader sent it with term ${run.term}`);
   let index = Math.max(run.first, start.index + 1);
   while (index <= last) {
     const present = s.log.runAt(index);

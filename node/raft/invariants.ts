@@ -6,20 +6,20 @@ import { invariant } from './types.js';
 /** @throws InvariantError that names what does not hold */
 export function checkInvariants(s: State): void {
   const { log } = s;
-  invariant(log.start.index <= s.snapshot, `purged up to ${log.start.index}, the last checkpoint is at ${s.snapshot}`);
-  invariant(s.snapshot <= s.applied, `a checkpoint at ${s.snapshot}, applied is ${s.applied}`);
-  invariant(s.applied <= s.commit, `applied ${s.applied} beyond commit ${s.commit}`);
-  invariant(s.commit <= log.last, `commit ${s.commit} beyond last ${log.last}`);
-  invariant(log.durable <= log.last, `durable ${log.durable} beyond last ${log.last}`);
-  invariant(log.durable >= log.start.index, `durable ${log.durable} before the start ${log.start.index}`);
-  invariant(s.durableTerm <= s.term, `term ${s.durableTerm} is durable in term ${s.term}`);
-  invariant(s.verified <= log.last, `verified ${s.verified} beyond last ${log.last}`);
-  invariant(log.lastTerm <= s.term, `an entry of term ${log.lastTerm} in term ${s.term}`);
-  invariant(log.lastTime <= s.time, `an entry of cluster time ${log.lastTime} at ${s.time}`);
-  invariant((s.configurations.at(-1)?.index ?? 0) <= log.last, 'a configuration beyond the end of the log');
+  invariant(log.start.index <= s.snapshot, `the log is compacted up to entry ${log.start.index}, past the last checkpoint at entry ${s.snapshot}`);
+  invariant(s.snapshot <= s.applied, `checkpoint index ${s.snapshot} exceeds applied index ${s.applied}`);
+  invariant(s.applied <= s.commit, `applied index ${s.applied} exceeds commit index ${s.commit}`);
+  invariant(s.commit <= log.last, `commit index ${s.commit} exceeds last log index ${log.last}`);
+  invariant(log.durable <= log.last, `durable index ${log.durable} exceeds last log index ${log.last}`);
+  invariant(log.durable >= log.start.index, `durable index ${log.durable} is below the log's start index ${log.start.index}`);
+  invariant(s.durableTerm <= s.term, `the term on disk, ${s.durableTerm}, exceeds the current term ${s.term}`);
+  invariant(s.verified <= log.last, `the log is recorded as matching the leader's up to entry ${s.verified}, but ends at entry ${log.last}`);
+  invariant(log.lastTerm <= s.term, `the last log entry has term ${log.lastTerm}, which exceeds the current term ${s.term}`);
+  invariant(log.lastTime <= s.time, `the last log entry has timestamp ${log.lastTime}, which is after the current cluster time ${s.time}`);
+  invariant((s.configurations.at(-1)?.index ?? 0) <= log.last, 'the index of the latest Raft configuration exceeds the last log index');
   invariant(
     s.configurations[0] !== undefined && s.configurations[0].index <= s.snapshot,
-    'no configuration before the log',
+    'no Raft configuration is known at the index of the last checkpoint',
   );
   invariant((s.configurations[1]?.index ?? log.first) >= log.first, 'obsolete configurations must be dropped');
   invariant(
@@ -28,16 +28,16 @@ export function checkInvariants(s: State): void {
   );
   if (s.role === 'leader') checkLeader(s);
   else {
-    invariant(s.progress.size === 0 && s.reads.length === 0, 'only a leader has progress and reads');
-    invariant(s.transfer === null, 'only a leader transfers leadership');
-    invariant(s.out.snapshots.length === 0, 'only a leader sends snapshots');
+    invariant(s.progress.size === 0 && s.reads.length === 0, "a non-leader must not track follower progress or hold a leader's pending reads");
+    invariant(s.transfer === null, 'a non-leader must not have a leadership transfer in progress');
+    invariant(s.out.snapshots.length === 0, 'a non-leader must not send snapshots');
     invariant(s.electionAt < Number.POSITIVE_INFINITY, 'a non-leader must have an election timer');
   }
   invariant(
     (s.role === 'learner') !== isVoter(configurationOf(s), s.self),
     `the role ${s.role} does not match the list of voters`,
   );
-  if (s.role === 'candidate') invariant(s.vote === s.self, 'a candidate voted for itself');
+  if (s.role === 'candidate') invariant(s.vote === s.self, 'a candidate must have voted for itself');
   if (s.repair !== null)
     invariant(s.role === 'follower' || s.role === 'learner', 'a replica under repair must not campaign');
   if (s.role === 'candidate' || s.role === 'precandidate')
@@ -46,15 +46,15 @@ export function checkInvariants(s: State): void {
 
 function checkLeader(s: State): void {
   invariant(s.leader === s.self, 'a leader must record itself as the leader');
-  invariant(s.vote === s.self, 'a leader voted for itself');
+  invariant(s.vote === s.self, 'a leader must have voted for itself');
   invariant(s.electionAt === Number.POSITIVE_INFINITY, 'a leader must not have an election timer');
   invariant(isVoter(configurationOf(s), s.self), 'a leader must be a voter');
   invariant(
     s.termStart <= s.log.start.index || s.log.termAt(s.termStart) === s.term,
-    'the no-op begins the term, or is purged',
+    "a leader's initial no-op entry must have the current term, unless the entry was compacted",
   );
   invariant(s.forwarded.size === 0, 'a leader must not forward reads');
-  invariant(s.uncommittedBytes >= 0, 'uncommitted bytes below zero');
+  invariant(s.uncommittedBytes >= 0, "the leader's count of uncommitted bytes must not be negative");
   const members = others(s);
   invariant(
     members.every((id) => s.progress.has(id)),
@@ -62,9 +62,9 @@ function checkLeader(s: State): void {
   );
   for (const [id, progress] of s.progress) {
     invariant(progress.parting !== members.includes(id), `${id} must be either a member or leaving`);
-    invariant(progress.match < progress.next, `${id}: match ${progress.match}, next ${progress.next}`);
-    invariant(progress.match <= s.log.last, `${id}: match ${progress.match} beyond ${s.log.last}`);
-    invariant(progress.inFlight <= s.settings.appends_in_flight_max, `${id}: ${progress.inFlight} appends in flight`);
-    invariant(progress.state !== 'snapshot' || progress.inFlight === 0, `${id}: appends in flight during a snapshot`);
+    invariant(progress.match < progress.next, `follower ${id}: match index ${progress.match} must be below next index ${progress.next}`);
+    invariant(progress.match <= s.log.last, `follower ${id}: match index ${progress.match} exceeds the leader's last log index ${s.log.last}`);
+    invariant(progress.inFlight <= s.settings.appends_in_flight_max, `follower ${id} has ${progress.inFlight} appends in flight (maximum: ${s.settings.appends_in_flight_max})`);
+    invariant(progress.state !== 'snapshot' || progress.inFlight === 0, `follower ${id} must not have appends in flight while it is sent a snapshot`);
   }
 }

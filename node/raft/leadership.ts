@@ -20,7 +20,7 @@ const PUT_OFF_SHARE = 2 / 3;
 
 /** This replica has won an election. Its no-op commits the entries of earlier terms, and only after that may reads be answered (paper 5.4.2, 8). */
 export function becomeLeader(s: State): void {
-  invariant(s.role !== 'leader', 'a leader is elected once in a term');
+  invariant(s.role !== 'leader', 'a replica that is already the leader must not be elected again');
   s.role = 'leader';
   s.leader = s.self;
   s.attempts = 0;

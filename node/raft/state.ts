@@ -231,7 +231,7 @@ export interface State {
 /** The configuration in force, and its index: the last one in the log. */
 export function inForce(s: State): ConfigurationAt {
   const last = s.configurations.at(-1);
-  invariant(last !== undefined, 'a group has a configuration');
+  invariant(last !== undefined, 'a Raft group must have a configuration');
   return last;
 }
 

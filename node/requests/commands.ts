@@ -327,7 +327,7 @@ export class Commands {
         new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`),
       );
     if (outdated !== '') {
-      const message = `this command needs a newer release than ${outdated} is known to run: upgrade that node first`;
+      const message = `${outdated} is not known to run a release that supports this command: upgrade that node first`;
       return refuse(command, new ConcordError('UNKNOWN_COMMAND', message));
     }
     if (left_ms < 0 || (left_ms === 0 && until > seen)) {

@@ -136,7 +136,7 @@ function decode(bytes: Buffer, path: string): Identity | StorageError {
   if (!(identity instanceof FieldError) && hasValidChecksums(value, identity))
     return version === VERSION
       ? identity
-      : rot(`the identity has format ${VERSION}, but its version field is ${version}`);
+      : rot(`the identity's version field is ${version}, but its contents and checksum are those of format ${VERSION}`);
   if (version !== VERSION)
     return new StorageError(
       'FORMAT',

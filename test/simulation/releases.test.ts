@@ -41,7 +41,7 @@ describe('a cluster with a member of the first release', () => {
     expect(lent()).to.equal(0);
     const error = await failure(cluster, write());
     expect([error.code, error.definite]).to.deep.equal(['UNKNOWN_COMMAND', true]);
-    expect(error.message).to.contain('needs a newer release than n3 is known to run');
+    expect(error.message).to.contain('n3 is not known to run a release that supports this command');
     await cluster.pass(1000);
     expect(cluster.converged('s0'), 'all follow').to.be.a('number');
   });

@@ -287,7 +287,7 @@ describe('commands on their way into a log', () => {
     const refused = send(session, 2, 'queue.take', [0]);
     expectCode(refused, 'UNKNOWN_COMMAND');
     expect(client.failure(refused)?.message).to.equal(
-      'this command needs a newer release than n3 is known to run: upgrade that node first',
+      'n3 is not known to run a release that supports this command: upgrade that node first',
     );
     world.understood = 2;
     expect(said(send(session, 2, 'queue.take', [0]))).to.deep.equal([1, BODY]);

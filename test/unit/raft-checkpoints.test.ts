@@ -31,8 +31,8 @@ describe('a log below a checkpoint', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().hear('n2', ack(1, 2));
-    expect(() => core.raft.compact(2, 2)).to.throw(InvariantError, 'applied is 1');
-    expect(() => core.raft.compact(1, 0)).to.throw(InvariantError, 'the checkpoint is at 0');
+    expect(() => core.raft.compact(2, 2)).to.throw(InvariantError, 'exceeds applied index 1');
+    expect(() => core.raft.compact(1, 0)).to.throw(InvariantError, 'past the checkpoint at entry 0');
     expect(core.raft.view().first).to.equal(1);
   });
 
@@ -112,7 +112,7 @@ describe('a log below a checkpoint', () => {
     core.compact(2);
     expect(core.raft.configurationAt(2)).to.deep.equal(JOINT);
     expect(core.raft.view().configuration).to.deep.equal(ALONE);
-    expect(() => core.raft.configurationAt(1)).to.throw(InvariantError, 'purged');
+    expect(() => core.raft.configurationAt(1)).to.throw(InvariantError, 'compacted');
     core.compact(3);
     expect(core.raft.configurationAt(3)).to.deep.equal(ALONE);
   });

@@ -124,8 +124,8 @@ describe('values in the order of their indexes', () => {
   it('never fall', () => {
     const values = new InOrder<string>();
     values.add(9, 'nine');
-    expect(() => values.add(9, 'again')).to.throw('not above 9');
+    expect(() => values.add(9, 'again')).to.throw('9 came after 9');
     values.take(9);
-    expect(() => values.add(8, 'eight')).to.throw('not above 9');
+    expect(() => values.add(8, 'eight')).to.throw('8 came after 9');
   });
 });
