@@ -139,7 +139,7 @@ describe('certificates under load @long', () => {
       const newCa = new Authority('New CA', { issuer: new Authority('Vault Root') });
       const both = newCa.ca + renewed.ca;
       await install({ ...renewed, ca: both });
-      expect(await concord('doctor')).to.match(/without a secret for the new CA .*New CA.*: ann, worker\n/);
+      expect(await concord('doctor')).to.match(/the new CA is .*New CA.*no login secret for it yet: ann, worker\n/);
 
       // Step 2. A repeated command must not end the secret that is in use.
       await concord('user', 'worker', 'secret');

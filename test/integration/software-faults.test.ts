@@ -40,7 +40,7 @@ describe('a real cluster with a software fault', () => {
     );
     expect(await concord(cluster, 'compare')).to.match(/^0 .*unknown.*replicas are equal in 2 of 3 groups$/s);
     expect(await concord(cluster, 'skip', 'a', `${index}`, '--yes')).to.contain('there is no Raft group a');
-    expect(await concord(cluster, 'skip', group, '1', '--yes')).to.contain(`it is stopped at entry ${index}`);
+    expect(await concord(cluster, 'skip', group, '1', '--yes')).to.contain(`the group is stopped at entry ${index}`);
     expect(await concord(cluster, 'skip', group, `${index}`, '--yes')).to.match(/^0 .*resumed n1,n2,n3$/);
     expect(await outcome).to.include({ code: 'INTERNAL', definite: true });
 

@@ -48,7 +48,7 @@ describe("doctor's report on authorities", () => {
     const nodes = [node('n1', 'ab', 'a'), node('n2', 'a', 'a')];
     expect(report(nodes, { ann: 'ba', bob: 'a', eve: '??', 'join-1': '' }, 'a', 'b')).to.deep.equal([
       'the new CA b (CN=b) is not trusted by n2',
-      'users without a secret for the new CA b (CN=b): bob, eve',
+      'the new CA is b (CN=b), but these users have no login secret for it yet: bob, eve',
     ]);
   });
 
@@ -60,8 +60,8 @@ describe("doctor's report on authorities", () => {
 
   it('lists users who are locked out, and users whose secret depends on an intermediate', () => {
     const [lockedOut, indirect] = report([node('n1', 'b', 'ib')], { ann: 'a', bob: 'i', eve: '?' }, 'b', null);
-    expect(lockedOut).to.match(/cannot connect to n1.*: ann$/);
-    expect(indirect).to.match(/pin a certificate in the chain other than.*: bob$/);
+    expect(lockedOut).to.match(/secrets of ann are for another CA than the certificate of n1,/);
+    expect(indirect).to.match(/secrets of bob pin an intermediate/);
   });
 
   it('shows why a node has refused its files', () => {

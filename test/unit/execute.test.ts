@@ -207,7 +207,7 @@ describe('the words about the cluster', () => {
     });
     expect(await healthOf('n1')).to.deep.include({
       problems: [
-        'the clocks of n2 and n1 are 2h 00m apart, and no majority agrees on the time: delays, expiry and schedules may not advance while the cluster is stopped',
+        'the clocks of n2 and n1 are 2h 00m apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down',
       ],
     });
   });

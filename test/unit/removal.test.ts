@@ -52,12 +52,12 @@ describe('remove, before it changes anything,', () => {
 
   it('fails if a shard has no quorum', async () => {
     const message = await rejection(clusterOf({ size: 5, down: ['n2', 'n3'] }), 'remove n3 --force');
-    expect(message).to.contain('no quorum in s0 without n2 and n3').and.contain('concord-node recover');
+    expect(message).to.contain('no quorum in s0 because n2 and n3 are unavailable').and.contain('concord-node recover');
   });
 
   it('fails if the node is down and has the only replica of a shard', async () => {
     const cluster = clusterOf({ down: ['n3'], isSoleReplica: true });
-    expect(await rejection(cluster, 'remove n3 --force')).to.contain('no quorum in s0 without n3');
+    expect(await rejection(cluster, 'remove n3 --force')).to.contain('no quorum in s0 because n3 is unavailable');
   });
 
   it('does not kill a local node that has the only replica of a shard', async () => {

@@ -24,6 +24,6 @@ export async function moveData(old: string, folder: string): Promise<void> {
 }
 
 function refusal(old: string, what: string): ConcordError {
-  const message = `The cluster data in ${old} must be moved, because the next installation of Concord deletes it, but it ${what}.`;
+  const message = `The cluster data in ${old} would be deleted when Concord is next installed, so it must be moved. The directory ${what}.`;
   return new ConcordError('START_FAILED', message, { details: { folder: old } });
 }

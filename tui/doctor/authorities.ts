@@ -19,7 +19,7 @@ export interface AuthorityReport {
 export function authorityReport(survey: AuthoritySurvey): AuthorityReport {
   const refusals = survey.nodes.flatMap(({ id, refusal }) => {
     const mend =
-      'fix the certificate files: the node reloads them every minute, and could not restart with the current ones';
+      'fix the certificate files: the node reloads them every minute, and a restart would fail until they are fixed';
     return refusal === null ? [] : [warning(`${id} keeps its previous certificate: ${refusal}`, mend)];
   });
   const { findings, notes } = survey.next === null ? steadyReport(survey) : changeReport(survey, survey.next);
@@ -33,7 +33,7 @@ function lockoutFindings({ nodes, users }: AuthoritySurvey): Finding[] {
   const ids = listOf(affected.filter(({ names }) => names.length > 0).map(({ id }) => id));
   return [
     warning(
-      `users who cannot connect to ${ids}, because their secrets are for another CA: ${joinNames(names)}`,
+      `the login secrets of ${joinNames(names)} are for another CA than the certificate of ${ids}, so these users cannot connect there`,
       'run `concord user NAME secret` for each user, or `concord user NAME remove` if the user is no longer needed, or restore the previous certificate',
     ),
   ];
@@ -54,7 +54,7 @@ function changeReport(survey: AuthoritySurvey, next: string): AuthorityReport {
   if (unready.length > 0)
     findings.push(
       warning(
-        `users without a secret for the new CA ${name}: ${joinNames(unready)}`,
+        `the new CA is ${name}, but these users have no login secret for it yet: ${joinNames(unready)}`,
         'run `concord user NAME secret` for each user, and give their clients the new secret in addition to the current one',
       ),
     );
@@ -80,7 +80,7 @@ function steadyReport(survey: AuthoritySurvey): AuthorityReport {
     )
     .map(([user]) => user);
   if (indirect.length > 0) {
-    const what = `users whose secrets pin a certificate in the chain other than the root CA ${name}: ${joinNames(indirect)}`;
+    const what = `the login secrets of ${joinNames(indirect)} pin an intermediate or cross-signed certificate instead of the root CA ${name}, so they stop working if that certificate leaves the chain`;
     return {
       findings: [warning(what, 'run `concord user NAME secret` for each user before the certificate chain changes')],
       notes: [],

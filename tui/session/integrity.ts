@@ -61,7 +61,7 @@ function differenceProblems(group: string, replicas: Replicas): Problem[] {
   const [target] = majority;
   if (target === undefined) {
     const what = `the replicas of ${group} on ${listOf(nodes)} differ ${where}, and no majority agrees`;
-    const mend = `start any replica that is down; if all differ, \`remove\` the wrong nodes or restore a backup; ${REPORT}`;
+    const mend = `start any replica that is down; if all replicas differ, \`remove\` the nodes whose data is wrong, or restore a backup; ${REPORT}`;
     return [{ what, mend }];
   }
   const what = `the replica of ${group} on ${listOf(nodes)} differs from ${listOf(majority)} ${where}`;
@@ -70,7 +70,7 @@ function differenceProblems(group: string, replicas: Replicas): Problem[] {
   const transfer = `\`transfer ${target} --group ${group}\``;
   return [
     {
-      what: `${what}; ${leader.id} is the leader, so its replica is rebuilt only after ${transfer}`,
+      what: `${what}; ${leader.id} is the leader, and its replica cannot be rebuilt until you move the leadership with ${transfer}`,
       mend: `run ${transfer}, and ${REPORT}`,
     },
   ];

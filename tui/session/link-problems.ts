@@ -49,8 +49,8 @@ function absenceAdvice(
   if (condition === 'unknown') return `${id} is running but failed to report its state: check its log`;
   if (hasProcess === false) return `run \`start ${id}\`; the node's log shows why it stopped`;
   if (report?.cause === 'refused' && hasProcess === undefined) {
-    const removal = hasQuorum ? `. Only if its data is permanently lost: \`remove ${id} --force\`` : '';
-    return `nothing accepts connections at ${report.address}: if ${id} has stopped, start it (\`sudo concord doctor\` on its machine checks that)${removal}`;
+    const removal = hasQuorum ? `. Only if its data is permanently lost, run \`remove ${id} --force\`` : '';
+    return `nothing accepts connections at ${report.address}: if ${id} has stopped, start it (to find out, run \`sudo concord doctor\` on its machine)${removal}`;
   }
   if (report !== undefined && !['refused', 'timeout', 'network'].includes(report.cause)) return linkAdvice(id, report);
   if (hasProcess === true) return `the process of ${id} exists but does not respond: check its log`;

@@ -46,7 +46,7 @@ function clockProblems({ members }: Survey): Problem[] {
     const way = `${spell(Math.abs(ahead_ms))} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
     const what = one?.agreed
       ? `the clock of ${id} is ${way}: synchronize it`
-      : `the clocks of ${id} and ${one?.id} are ${spell(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not advance while the cluster is stopped`;
+      : `the clocks of ${id} and ${one?.id} are ${spell(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down`;
     return { what, mend: 'synchronize the clocks with NTP: run `timedatectl set-ntp true` on each machine' };
   });
 }

@@ -107,7 +107,7 @@ async function requireSecrets(cluster: Cluster, { cert }: Pair): Promise<void> {
   if (users.length === 0) return;
   throw new ConcordError(
     'INVALID',
-    `the renewal was not finished, because it would lock out users who have no second secret: ${joinNames(users)}. Run \`concord user NAME secret\` for each, or add --force`,
+    `the renewal was not finished, because it would lock out users who have no secret for the new certificate: ${joinNames(users)}. Run \`concord user NAME secret\` for each, or add --force`,
   );
 }
 

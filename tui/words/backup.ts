@@ -122,7 +122,7 @@ async function recordCompletion(cluster: Cluster, call: Call): Promise<string[]>
   } catch (error) {
     // A cluster with nodes of 0.2.0 has no such metric.
     if (isUnknownCommand(error)) return [];
-    return [`the backup is complete, but the cluster has not recorded its time: ${(error as Error).message}`];
+    return [`the backup is complete, but the metric for the time of the last backup could not be updated: ${(error as Error).message}`];
   }
 }
 
@@ -130,7 +130,7 @@ async function verified(file: string, call: Call): Promise<Answer<Verified>> {
   const contents = await verifyBackup(file, call);
   const notes = describeMissingShards(contents.missing_shards);
   if (contents.missing_chunks > 0)
-    notes.push(`the backup lacks file chunks (${contents.missing_chunks}): the affected files are restored unreadable`);
+    notes.push(`the backup lacks file chunks (${contents.missing_chunks}): the affected files will be unreadable after a restore`);
   return { result: { file, ...contents }, ...(notes.length === 0 ? {} : { notes }) };
 }
 
@@ -142,7 +142,7 @@ function outputTarget({ output }: Call): Target {
   if (output === null)
     throw new ConcordError(
       'USAGE',
-      'standard output is a terminal or carries other replies: name a file, or redirect `concord backup -` to a pipe',
+      'cannot write the backup to standard output, which is a terminal or is also used for command replies: name a file, or redirect `concord backup -` to a pipe',
     );
   return {
     file: '-',

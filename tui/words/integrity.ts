@@ -146,8 +146,8 @@ async function skip(group: string, index: number, force: boolean, call: Call): P
     const at = stopped[0]?.state.stopped?.index;
     const reason =
       at === undefined
-        ? 'the group is not stopped at an entry, or it was skipped already'
-        : `it is stopped at entry ${at}`;
+        ? 'no log entry is blocking this Raft group (the entry may already have been skipped)'
+        : `the group is stopped at entry ${at}`;
     throw new ConcordError('INVALID', `cannot skip entry ${index} of ${group}: ${reason}; see \`health\``);
   }
   const receipt = await (await call.cluster()).admin('skip', { group, index, force }, call.asking(node));

@@ -76,7 +76,7 @@ export async function changeQueue(
   const options = call.asking(call.node);
   const handle = cluster.queue(queue);
   if (action !== 'set' && action !== 'remove' && what.length > 0)
-    throw new ConcordError('USAGE', `too many arguments: \`queue ${queue} ${action}\` takes no more`);
+    throw new ConcordError('USAGE', `too many arguments: \`queue ${queue} ${action}\` takes no further arguments`);
   switch (action) {
     case 'pause':
       await handle.pause(options);

@@ -43,7 +43,7 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   if (lost.length > 0 && down.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
-      reason: `no quorum in ${someOf(lost)} without ${listOf(down)}, and a Raft group needs one to change its members`,
+      reason: `there is no quorum in ${someOf(lost)} because ${listOf(down)} ${down.length === 1 ? 'is' : 'are'} unavailable, and a Raft group cannot change its members without a quorum`,
       nextStep: `Bring back ${listOf(down)}. If their data is permanently lost, rebuild the cluster with \`concord-node recover\``,
       groups: lost,
     };
@@ -51,7 +51,7 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   if (unchecked.length > 0 && down.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
-      reason: `cannot check for a quorum in ${someOf(unchecked)} without ${listOf(down)}: no node that answers has a replica`,
+      reason: `cannot check for a quorum in ${someOf(unchecked)}: ${listOf(down)} did not respond, and no other node has a replica`,
       nextStep: `Retry when this client can reach ${listOf(unreachable)}`,
       groups: unchecked,
     };

@@ -35,7 +35,7 @@ function nodeLine({ replicas, node_failures }: Tolerance, members: number): stri
   if (replicas === null) return fact;
   const goal = node_failures + 1;
   const needed = 2 * goal + 1;
-  if (members >= needed && replicas >= needed) return `${fact}; more once the replicas have moved: see \`groups\``;
+  if (members >= needed && replicas >= needed) return `${fact}; it will survive more once the replicas have moved: see \`groups\``;
   if (members >= needed && needed <= REPLICAS_MAX)
     return `${fact}; to survive ${goal}, run \`concord replicas ${needed}\``;
   if (replicas >= needed) return `${fact}; to survive ${goal}, add ${some(needed - members, 'node')}`;
@@ -54,9 +54,9 @@ function zoneLine({ replicas, zone_failures }: Tolerance, nodes: readonly Placed
     (node) => nodes.find(({ id }) => id === node)?.zone ?? '',
   );
   if (domainFailuresSurvived(evenSpread(sizes, replicas)) > zone_failures)
-    return `${fact}; more once the replicas have moved: see \`groups\``;
+    return `${fact}; it will survive more once the replicas have moved: see \`groups\``;
   if (zone_failures > 0) return fact;
-  if (sizes.length < 3) return `${fact}; to survive 1, spread the nodes over 3 zones`;
+  if (sizes.length < 3) return `${fact}; to survive 1 zone failure, spread the nodes over 3 zones`;
   return `${fact}; one zone has half or more of a shard's replicas: even out the zones, or use 3 replicas`;
 }
 

@@ -150,7 +150,7 @@ async function changeUser(
       'cannot manage users: authentication is disabled because this cluster has no TLS certificate',
     );
   if (what.length > 0 && !['read', 'write', 'operate', 'backup'].includes(action))
-    throw new ConcordError('USAGE', `too many arguments: \`user ${name} ${action}\` takes no more`);
+    throw new ConcordError('USAGE', `too many arguments: \`user ${name} ${action}\` takes no further arguments`);
   if (authority !== undefined && action !== 'secret')
     throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
   const cluster = await call.cluster();
@@ -208,7 +208,7 @@ function refuseLockout(name: string, { users, nodes }: AuthoritySurvey): void {
   if (node === undefined) return;
   throw new ConcordError(
     'INVALID',
-    `${name} still needs the older secret, because ${node.id} has no certificate of the newer secret's authority: finish the change of CA first, or replace the older secret with \`user ${name} secret --authority ${shortId(node.root)}\``,
+    `${name} still needs the older secret, because the newer secret is for a CA that did not sign the certificate of ${node.id}: finish replacing the CA first, or replace the older secret with \`user ${name} secret --authority ${shortId(node.root)}\``,
   );
 }
 
