@@ -40,19 +40,19 @@ export function decodeText(value: string | ArrayBufferView): string {
 
 function diagnose(text: string): string {
   if (text === '') return `is empty; expected a secret: ${FORMAT}`;
-  if (/^\\?["'`‘’“”]|["'`‘’“”]$/.test(text)) return 'holds no secret: the value is in quotes; remove the quotes';
-  if (text.includes('-----BEGIN ')) return `holds no secret, but a PEM certificate or key; expected ${FORMAT}`;
+  if (/^\\?["'`‘’“”]|["'`‘’“”]$/.test(text)) return 'holds a value in quotes; remove the quotes';
+  if (text.includes('-----BEGIN ')) return `holds a PEM certificate or key instead of a secret; expected ${FORMAT}`;
   if (/^(?:export\s+)?\w+\s*=\s*\S+@/.test(text))
-    return 'holds no secret, but an assignment; keep only the part after "="';
+    return 'holds an assignment (NAME=value) instead of only a secret; keep only the part after "="';
   if (/^[^\s/]+:\d+\/[^\s/]+@/.test(text))
-    return 'holds no secret, but an invitation, which is for `concord-node setup`; create a secret with `concord user`';
+    return 'holds an invitation for `concord-node setup` instead of a secret; create a secret with `concord user`';
   const words = text.split(/\s+/);
   const valid = words.filter((word) => readSecret(word) !== undefined).length;
   if (valid === words.length) return 'holds secrets of different users or clusters; keep only those of one user';
   if (valid > 0) return `holds other text besides a secret; keep only the secret: ${FORMAT}`;
   const key = /^[\w.-]+@[\w.-]+\/([\w-]*)$/.exec(text)?.[1];
   if (key !== undefined && key.length !== 43)
-    return `holds no secret: it has ${key.length} characters after the slash instead of 43; copy the secret again`;
+    return `holds an invalid secret: it has ${key.length} characters after the slash instead of 43; copy the secret again`;
   return `holds no secret; expected ${FORMAT}`;
 }
 

@@ -56,7 +56,7 @@ export function whyRejected(expression: string, timezone: string, wall: number):
 export function whyMisread(expression: string, timezone: string): string | undefined {
   const [resolved, others] = AMBIGUOUS_ZONES.get(timezone.toUpperCase()) ?? [];
   if (resolved !== undefined)
-    return `time zone ${timezone} is ambiguous and resolves to ${resolved}: use that name, or another such as ${others}`;
+    return `time zone ${timezone} is ambiguous and would be read as ${resolved}: write ${resolved} if you mean that zone, or another full name such as ${others}`;
   const reason = misreadingOf(fieldsOf(expression));
   return reason && `cron expression \`${expression}\` ${reason}`;
 }
@@ -77,7 +77,7 @@ export function isNewSyntax(expression: string): boolean {
 function misreadingOf(fields: readonly string[]): string | undefined {
   // AWS requires a `?` as the day or the weekday. With seconds first, it would be the hour or the month.
   if (fields.length === 6 && (fields[2] === '?' || fields[4] === '?'))
-    return `has the six fields of AWS (minute to year), but Concord reads six fields as second to weekday: use \`${fromAws(fields)}\``;
+    return `is in the AWS format, which starts with the minute, but Concord reads the first of six fields as seconds: use \`${fromAws(fields)}\``;
   if (fields.length < 5 || fields.length > 7) return undefined;
   const first = fields.length === 5 ? 1 : 0;
   const [day = '', weekday = ''] = [fields[DAY - first], fields[WEEKDAY - first]];
@@ -96,7 +96,7 @@ function misreadingOf(fields: readonly string[]): string | undefined {
   const either = fields
     .with(DAY - first, day.replace(/^\*/, '1-31'))
     .with(WEEKDAY - first, weekday.replace(/^\*/, '0-6'));
-  return `combines a day and a weekday of which one is a step: use \`${both.join(' ')}\` if both must match, as in Vixie cron, or \`${either.join(' ')}\` if either may match`;
+  return `is ambiguous, because it restricts both the day and the weekday and uses a step (*/n): use \`${both.join(' ')}\` if both fields must match, as in Vixie cron, or \`${either.join(' ')}\` if one match is enough`;
 }
 
 /** Advice for an expression that cannot be parsed, if its dialect is recognizable. */
@@ -106,10 +106,10 @@ function foreignSyntaxOf(expression: string): string | undefined {
   const [, inner] = /^cron\((.*)\)$/i.exec(expression) ?? [];
   if (inner !== undefined) {
     const fields = fieldsOf(inner);
-    return `has an AWS wrapper: use \`${fields.length === 6 ? fromAws(fields) : inner}\``;
+    return `is wrapped in the AWS syntax cron(...), which is not supported: use \`${fields.length === 6 ? fromAws(fields) : inner}\``;
   }
   const [, date] = /^at\((.*)\)$/i.exec(expression) ?? [];
-  if (date !== undefined) return `has an AWS wrapper: use \`${date}\``;
+  if (date !== undefined) return `is wrapped in the AWS syntax at(...), which is not supported: use \`${date}\``;
   if (/^(rate\(|@every\b)/i.test(expression)) {
     const parts = [...expression.matchAll(/([\d.]+)\s*(ms|[smhd])/g)];
     const ms = parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 1), 0);

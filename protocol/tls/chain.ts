@@ -120,8 +120,8 @@ function sorted(certificates: readonly X509Certificate[]): X509Certificate[] {
 function describeGap(paths: readonly (readonly X509Certificate[])[]): string {
   const top = paths.at(-1)?.at(-1);
   if (top === undefined || isSelfSigned(top))
-    return `cert is not signed by a CA in ca: its root${top ? ` "${subjectOf(top)}"` : ''} is not in ca; add that root to ca`;
-  return `cert is not signed by a CA in ca: the issuer "${issuerOf(top)}" is in neither file, or has another key there; append a missing intermediate to cert, or add its root to ca`;
+    return `cert is not signed by a CA in the ca file: add its root certificate${top ? ` "${subjectOf(top)}"` : ''} to the ca file`;
+  return `cert is not signed by a CA in the ca file: the certificate of the issuer "${issuerOf(top)}" is in neither the cert file nor the ca file, or has a different key; append the missing intermediate to the cert file, or add the missing root to the ca file`;
 }
 
 /** What TLS needs in order to trust exactly what a `ca` file says. */

@@ -131,7 +131,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       };
       connect({ rejectUnauthorized: false }, onOpen, (error) => {
         if (found === undefined) {
-          const cause = `its CA is "${issuer}"; if the cluster's CA has changed, ask an operator for a new secret`;
+          const cause = `the server's CA is "${issuer}"; if the cluster's CA has changed, ask an operator for a new secret`;
           const stranger = new Error(
             `the server is not a node of ${name}, the cluster that this secret is for: ${cause}`,
           );

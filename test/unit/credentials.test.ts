@@ -33,7 +33,7 @@ describe('the three files of a node', () => {
     const other = selfSigned('a.example');
     const wrong = (change: Partial<typeof files>, name?: string) => () => credentialsOf({ ...files, ...change }, name);
     expect(wrong({ key: other.key })).to.throw('key does not match cert');
-    expect(wrong({ ca: other.ca })).to.throw('cert is not signed by a CA in ca');
+    expect(wrong({ ca: other.ca })).to.throw('cert is not signed by a CA in the ca file');
     expect(wrong({}, 'b.example')).to.throw('cert is not valid for b.example: it was issued for DNS:a.example');
     expect(wrong({ cert: 'nothing' })).to.throw('cert has no certificate');
     expect(wrong({ key: 'nothing' })).to.throw('key cannot be read');

@@ -116,7 +116,7 @@ export class Claims {
       // The end of the session has released the claim.
       if (error.code === 'SESSION_EXPIRED') return;
       if (error.code === 'NOT_HOLDER') {
-        const loss = life.lose('the cluster had already ended the hold before release() was called');
+        const loss = life.lose('release() found that the cluster no longer lists this owner as a holder');
         life.tell();
         throw loss;
       }

@@ -17,7 +17,7 @@ const RESULT_ERROR_TYPE = 1;
 /** Returns the encoded result or progress if a queue can store it. @throws ConcordError TOO_BIG */
 export function checkSize(what: 'result' | 'progress', bytes: Buffer): Buffer {
   if (bytes.length <= BYTES_MAX) return bytes;
-  const advice = 'store the data in a file or key, and pass its name';
+  const advice = 'store the data in a file or cache key, and pass only the path or key';
   throw new ConcordError(
     'TOO_BIG',
     `the job's ${what} has ${bytes.length} bytes, and the limit is ${BYTES_MAX}: ${advice}`,
