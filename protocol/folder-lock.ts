@@ -52,7 +52,8 @@ export async function lockFolder(folder: string, name: string): Promise<boolean>
   const own = await reach(folder, (path) => takeNext(path, name));
   // Where there can be no socket the guard has to do.
   if (own === null && guard === null) {
-    const why = 'a lock file cannot be created there, so nothing would stop a second process from writing to the same data';
+    const why =
+      'a lock file cannot be created there, so nothing would stop a second process from writing to the same data';
     throw new ConcordError(
       'START_FAILED',
       `cannot use ${folder}: ${why}. Free some disk space, or choose another directory.`,

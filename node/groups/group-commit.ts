@@ -84,7 +84,10 @@ export class Disk {
 
 function encoded(run: Run): Batch['runs'][number] {
   // A run stays in memory at least until it is durable.
-  if (run.bytes === null) throw new Error(`entry batch ${run.first} of Raft group ${run.group} was dropped from memory before it was written to disk`);
+  if (run.bytes === null)
+    throw new Error(
+      `entry batch ${run.first} of Raft group ${run.group} was dropped from memory before it was written to disk`,
+    );
   const { group, first, count, term, bytes } = run;
   return { group, first, count, term, bytes };
 }

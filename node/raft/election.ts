@@ -227,7 +227,10 @@ function settle(s: State): void {
   if (tally(configurationOf(s), (id) => s.votes.get(id)) !== 'won') return;
   if (s.role === 'precandidate') becomeCandidate(s);
   else {
-    invariant(s.role === 'candidate' && s.vote === s.self, 'a replica must be a candidate and have voted for itself to win an election');
+    invariant(
+      s.role === 'candidate' && s.vote === s.self,
+      'a replica must be a candidate and have voted for itself to win an election',
+    );
     becomeLeader(s);
   }
 }

@@ -83,7 +83,10 @@ function merge(s: State, run: Run): void {
   const { start } = s.log;
   const last = lastOf(run);
   if (run.first <= start.index && start.index <= last)
-    invariant(run.term === start.term, `entry ${start.index} was applied with term ${start.term}, but the leader sent it with term ${run.term}`);
+    invariant(
+      run.term === start.term,
+      `entry ${start.index} was applied with term ${start.term}, but the leader sent it with term ${run.term}`,
+    );
   let index = Math.max(run.first, start.index + 1);
   while (index <= last) {
     const present = s.log.runAt(index);

@@ -37,7 +37,9 @@ export function onHeartbeat(s: State, from: NodeId, term: number, commit: number
   } else {
     // The leader knows only from this replica itself that it holds these entries.
     if (commit > s.log.last)
-      throw new ForgottenError(`this replica of Raft group ${s.group} acknowledged entries up to ${commit}, but its log ends at ${s.log.last}`);
+      throw new ForgottenError(
+        `this replica of Raft group ${s.group} acknowledged entries up to ${commit}, but its log ends at ${s.log.last}`,
+      );
     advanceCommit(s, commit);
   }
   passOnAgain(s);

@@ -6,17 +6,35 @@ import { invariant } from './types.js';
 /** @throws InvariantError that names what does not hold */
 export function checkInvariants(s: State): void {
   const { log } = s;
-  invariant(log.start.index <= s.snapshot, `the log is compacted up to entry ${log.start.index}, past the last checkpoint at entry ${s.snapshot}`);
+  invariant(
+    log.start.index <= s.snapshot,
+    `the log is compacted up to entry ${log.start.index}, past the last checkpoint at entry ${s.snapshot}`,
+  );
   invariant(s.snapshot <= s.applied, `checkpoint index ${s.snapshot} exceeds applied index ${s.applied}`);
   invariant(s.applied <= s.commit, `applied index ${s.applied} exceeds commit index ${s.commit}`);
   invariant(s.commit <= log.last, `commit index ${s.commit} exceeds last log index ${log.last}`);
   invariant(log.durable <= log.last, `durable index ${log.durable} exceeds last log index ${log.last}`);
-  invariant(log.durable >= log.start.index, `durable index ${log.durable} is below the log's start index ${log.start.index}`);
+  invariant(
+    log.durable >= log.start.index,
+    `durable index ${log.durable} is below the log's start index ${log.start.index}`,
+  );
   invariant(s.durableTerm <= s.term, `the term on disk, ${s.durableTerm}, exceeds the current term ${s.term}`);
-  invariant(s.verified <= log.last, `the log is recorded as matching the leader's up to entry ${s.verified}, but ends at entry ${log.last}`);
-  invariant(log.lastTerm <= s.term, `the last log entry has term ${log.lastTerm}, which exceeds the current term ${s.term}`);
-  invariant(log.lastTime <= s.time, `the last log entry has timestamp ${log.lastTime}, which is after the current cluster time ${s.time}`);
-  invariant((s.configurations.at(-1)?.index ?? 0) <= log.last, 'the index of the latest Raft configuration exceeds the last log index');
+  invariant(
+    s.verified <= log.last,
+    `the log is recorded as matching the leader's up to entry ${s.verified}, but ends at entry ${log.last}`,
+  );
+  invariant(
+    log.lastTerm <= s.term,
+    `the last log entry has term ${log.lastTerm}, which exceeds the current term ${s.term}`,
+  );
+  invariant(
+    log.lastTime <= s.time,
+    `the last log entry has timestamp ${log.lastTime}, which is after the current cluster time ${s.time}`,
+  );
+  invariant(
+    (s.configurations.at(-1)?.index ?? 0) <= log.last,
+    'the index of the latest Raft configuration exceeds the last log index',
+  );
   invariant(
     s.configurations[0] !== undefined && s.configurations[0].index <= s.snapshot,
     'no Raft configuration is known at the index of the last checkpoint',
@@ -28,7 +46,10 @@ export function checkInvariants(s: State): void {
   );
   if (s.role === 'leader') checkLeader(s);
   else {
-    invariant(s.progress.size === 0 && s.reads.length === 0, "a non-leader must not track follower progress or hold a leader's pending reads");
+    invariant(
+      s.progress.size === 0 && s.reads.length === 0,
+      "a non-leader must not track follower progress or hold a leader's pending reads",
+    );
     invariant(s.transfer === null, 'a non-leader must not have a leadership transfer in progress');
     invariant(s.out.snapshots.length === 0, 'a non-leader must not send snapshots');
     invariant(s.electionAt < Number.POSITIVE_INFINITY, 'a non-leader must have an election timer');
@@ -62,9 +83,21 @@ function checkLeader(s: State): void {
   );
   for (const [id, progress] of s.progress) {
     invariant(progress.parting !== members.includes(id), `${id} must be either a member or leaving`);
-    invariant(progress.match < progress.next, `follower ${id}: match index ${progress.match} must be below next index ${progress.next}`);
-    invariant(progress.match <= s.log.last, `follower ${id}: match index ${progress.match} exceeds the leader's last log index ${s.log.last}`);
-    invariant(progress.inFlight <= s.settings.appends_in_flight_max, `follower ${id} has ${progress.inFlight} appends in flight (maximum: ${s.settings.appends_in_flight_max})`);
-    invariant(progress.state !== 'snapshot' || progress.inFlight === 0, `follower ${id} must not have appends in flight while it is sent a snapshot`);
+    invariant(
+      progress.match < progress.next,
+      `follower ${id}: match index ${progress.match} must be below next index ${progress.next}`,
+    );
+    invariant(
+      progress.match <= s.log.last,
+      `follower ${id}: match index ${progress.match} exceeds the leader's last log index ${s.log.last}`,
+    );
+    invariant(
+      progress.inFlight <= s.settings.appends_in_flight_max,
+      `follower ${id} has ${progress.inFlight} appends in flight (maximum: ${s.settings.appends_in_flight_max})`,
+    );
+    invariant(
+      progress.state !== 'snapshot' || progress.inFlight === 0,
+      `follower ${id} must not have appends in flight while it is sent a snapshot`,
+    );
   }
 }

@@ -156,8 +156,14 @@ export class RaftLog {
 
   /** Appends a run that continues the log. */
   append(run: Run): void {
-    invariant(run.first === this.last + 1, `cannot append an entry batch that starts at index ${run.first}: the log ends at index ${this.last}`);
-    invariant(run.term >= this.lastTerm, `cannot append entries of term ${run.term} after an entry of term ${this.lastTerm}`);
+    invariant(
+      run.first === this.last + 1,
+      `cannot append an entry batch that starts at index ${run.first}: the log ends at index ${this.last}`,
+    );
+    invariant(
+      run.term >= this.lastTerm,
+      `cannot append entries of term ${run.term} after an entry of term ${this.lastTerm}`,
+    );
     this.#runs.push(run);
     if (run.bytes !== null) this.#cached += run.size;
   }

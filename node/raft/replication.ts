@@ -123,7 +123,10 @@ export function onAppendReply(s: State, from: NodeId, reply: AppendReply): boole
     onRejection(s, from, progress, reply);
     return false;
   }
-  invariant(reply.match <= s.log.last, `${from} acknowledged entry ${reply.match}, but the leader's log ends at entry ${s.log.last}`);
+  invariant(
+    reply.match <= s.log.last,
+    `${from} acknowledged entry ${reply.match}, but the leader's log ends at entry ${s.log.last}`,
+  );
   const advanced = progress.acknowledged(reply.match, s.now);
   if (advanced) {
     commitReached(s);
@@ -169,7 +172,10 @@ function load(s: State, run: Run): void {
 
 function sendAppend(s: State, to: NodeId, next: number, runs: Buffer[]): void {
   const previousTerm = s.log.termAt(next - 1);
-  invariant(previousTerm !== undefined, `cannot send an append: the term of the preceding entry ${next - 1} is unknown`);
+  invariant(
+    previousTerm !== undefined,
+    `cannot send an append: the term of the preceding entry ${next - 1} is unknown`,
+  );
   send(s, to, {
     kind: 'append',
     group: s.group,

@@ -29,7 +29,10 @@ export interface Snapshot extends Checkpoint {
 /** Removes entries up to `index`, in whole runs. `checkpoint` is the index of a flushed checkpoint. */
 export function compact(s: State, index: number, checkpoint: number): void {
   invariant(checkpoint <= s.applied, `checkpoint index ${checkpoint} exceeds applied index ${s.applied}`);
-  invariant(index <= checkpoint, `cannot compact the log up to entry ${index}, past the checkpoint at entry ${checkpoint}`);
+  invariant(
+    index <= checkpoint,
+    `cannot compact the log up to entry ${index}, past the checkpoint at entry ${checkpoint}`,
+  );
   s.snapshot = Math.max(s.snapshot, checkpoint);
   s.log.compact(index);
   forgetConfigurations(s);
@@ -38,7 +41,10 @@ export function compact(s: State, index: number, checkpoint: number): void {
 
 /** The configuration in force at an entry that is not purged, for a checkpoint there. */
 export function configurationAt(s: State, index: number): Configuration {
-  invariant(index >= s.log.start.index, `cannot find the Raft configuration at entry ${index}: the log is compacted up to entry ${s.log.start.index}`);
+  invariant(
+    index >= s.log.start.index,
+    `cannot find the Raft configuration at entry ${index}: the log is compacted up to entry ${s.log.start.index}`,
+  );
   const found = s.configurations.findLast((one) => one.index <= index);
   return found?.configuration ?? configurationOf(s);
 }
@@ -48,7 +54,10 @@ export function configurationAt(s: State, index: number): Configuration {
 /** A follower has installed a snapshot as of `index`: it is sent the entries behind it. If more entries were purged meanwhile, the probe finds that out. */
 export function snapshotSent(s: State, to: NodeId, index: number): void {
   if (s.progress.get(to)?.state !== 'snapshot') return;
-  invariant(index <= s.log.last, `the leader sent a snapshot at index ${index}, but its log ends at index ${s.log.last}`);
+  invariant(
+    index <= s.log.last,
+    `the leader sent a snapshot at index ${index}, but its log ends at index ${s.log.last}`,
+  );
   probe(s, to, index + 1);
 }
 
@@ -77,7 +86,10 @@ export function mayInstall(s: State, index: number, leaderTerm: number): boolean
 export function install(s: State, snapshot: Snapshot): boolean {
   const { index, term, time, configuration, leaderTerm } = snapshot;
   if (index <= s.applied || s.durableTerm < leaderTerm || s.repair?.phase === 'asking') return false;
-  invariant(term <= leaderTerm, `the leader of term ${leaderTerm} sent a snapshot whose last entry has the later term ${term}`);
+  invariant(
+    term <= leaderTerm,
+    `the leader of term ${leaderTerm} sent a snapshot whose last entry has the later term ${term}`,
+  );
   const agrees = s.log.begin({ index, term });
   invariant(
     agrees || (s.role !== 'leader' && s.commit < index),

@@ -58,7 +58,10 @@ export function initialState(options: GroupOptions): State {
   );
   // On a damaged disk, the newest hard state may be lost.
   const term = repairing ? Math.max(hardState.term, log.lastTerm) : hardState.term;
-  invariant(log.lastTerm <= term, `the log on disk has entries of term ${log.lastTerm}, but the stored hard state has the earlier term ${term}`);
+  invariant(
+    log.lastTerm <= term,
+    `the log on disk has entries of term ${log.lastTerm}, but the stored hard state has the earlier term ${term}`,
+  );
   const begin = start?.index ?? 0;
   const s: State = {
     group,

@@ -21,7 +21,8 @@ export class InOrder<T> {
 
   /** Adds a value. Its index has to be above all that were added since the last `clear`. */
   add(index: number, value: T): void {
-    if (index <= this.#last) throw new Error(`log indexes must be added in increasing order, but ${index} came after ${this.#last}`);
+    if (index <= this.#last)
+      throw new Error(`log indexes must be added in increasing order, but ${index} came after ${this.#last}`);
     this.#last = index;
     if (this.#size === this.#values.length) this.#widen();
     const slot = this.#slot(this.#size);

@@ -103,7 +103,10 @@ export class Replay<Head extends RunHead> {
         const { index } = decodeMark(record);
         if (segment.id === this.inventory.oldest) extent.begin(index);
         else if (extent.last !== index)
-          return refuse('ROT', `the log of ${record.group} ends at entry ${extent.last}, but the next log segment expects it to end at entry ${index}`);
+          return refuse(
+            'ROT',
+            `the log of ${record.group} ends at entry ${extent.last}, but the next log segment expects it to end at entry ${index}`,
+          );
         return null;
       }
       case RECORD.start: {

@@ -295,7 +295,9 @@ describe('the log behind a checkpoint', () => {
       other.append([run('idle', 1, 3)]);
       for (let i = 1; i <= 12; i++) other.append([run('c', i, 1, { fill: 1300 })]);
       world.put(5, 0, other.contents(5));
-      expect(world.refusal().message).to.match(/the log of idle ends at entry 2, but the next log segment expects it to end at entry 3/);
+      expect(world.refusal().message).to.match(
+        /the log of idle ends at entry 2, but the next log segment expects it to end at entry 3/,
+      );
     });
   });
 });

@@ -61,7 +61,7 @@ describe('a cluster by its name', () => {
     );
     written('prod: a:1\nlocal: 7101\n');
     expect(() => namedCluster('prd', file)).to.throw('did you mean prod?');
-    expect(() => namedCluster('local', file)).to.throw('local has to be host:port,host:port');
+    expect(() => namedCluster('local', file)).to.throw('local must be host:port,host:port');
     expect(() => namedCluster('toString', file)).to.throw('nor a cluster name in');
     written('- a:1\n');
     expect(() => namedCluster('prod', file)).to.throw('expected lines such as');

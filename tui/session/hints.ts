@@ -14,12 +14,14 @@ const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   NO_SUCH_GROUP: 'Run `groups` to list the Raft groups.',
   DEADLINE: 'Increase --timeout, or run `health` to check the cluster.',
   INVALID: 'Run `help COMMAND` for the valid arguments.',
-  QUEUE_FULL: 'Consume or purge messages first. If the queue has reached its limit of deduplication IDs, lower its dedup-window setting.',
+  QUEUE_FULL:
+    'Consume or purge messages first. If the queue has reached its limit of deduplication IDs, lower its dedup-window setting.',
   NOT_FOUND: 'Run `peek QUEUE` to list the remaining messages.',
   WOULD_BLOCK: 'Use --wait to wait for it. To see its holders, run `lock NAME`, or `sem NAME` for a semaphore.',
   LOCK_TIMEOUT:
     'Increase --wait. `lock NAME` shows the holders of a lock, and `revoke NAME` revokes it. `sem NAME` shows a semaphore.',
-  NOT_HOLDER: 'Your lock or permits may have expired. To see the current holders, run `lock NAME`, or `sem NAME` for a semaphore.',
+  NOT_HOLDER:
+    'Your lock or permits may have expired. To see the current holders, run `lock NAME`, or `sem NAME` for a semaphore.',
   NO_SUCH_SEMAPHORE: 'Create the semaphore with `sem NAME set PERMITS`.',
   NO_SUCH_FILE: 'Run `ls` to list files, or `versions PATH` for earlier versions. To read a cache key, use `read`.',
   TOO_FEW_COPIES: 'Run `nodes`: a majority of the nodes must be up and have free disk space.',

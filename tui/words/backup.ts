@@ -122,7 +122,9 @@ async function recordCompletion(cluster: Cluster, call: Call): Promise<string[]>
   } catch (error) {
     // A cluster with nodes of 0.2.0 has no such metric.
     if (isUnknownCommand(error)) return [];
-    return [`the backup is complete, but the metric for the time of the last backup could not be updated: ${(error as Error).message}`];
+    return [
+      `the backup is complete, but the metric for the time of the last backup could not be updated: ${(error as Error).message}`,
+    ];
   }
 }
 
@@ -130,7 +132,9 @@ async function verified(file: string, call: Call): Promise<Answer<Verified>> {
   const contents = await verifyBackup(file, call);
   const notes = describeMissingShards(contents.missing_shards);
   if (contents.missing_chunks > 0)
-    notes.push(`the backup lacks file chunks (${contents.missing_chunks}): the affected files will be unreadable after a restore`);
+    notes.push(
+      `the backup lacks file chunks (${contents.missing_chunks}): the affected files will be unreadable after a restore`,
+    );
   return { result: { file, ...contents }, ...(notes.length === 0 ? {} : { notes }) };
 }
 

@@ -40,7 +40,9 @@ export async function requireRemovable(node: string, isForced: boolean, call: Ca
   if (obstacle === null || obstacle.isMutual) return;
   const { code, reason, nextStep, groups } = obstacle;
   const leaving = isLeaving(found, node);
-  const state = leaving ? `${node} stays marked as leaving from an earlier \`remove\`` : `${node} is not marked as leaving`;
+  const state = leaving
+    ? `${node} stays marked as leaving from an earlier \`remove\``
+    : `${node} is not marked as leaving`;
   throw new ConcordError(
     code,
     `cannot remove ${node}: ${reason}. Nothing was changed: ${state}. ${nextStep}`.trimEnd(),

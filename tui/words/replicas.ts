@@ -94,7 +94,9 @@ function replicasText({ replicas, previous, shards, placed, nodes, tolerance }: 
   const progress = `${placed} of ${some(shards, 'shard')} in place, on ${some(wanted, 'node')} each`;
   const down = nodes.filter(({ up }) => !up).map(({ id }) => id);
   const blocked =
-    placed < shards && down.length > 0 ? [`some shards may not move until the nodes that are down return: ${listOf(down)}`] : [];
+    placed < shards && down.length > 0
+      ? [`some shards may not move until the nodes that are down return: ${listOf(down)}`]
+      : [];
   const next =
     placed < shards
       ? '; the other shards move in the background: watch the progress with `concord replicas` or `concord groups`'

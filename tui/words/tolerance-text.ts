@@ -35,7 +35,8 @@ function nodeLine({ replicas, node_failures }: Tolerance, members: number): stri
   if (replicas === null) return fact;
   const goal = node_failures + 1;
   const needed = 2 * goal + 1;
-  if (members >= needed && replicas >= needed) return `${fact}; it will survive more once the replicas have moved: see \`groups\``;
+  if (members >= needed && replicas >= needed)
+    return `${fact}; it will survive more once the replicas have moved: see \`groups\``;
   if (members >= needed && needed <= REPLICAS_MAX)
     return `${fact}; to survive ${goal}, run \`concord replicas ${needed}\``;
   if (replicas >= needed) return `${fact}; to survive ${goal}, add ${some(needed - members, 'node')}`;

@@ -200,7 +200,10 @@ export class Context implements LockContext, HandleOwner {
     let hold = this.#holds.get(row.name);
     if (hold !== undefined && row.token > hold.token && LOCK_MODES[row.mode] <= LOCK_MODES[hold.mode]) {
       // The greater token does not come from a conversion. So the earlier hold has ended, and news of that is on its way.
-      this.#claims.lose([...hold.handles], 'it expired or was revoked; its owner has since acquired it again, with a new fencing token');
+      this.#claims.lose(
+        [...hold.handles],
+        'it expired or was revoked; its owner has since acquired it again, with a new fencing token',
+      );
       hold = undefined;
     }
     if (hold === undefined) hold = { name: row.name, mode: row.mode, token: row.token, handles: [] };

@@ -10,7 +10,10 @@ export function endingOf(call: Call, why: GivenUp, ms: number, obstacle: Obstacl
   const details = call.verdict === undefined ? lentTo(call) : { refused: call.verdict.code };
   if (why !== 'DEADLINE') return new ConcordError(why, toldOf(call, WHY[why]), { definite, details });
   const within = `within ${Math.round(ms)} ms`;
-  const missing = call.unsure === undefined ? 'no response' : 'the client received a message but did not return it, because it could not renew its session';
+  const missing =
+    call.unsure === undefined
+      ? 'no response'
+      : 'the client received a message but did not return it, because it could not renew its session';
   if (!definite) return new ConcordError('TIMEOUT', toldOf(call, `${missing} ${within}`), { details });
   if (obstacle === undefined) return new ConcordError('DEADLINE', toldOf(call, `the call was not started ${within}`));
   const message = `${obstacle.message}; retried for ${Math.round(ms)} ms`;
