@@ -78,7 +78,7 @@ describe('concord certs renew', () => {
     // Once all trust the new certificate, programs get secrets for it.
     const trusted = () => keepSecret(operator, join(folder, 'ann'));
     expect(await renew(operator, NAME, false, trusted)).to.deep.equal({ members: ['n1', 'n2'], step: 'trust' });
-    expect((await refusal(renew(operator, NAME, true, trusted), 'INVALID')).message).to.contain('secret: worker.');
+    expect((await refusal(renew(operator, NAME, true, trusted), 'INVALID')).message).to.contain('certificate: worker.');
     expect((await filesOf(operator, 'n1')).cert).to.equal(old.cert);
     await giveSecret('worker', 'write queue=jobs');
 

@@ -128,7 +128,7 @@ describe('the log of a replica', () => {
     const log = new RaftLog([], 1 << 20, 1 << 20);
     log.append(run(2, 1, ['a', 'b']));
     for (const wrong of [run(2, 2, ['x']), run(2, 4, ['x']), run(1, 3, ['x'])])
-      expect(() => log.append(wrong)).to.throw('a run');
+      expect(() => log.append(wrong)).to.throw('cannot append');
   });
 
   it('takes from disk only the run that was asked for', () => {

@@ -34,9 +34,9 @@ and quote braces, parentheses, \`*\` and \`|\`. Replace their receipts, tokens, 
 
 const OUTPUT = `## Output and exit codes
 
-For each command, "Output" describes standard output in line mode or in a shell, and "JSON result" is the \`result\` field
-of the \`--json\` reply. A record is one line of field names and values. Output to a terminal is the same as output to a
-pipe, unless the command's entry names a difference.
+The entry of each command has two labelled items. **Output** describes what the command writes to standard output, where
+a *record* is one line of field names and values. **JSON result** describes the \`result\` field of the \`--json\` reply.
+Output to a terminal is the same as output to a pipe, unless the command's entry names a difference.
 
 | Exit code | Meaning |
 |---|---|

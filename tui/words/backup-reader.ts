@@ -118,7 +118,7 @@ export class BackupReader {
       return;
     }
     const next = hasCoordination
-      ? 'A backup needs the coordination group c: start the nodes that are down, or use `concord-node recover` if they are lost'
+      ? 'No backup is possible while the coordination group (c) is unavailable: start the nodes that are down, or use `concord-node recover` if they are lost'
       : 'Start the nodes that are down, or pass --allow-missing-shards to back up the other shards';
     const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${next}`;
     throw new ConcordError('NO_LEADER', message, { details: { groups } });

@@ -213,7 +213,7 @@ export const CACHE_WORDS = {
     flags: [],
     effect: 'reads',
     returns: '{key, group, owner, backup, sharers, version, waiting, states}',
-    help: 'show which nodes cache a key, and which wait for it',
+    help: 'show which nodes cache a key or have requested a copy',
     text: `A client with a near cache is listed as near:<client name>. The cache states are: ${STATES}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
     examples: ['line city'],
     shown: 'record',

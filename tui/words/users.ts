@@ -55,7 +55,7 @@ export const USER_WORDS = {
       {
         name: 'action',
         kind: 'choice',
-        help: 'the permission to grant, or the action to apply',
+        help: 'a permission to grant, such as read, or a change to the user, such as remove',
         choices: {
           read: {
             help: 'grant read access to resources',

@@ -218,7 +218,7 @@ export class Messages implements Part {
     const backlog = this.of(queue).level(priority);
     if (kind === KIND.bodies) backlog.load(base, value, this.keeps);
     else if (kind === KIND.states) backlog.loadStates(base, value);
-    else throw new Error(`a row of messages has the unknown kind ${kind}`);
+    else throw new Error(`a stored row of queue messages has the unknown kind ${kind}`);
   }
 
   /**

@@ -94,7 +94,7 @@ export class BodiesRow {
       bytes += this.length(slot);
     }
     if (bytes !== this.bodies.length)
-      throw new Error(`a row of messages has ${this.bodies.length} bytes of bodies instead of ${bytes}`);
+      throw new Error(`a stored row of queue messages has ${this.bodies.length} bytes of bodies instead of ${bytes}`);
   }
 
   offset(slot: number): number {
