@@ -94,6 +94,9 @@ export class TestCluster implements AsyncDisposable {
     if (wired)
       for (const from of ids)
         for (const to of ids) if (from !== to) cables.set([from, to], await Cable.open(listen(to)));
+    // A node also tries the address that a member advertises, which would bypass a cut cable. So none listens there.
+    const unused = wired ? await freeAddresses(nodes) : [];
+    const advertise = (id: string) => (wired ? ['--advertise', unused[ids.indexOf(id)] ?? ''] : []);
     const heartbeat_ms = Math.floor((election_ms ?? 0) / HEARTBEATS);
     const timing = election_ms === null ? [] : ['--election-ms', `${election_ms}`, '--heartbeat-ms', `${heartbeat_ms}`];
     const made = ids.map((id) => {
@@ -107,7 +110,16 @@ export class TestCluster implements AsyncDisposable {
         data: join(folder, id),
         cluster: name,
         peers,
-        flags: [...timing, '--segment-bytes', `${1 << 20}`, '--shards', `${shards}`, ...flags, ...flagsOf(id)],
+        flags: [
+          ...timing,
+          '--segment-bytes',
+          `${1 << 20}`,
+          '--shards',
+          `${shards}`,
+          ...advertise(id),
+          ...flags,
+          ...flagsOf(id),
+        ],
         runtime: runtime(id, folder),
       };
       return [id, new RealNode(plan)] as const;

@@ -119,9 +119,9 @@ describe('recovery from a lost majority @long', function () {
     expect(torn).to.deep.equal({ messages: 3, source: best, warnings: '' });
 
     const damages: Record<string, (copy: string) => unknown> = {
-      'the log is damaged': (copy) => damage(join(copy, 'log'), 'in the log', flip),
+      'the log is corrupt': (copy) => damage(join(copy, 'log'), 'in the log', flip),
       's0 is corrupt': (copy) => damage(join(copy, 'base'), 'in the checkpoint', flip),
-      's0 is damaged': (copy) =>
+      'the replica of s0 is corrupt': (copy) =>
         alterRow(realWorld().stores, copy, { group: 's0', table: 'queues.ids' }, () => Buffer.of(0xc1)),
       's0 is under repair': async (copy) => {
         const identity = (await called<Identity | null>((done) => readIdentity(realFiles, copy, done))) as Identity;

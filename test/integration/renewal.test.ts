@@ -104,7 +104,7 @@ describe('concord certs renew', () => {
     await refusal(cluster.client({ env: certified(old), timeout_ms: 500 }), 'UNREACHABLE');
   });
 
-  it('finishes although a user has no second secret if it is forced @long', async () => {
+  it('finishes although a user has no second secret if it is forced', async () => {
     const operator = await client('ann');
     const trusted = () => keepSecret(operator, join(folder, 'ann'));
     await renew(operator, NAME, false, trusted);

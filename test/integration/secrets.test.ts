@@ -108,6 +108,6 @@ describe('secrets with a real node @long', () => {
       holder.child.kill('SIGCONT');
       await Promise.all([holder.ended, lock.release()]);
       expect(stat).to.not.match(/\) [^ZX]/);
-      if (signal === 'SIGSTOP') expect(holder.err).to.contain('LOCK_LOST').and.to.contain('was stopped');
+      if (signal === 'SIGSTOP') expect(holder.err).to.contain('LOCK_LOST').and.to.contain('was suspended');
     });
 });
