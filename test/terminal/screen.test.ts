@@ -304,6 +304,17 @@ describe('the screen', () => {
     expect(shown.cursor).to.deep.equal({ row: 22, column: 11 });
   });
 
+  it('reports injected faults in the header while it also reports a faulty replica', async () => {
+    const differs = { index: 1000, nodes: ['n2'], majority: ['n1', 'n3'], tables: ['locks'] };
+    const faults = [{ fault: 'fill', peer: null, way: null, ms: null, percent: null }] as const;
+    const shown = picture({ columns: 200, rows: 60 }).tell(
+      ...healthy(),
+      status('n2', { c: group({ differs }), s0: group() }, { faults }),
+    );
+    const [header] = (await shown.text()).split('\n');
+    expect(header).to.include('is faulty').and.include('1 node with faults');
+  });
+
   it('shows a question in place of the prompt', async () => {
     const question = { text: 'kill n1: no goodbye', answer: 'n1', line: 'kill n1 --yes', typed: 'n', lines: [] };
     const shown = session(picture({ columns: 80, rows: 24 })).ask({ ...question, purpose: 'run' });
