@@ -4,6 +4,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import { openLmdb } from '../../node/storage/lmdb.js';
 import { lmdbStores } from '../../node/storage/lmdb-store.js';
@@ -203,14 +205,18 @@ describe('a state store on a real disk', () => {
     };
     await commit();
     await commit();
+    // Packing leaves garbage on this thread, which must not count as the store's memory.
+    setFlagsFromString('--expose-gc');
+    const collectGarbage = runInNewContext('gc') as () => void;
+    collectGarbage();
     const before = anonymousBytes();
     const more: number[] = [];
     for (let i = 0; i < 15; i++) {
       await commit();
+      collectGarbage();
       more.push(anonymousBytes() - before);
     }
     await close(store);
-    // The median: packing leaves garbage on the main thread, which goes when its collector likes.
     expect(more.sort((a, b) => a - b)[7], 'of 16 MB each').to.be.at.most(24 << 20);
   });
 
