@@ -1,67 +1,70 @@
-// Builds dist/: clears what is left of files that are gone, compiles, and makes one file of each program. Nothing is done when nothing has changed
-// since the last time: `npm ci` builds, and so does `npm test`.
+// Builds dist/: removes the output of deleted sources, compiles, and bundles each program. Both `npm ci` and `npm test`
+// run this script, so it does nothing if no input has changed since the last build.
 import { spawnSync } from 'node:child_process';
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-const ROOMS = ['node', 'protocol', 'test', 'tui'];
-const COMPILER_RUN = 'dist/.tsbuildinfo';
+const SOURCE_DIRECTORIES = ['node', 'protocol', 'test', 'tui'];
+const BUILD_INFO = 'dist/.tsbuildinfo';
 const BUILT = 'dist/.built';
-/** The Node.js that ran the last build. The V8 code cache is valid only for that one (node/compiled.ts). */
+/** The Node.js that ran the last build. The V8 code cache is valid only for that binary (node/compiled.ts). */
 const BUILT_WITH = 'dist/.built-with';
 const COMPILED = /\.(js|js\.map|d\.ts)$/;
 const SOURCE = /\.tsx?$/;
 
-/** What the last build has bundled has no sources of its own. */
+/** The files that the last build bundled. Some have no source file of the same name. */
 const bundled = new Set(existsSync(BUILT) ? JSON.parse(readFileSync(BUILT, 'utf8')) : []);
 
-const changedAt = (path) => (existsSync(path) ? statSync(path).mtimeMs : 0);
-const list = (folder, ending) =>
-  existsSync(folder) ? readdirSync(folder, { recursive: true }).filter((path) => ending.test(path)) : [];
+const modifiedAt = (path) => (existsSync(path) ? statSync(path).mtimeMs : 0);
+const listFiles = (directory, pattern) =>
+  existsSync(directory) ? readdirSync(directory, { recursive: true }).filter((path) => pattern.test(path)) : [];
 
-/** True when there was something to clear, or to compile that the compiler takes for done. */
-function prune(room) {
-  const sources = list(room, SOURCE);
+/** Removes stale output. Returns true if there was any, or if a source file has no output. */
+function prune(directory) {
+  const sources = listFiles(directory, SOURCE);
   const names = new Set(sources.map((path) => path.replace(SOURCE, '')));
-  // mocha would run old tests.
-  const old = list(join('dist', room), COMPILED)
+  // Otherwise mocha would run deleted tests.
+  const stale = listFiles(join('dist', directory), COMPILED)
     .filter((path) => !names.has(path.replace(COMPILED, '')))
-    .map((path) => join('dist', room, path))
+    .map((path) => join('dist', directory, path))
     .filter((path) => !bundled.has(path));
-  for (const path of old) rmSync(path);
-  const missing = sources.filter((path) => !existsSync(join('dist', room, path.replace(SOURCE, '.js'))));
-  if (missing.some((path) => changedAt(join(room, path)) < changedAt(COMPILER_RUN))) rmSync(COMPILER_RUN, { force: true });
-  return old.length > 0 || missing.length > 0;
+  for (const path of stale) rmSync(path);
+  const missing = sources.filter((path) => !existsSync(join('dist', directory, path.replace(SOURCE, '.js'))));
+  // The incremental compiler would not emit an unchanged file again.
+  if (missing.some((path) => modifiedAt(join(directory, path)) < modifiedAt(BUILD_INFO)))
+    rmSync(BUILD_INFO, { force: true });
+  return stale.length > 0 || missing.length > 0;
 }
 
-const isPruned = ROOMS.map(prune).includes(true);
-const since = changedAt(BUILT);
-const scripts = list('.ci', /\.mjs$/).map((path) => join('.ci', path));
+const isOutdated = SOURCE_DIRECTORIES.map(prune).includes(true);
+const builtAt = modifiedAt(BUILT);
+const scripts = listFiles('.ci', /\.mjs$/).map((path) => join('.ci', path));
 const sources = [
-  ...ROOMS.flatMap((room) => list(room, SOURCE).map((path) => join(room, path))),
+  ...SOURCE_DIRECTORIES.flatMap((directory) => listFiles(directory, SOURCE).map((path) => join(directory, path))),
   ...scripts,
   'package-lock.json',
   'tsconfig.json',
 ];
 const runtime = `${process.version} ${process.platform} ${process.arch} ${statSync(process.execPath).size}`;
 const isSameRuntime = existsSync(BUILT_WITH) && readFileSync(BUILT_WITH, 'utf8') === runtime;
-if (!isPruned && isSameRuntime && sources.every((path) => changedAt(path) < since)) process.exit();
+if (!isOutdated && isSameRuntime && sources.every((path) => modifiedAt(path) < builtAt)) process.exit();
 
 rmSync(BUILT, { force: true });
-// What was bundled may be the compiler's again.
-if (scripts.some((path) => changedAt(path) >= since)) {
-  for (const path of [...bundled, COMPILER_RUN]) rmSync(path, { force: true });
+// If a build script has changed, a file that was a bundle may now have to be plain compiler output.
+if (scripts.some((path) => modifiedAt(path) >= builtAt)) {
+  for (const path of [...bundled, BUILD_INFO]) rmSync(path, { force: true });
   bundled.clear();
 }
 const { status } = spawnSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', '.'], { stdio: 'inherit' });
 if (status !== 0) process.exit(status ?? 1);
-// The thread beside a program is brought there as text. A bundler would change what functions look like, so the module has that text itself.
+// The keepalive thread is started from source text. An application's bundler would transform the functions that the
+// text is derived from, so the compiled module contains it as a literal.
 const { programOfThread } = await import('../dist/protocol/client/session/deputy/in-thread.js');
 const programLines = JSON.stringify(programOfThread().split('\n'), null, 2);
 writeFileSync('dist/protocol/client/session/deputy/text.js', `export const PROGRAM = ${programLines}.join('\\n');\n`);
-const { written } = await import('./bundle.mjs');
+const { outputs } = await import('./bundle.mjs');
 await import('./commonjs.mjs');
-for (const path of bundled) if (!written.includes(path)) rmSync(path, { force: true });
+for (const path of bundled) if (!outputs.includes(path)) rmSync(path, { force: true });
 for (const program of ['tui', 'node']) chmodSync(`dist/${program}/main.js`, 0o755);
 writeFileSync(BUILT_WITH, runtime);
-writeFileSync(BUILT, JSON.stringify(written));
+writeFileSync(BUILT, JSON.stringify(outputs));

@@ -1,12 +1,13 @@
 /**
- * Makes one file of each program, in the place of its main module in dist/: a process starts in a fraction of the time that hundreds of
- * modules take. What a program imports only when it needs it (a screen, a batch) gets files of its own beside it. That of a node is a script,
- * of which V8 keeps what it has compiled (node/compiled.ts). The other modules stay as the compiler wrote them, for the library and the tests.
+ * Bundles each program into one file that replaces its main module in dist/, because a bundle loads several times
+ * faster than hundreds of modules. Code that a program imports lazily (a screen, batch files) goes into separate files
+ * in the same directory. The node's bundle is a script, so that it can use the V8 code cache (node/compiled.ts). All
+ * other modules remain as the compiler wrote them, for the library and the tests.
  */
 import { spawnSync } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
-import { noticesOf } from './notices.mjs';
+import { formatNotices } from './notices.mjs';
 
 const PROGRAMS = [
   'tui/main.ts',
@@ -14,31 +15,35 @@ const PROGRAMS = [
   'tui/bench/load-main.ts',
   'node/storage/store-worker.ts',
   'node/storage/store-probe.ts',
-  // Tests start it again and again.
+  // Tests start this program many times.
   'test/terminal/fixture-screen.ts',
 ];
 
-const NODE = { program: 'node/program.ts', bundle: 'dist/node/program.bundle.js', options: ['--initial-old-space-size=64'] };
+const NODE = {
+  program: 'node/program.ts',
+  bundle: 'dist/node/program.bundle.js',
+  options: ['--initial-old-space-size=64'],
+};
 
-/** Stay in node_modules: they load files of theirs by name. Ink's tools for developers are not installed. */
-const OUTSIDE = ['blessed', 'blessed-contrib', './devtools.js'];
+/** Not bundled: the blessed packages load their own files by name, and Ink's developer tools are not installed. */
+const EXTERNAL = ['blessed', 'blessed-contrib', './devtools.js'];
 
-/** Packages made for `require` find it here. */
+/** Defines `require` for bundled CommonJS packages. */
 const REQUIRE =
   "import { createRequire as requireFrom } from 'node:module'; const require = requireFrom(import.meta.url);";
 
-/** With it lmdb packs objects. Ours are bytes. */
+/** lmdb needs msgpackr only to encode objects, and Concord stores only bytes. */
 const WITHOUT_MSGPACKR = {
   name: 'without msgpackr',
   setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^msgpackr$/ }, ({ path }) => ({ path, namespace: 'left out' }));
-    onLoad({ filter: /.*/, namespace: 'left out' }, () => ({ contents: 'export const Encoder = null;' }));
+    onResolve({ filter: /^msgpackr$/ }, ({ path }) => ({ path, namespace: 'stub' }));
+    onLoad({ filter: /.*/, namespace: 'stub' }, () => ({ contents: 'export const Encoder = null;' }));
   },
 };
 
-/** What the build has made of a module, and not its source. */
-const AS_BUILT = {
-  name: 'as built',
+/** Bundles the keepalive thread's text as build.mjs generated it, instead of the module's source. */
+const GENERATED_TEXT = {
+  name: 'generated text',
   setup({ onLoad }) {
     onLoad({ filter: /\/client\/session\/deputy\/text\.ts$/ }, async () => {
       return { contents: await readFile('dist/protocol/client/session/deputy/text.js', 'utf8') };
@@ -48,56 +53,56 @@ const AS_BUILT = {
 
 const { build } = await import('esbuild').catch((error) => {
   if (error.code !== 'ERR_MODULE_NOT_FOUND') throw error;
-  process.stderr.write('esbuild is not installed (`npm ci` does it): programs load module by module, and start slowly.\n');
+  process.stderr.write('esbuild is not installed, so programs are not bundled and start slowly. Run `npm ci`.\n');
   process.exit();
 });
 
 /** The paths of all modules that were bundled. */
 const inputs = [];
 
-/** The files that were written: besides the programs those that they share. */
-export const written = (await Promise.all([...PROGRAMS.map(bundle), bundleNode()])).flat();
-await writeFile('dist/THIRD-PARTY-NOTICES.txt', noticesOf(inputs));
+/** The paths of all files written, including the chunks that programs share. */
+export const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundleNode()])).flat();
+await writeFile('dist/THIRD-PARTY-NOTICES.txt', formatNotices(inputs));
 
-// No message: without it a node starts a little later.
+// A failure is ignored: without the code cache, a node only starts more slowly.
 spawnSync(process.execPath, [...NODE.options, '.ci/keep-compiled.mjs', resolve(NODE.bundle)], { stdio: 'ignore' });
 
-async function bundle(program) {
-  return bundled(program, {
+async function bundleProgram(program) {
+  return bundle(program, {
     outdir: join('dist', dirname(program)),
     splitting: true,
     format: 'esm',
-    banner: { js: `${await shellLine(program)}${REQUIRE}` },
-    plugins: [AS_BUILT, ownAddresses(program, 'import.meta'), WITHOUT_MSGPACKR],
+    banner: { js: `${await readShellLine(program)}${REQUIRE}` },
+    plugins: [GENERATED_TEXT, moduleUrls(program, 'import.meta'), WITHOUT_MSGPACKR],
   });
 }
 
-/** A function, as node/compiled.ts calls it. */
+/** The bundle evaluates to the function that node/compiled.ts calls. */
 function bundleNode() {
-  return bundled(NODE.program, {
+  return bundle(NODE.program, {
     outfile: NODE.bundle,
     format: 'iife',
     banner: { js: '(function (require, here) {' },
     footer: { js: '})' },
-    plugins: [AS_BUILT, ownAddresses(NODE.program, 'here'), WITHOUT_MSGPACKR],
+    plugins: [GENERATED_TEXT, moduleUrls(NODE.program, 'here'), WITHOUT_MSGPACKR],
   });
 }
 
-/** Gives the files that were written. */
-async function bundled(program, options) {
+/** Returns the paths of the files written. */
+async function bundle(program, options) {
   const { metafile } = await build({
     entryPoints: [program],
     bundle: true,
     platform: 'node',
     target: 'node20',
-    external: OUTSIDE,
-    // Leaves out what React has for its own developers. Unbundled, tui/env.ts does the same.
+    external: EXTERNAL,
+    // Omits React's development code. Without a bundle, tui/env.ts has the same effect.
     define: { 'process.env.NODE_ENV': '"production"' },
     logOverride: { 'assign-to-define': 'silent' },
     sourcemap: 'linked',
     sourcesContent: false,
     legalComments: 'none',
-    // Every start reads and compiles all of it. Names stay, so that a stack can be read.
+    // Every start parses the whole bundle. Identifiers are not minified, so that stack traces stay readable.
     minifyWhitespace: true,
     minifySyntax: true,
     lineLimit: 160,
@@ -109,25 +114,28 @@ async function bundled(program, options) {
   return Object.keys(metafile.outputs);
 }
 
-/** The second line of a program that a shell starts: it has to stay there. */
-async function shellLine(program) {
+/** Returns the shell command on a program's second line, if any. It must also be the second line of the bundle. */
+async function readShellLine(program) {
   const [, second = ''] = (await readFile(program, 'utf8')).split('\n');
   return second.startsWith('//bin/sh') ? `${second}\n` : '';
 }
 
-/** Lets a module find the files beside it from where it was bundled to, and lmdb its binary. `here`: what the bundle calls `import.meta`. */
-function ownAddresses(program, here) {
-  const folder = resolve(dirname(program));
-  const addressOf = (path) =>
+/**
+ * Rewrites `import.meta.url` to each module's unbundled location, so that the module finds its adjacent files and lmdb
+ * finds its binary. `importMeta` is the expression for `import.meta` in the bundle.
+ */
+function moduleUrls(program, importMeta) {
+  const directory = resolve(dirname(program));
+  const urlOf = (path) =>
     path.includes('/node_modules/')
-      ? `${here}.resolve('lmdb')`
-      : `new URL(${JSON.stringify(relative(folder, path))}, ${here}.url).href`;
+      ? `${importMeta}.resolve('lmdb')`
+      : `new URL(${JSON.stringify(relative(directory, path))}, ${importMeta}.url).href`;
   return {
-    name: 'own addresses',
+    name: 'module URLs',
     setup({ onLoad }) {
       onLoad({ filter: /\/node_modules\/lmdb\/.*\.js$|\.ts$/ }, async ({ path }) => {
         const source = await readFile(path, 'utf8');
-        return { contents: source.replaceAll('import.meta.url', () => addressOf(path)), loader: 'default' };
+        return { contents: source.replaceAll('import.meta.url', () => urlOf(path)), loader: 'default' };
       });
     },
   };

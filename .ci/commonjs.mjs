@@ -1,9 +1,9 @@
-// Builds dist/cjs: the library and its test clusters as CommonJS, for Jest and for TypeScript projects that emit `require`.
-// The package concord-client is made of the same files.
+// Builds dist/cjs: the library and its test clusters as CommonJS, for Jest and for TypeScript projects that emit
+// `require`. The package concord-client is made of the same files.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { build } from 'esbuild';
-import { declarationsOf } from './declarations.mjs';
+import { findDeclarations } from './declarations.mjs';
 
 const OUT = 'dist/cjs';
 const CLIENT = 'dist/protocol/client/index';
@@ -59,5 +59,6 @@ rmSync(OUT, { recursive: true, force: true });
 write('package.json', '{ "type": "commonjs" }\n');
 write('index.js', withPortableBuiltins(await bundle(CLIENT, [])));
 write('testing.js', await bundle(TESTING, [SHARED_CLIENT, MODULE_URLS]));
-// TypeScript takes a declaration file for CommonJS only below a package.json of that type.
-for (const path of declarationsOf(`${TESTING}.d.ts`)) write(join('types', relative('dist', path)), readFileSync(path));
+// TypeScript treats a declaration file as CommonJS only below a package.json of that type.
+for (const path of findDeclarations(`${TESTING}.d.ts`))
+  write(join('types', relative('dist', path)), readFileSync(path));

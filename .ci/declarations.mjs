@@ -4,8 +4,8 @@ import { dirname, join } from 'node:path';
 
 const IMPORTS = /(?:from|import)\s*\(?\s*['"](\.[^'"]+)['"]/g;
 
-/** The declaration file `entry` and all that it imports, directly or indirectly. */
-export function declarationsOf(entry) {
+/** Returns the declaration file `entry` and all files that it imports, directly or indirectly. */
+export function findDeclarations(entry) {
   const found = new Set([entry]);
   for (const file of found)
     for (const [, path] of readFileSync(file, 'utf8').matchAll(IMPORTS))

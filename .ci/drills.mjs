@@ -1,14 +1,21 @@
-// Plays all drills that come with Concord. What they say is shown, and kept as the reports that tui/docs/drills.md points to.
+// Runs all drills that ship with Concord. Prints their output and saves it as the report that tui/docs/drills.md cites.
 import { spawn } from 'node:child_process';
 import { createWriteStream, readdirSync } from 'node:fs';
 
-const FOLDER = 'configs/drills';
-const files = readdirSync(FOLDER).filter((name) => name.endsWith('.yaml'));
-const words = ['dist/tui/main.js', 'drill', '--recordings', FOLDER, ...files.map((name) => `${FOLDER}/${name}`), ...process.argv.slice(2)];
-const concord = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'inherit'] });
-// Ctrl-C reaches the drills too, which clean up before they end.
+const DIRECTORY = 'configs/drills';
+const files = readdirSync(DIRECTORY).filter((name) => name.endsWith('.yaml'));
+const args = [
+  'dist/tui/main.js',
+  'drill',
+  '--recordings',
+  DIRECTORY,
+  ...files.map((name) => `${DIRECTORY}/${name}`),
+  ...process.argv.slice(2),
+];
+const concord = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+// Ctrl+C also reaches the drills, which clean up before they exit.
 process.on('SIGINT', () => {});
-concord.stdout.pipe(createWriteStream(`${FOLDER}/reports.txt`));
+concord.stdout.pipe(createWriteStream(`${DIRECTORY}/reports.txt`));
 concord.stdout.pipe(process.stdout);
 concord.on('close', (code) => {
   process.exitCode = code ?? 1;

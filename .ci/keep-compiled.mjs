@@ -1,5 +1,5 @@
-// Keeps what V8 compiles of a node's program, for its next starts. V8 compiles a function when it is first called: so this starts a node and has it do
-// what most nodes do. Run with the options of Node that a node gets (the second line of node/main.ts).
+// Writes the V8 code cache of the node's bundle. V8 compiles a function on its first call, so this script starts a node
+// and runs common operations on it. It must run with the same Node.js options as a node (line 2 of node/main.ts).
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,24 +7,34 @@ import { compile } from '../dist/node/compiled.js';
 import { connect } from '../dist/protocol/client/index.js';
 import { freeAddresses } from '../dist/tui/cluster/ports.js';
 
-/** Longer than all of it takes, ms. */
 const TIMEOUT_MS = 10_000;
 
 const [, , path] = process.argv;
-const folder = mkdtempSync(join(tmpdir(), 'concord-build-'));
+const directory = mkdtempSync(join(tmpdir(), 'concord-build-'));
 const [address] = await freeAddresses(1);
-process.argv = [process.execPath, path, '--id', 'n1', '--listen', address, '--peers', `n1=${address}`, '--data', folder];
+process.argv = [
+  process.execPath,
+  path,
+  '--id',
+  'n1',
+  '--listen',
+  address,
+  '--peers',
+  `n1=${address}`,
+  '--data',
+  directory,
+];
 const program = compile(path);
 process.on('exit', () => {
   program.keep();
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 program.run();
-// Whatever goes wrong, what was compiled by then is kept.
+// If the workload hangs, the exit handler still saves the code compiled so far.
 setTimeout(() => process.exit(), TIMEOUT_MS).unref();
-await use().finally(() => process.kill(process.pid, 'SIGTERM'));
+await runWorkload().finally(() => process.kill(process.pid, 'SIGTERM'));
 
-async function use() {
+async function runWorkload() {
   const cluster = await connect({ nodes: [address], timeout_ms: TIMEOUT_MS });
   const queue = cluster.queue();
   await queue.enqueue('a message');

@@ -4,16 +4,16 @@ import { join } from 'node:path';
 
 const PACKAGE_DIRECTORY = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
 const NOTICE_FILE = /^(licen[cs]e|copying|notice)/i;
-const HEAD = 'The programs in this directory contain code of the following packages.';
+const HEADER = 'The programs in this directory contain code of the following packages.';
 
-/** The text of a notices file. `inputs` are the paths of all bundled modules. */
-export function noticesOf(inputs) {
+/** Returns the text of a notices file. `inputs` are the paths of all bundled modules. */
+export function formatNotices(inputs) {
   const directories = new Set(inputs.flatMap((path) => PACKAGE_DIRECTORY.exec(path) ?? []));
-  const notices = new Set([...directories].map(noticeOf));
-  return `${[HEAD, ...[...notices].sort()].join(`\n\n${'-'.repeat(80)}\n`)}\n`;
+  const notices = new Set([...directories].map(readNotice));
+  return `${[HEADER, ...[...notices].sort()].join(`\n\n${'-'.repeat(80)}\n`)}\n`;
 }
 
-function noticeOf(directory) {
+function readNotice(directory) {
   const { name, version, license, author } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
   const files = readdirSync(directory).filter((file) => NOTICE_FILE.test(file));
   const texts = files.map((file) => readFileSync(join(directory, file), 'utf8').trim());

@@ -1,15 +1,15 @@
-// `npm run observe`: the user's own Prometheus watches the local cluster. What it has gathered goes with it.
+// `npm run observe`: monitors the local cluster with the installed Prometheus. Its data is deleted on exit.
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** Not the usual 9090: there Debian's package has one of its own running as soon as it is installed. */
+/** Avoids the default port 9090, on which Debian's package starts its own instance when it is installed. */
 const ADDRESS = '127.0.0.1:19090';
-const HOW_TO_INSTALL = `observe: there is no prometheus in PATH.
+const HOW_TO_INSTALL = `observe: prometheus was not found in PATH. To install it:
   Debian, Ubuntu: sudo apt install prometheus
   macOS: brew install prometheus
-  others: https://prometheus.io/download/
+  Other systems: https://prometheus.io/download/
 `;
 
 const data = mkdtempSync(join(tmpdir(), 'concord-observe-'));
@@ -23,18 +23,20 @@ const child = spawn(
   ],
   { stdio: 'inherit' },
 );
-const end = (code) => {
+const finish = (code) => {
   rmSync(data, { recursive: true, force: true });
   process.exitCode = code;
 };
 child.on('spawn', () => {
-  process.stdout.write(`http://${ADDRESS}/alerts watches the local cluster (\`concord up\`) until Ctrl+C\n`);
+  process.stdout.write(
+    `Monitoring the local cluster (\`concord up\`) at http://${ADDRESS}/alerts. Stop with Ctrl+C.\n`,
+  );
 });
 child.on('error', (error) => {
   process.stderr.write(error.code === 'ENOENT' ? HOW_TO_INSTALL : `observe: ${error.message}\n`);
-  end(1);
+  finish(1);
 });
-child.on('exit', (code) => end(code ?? 1));
-// A terminal sends Ctrl+C to both. It is over when Prometheus has ended.
+child.on('exit', (code) => finish(code ?? 1));
+// The terminal sends Ctrl+C to both processes. This one exits after Prometheus has exited.
 process.on('SIGINT', () => {});
 process.on('SIGTERM', () => child.kill());

@@ -1,33 +1,34 @@
-// Makes both packages as they are published, in dist/.packages: `concord`, and `concord-client` with the library alone, its types and msgpack-lite.
-// That one is on the branch `concord-client` too, to be installed from the repository.
-// `node .ci/packages.mjs folder` writes only the files of concord-client, into that folder.
+// Builds both published packages in dist/.packages: `concord`, and `concord-client`, which has only the library, its
+// types and a dependency on msgpack-lite. Also commits `concord-client` to the branch of that name, for git installs.
+// `node .ci/packages.mjs <directory>` only writes the files of concord-client into that directory.
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { commitTo } from './branch.mjs';
 import { writeClientPages } from './client-pages.mjs';
-import { declarationsOf } from './declarations.mjs';
+import { findDeclarations } from './declarations.mjs';
 
 const TYPES = 'dist/cjs/types/protocol';
 const OUT = 'dist/.packages';
-/** A doc comment on lines of its own. Those in the bundle are a tenth of its size, and editors read the types instead. */
+/** A doc comment on its own lines. These are a tenth of the bundle's size, and editors read the types instead. */
 const DOC_COMMENT = /^ *\/\*\*(?:(?!\*\/).)*\*\/\n/gms;
 
 /**
- * Writes the package of the library into a folder. It is one CommonJS module, which `import` and `require` both load:
+ * Writes the client package into a directory. It is one CommonJS module, which `import` and `require` both load:
  * a second copy as an ES module would double the size, and give a process two sets of signal handlers.
  */
-function writeClient(folder) {
+function writeClient(directory) {
   const { version, license, engines, dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
-  mkdirSync(folder, { recursive: true });
-  writeFileSync(join(folder, 'index.js'), readFileSync('dist/cjs/index.js', 'utf8').replace(DOC_COMMENT, ''));
-  for (const path of declarationsOf(`${TYPES}/client/index.d.ts`))
-    cpSync(path, join(folder, 'types', relative(TYPES, path)));
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, 'index.js'), readFileSync('dist/cjs/index.js', 'utf8').replace(DOC_COMMENT, ''));
+  for (const path of findDeclarations(`${TYPES}/client/index.d.ts`))
+    cpSync(path, join(directory, 'types', relative(TYPES, path)));
   const types = './types/client/index.d.ts';
-  const about = {
+  const manifest = {
     name: 'concord-client',
     version,
-    description: 'Node.js client for Concord: distributed locks, job queues, a coherent cache and replicated file storage',
+    description:
+      'Node.js client for Concord: distributed locks, job queues, a coherent cache and replicated file storage',
     license,
     type: 'commonjs',
     engines,
@@ -36,18 +37,18 @@ function writeClient(folder) {
     exports: { '.': { types, default: './index.js' }, './package.json': './package.json' },
     dependencies: { 'msgpack-lite': dependencies['msgpack-lite'] },
   };
-  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(about, null, 2)}\n`);
-  cpSync('LICENSE', join(folder, 'LICENSE'));
-  writeClientPages(folder);
+  writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+  cpSync('LICENSE', join(directory, 'LICENSE'));
+  writeClientPages(directory);
 }
 
-const [folder] = process.argv.slice(2);
-if (folder !== undefined) writeClient(folder);
+const [directory] = process.argv.slice(2);
+if (directory !== undefined) writeClient(directory);
 else {
   const client = join(OUT, 'concord-client');
   rmSync(OUT, { recursive: true, force: true });
   writeClient(client);
-  if (existsSync('.git')) commitTo('concord-client', client, 'Build the package of the library');
-  const words = ['pack', '--ignore-scripts', '--pack-destination', OUT, '.', `./${client}`];
-  process.exitCode = spawnSync('npm', words, { stdio: 'inherit' }).status ?? 1;
+  if (existsSync('.git')) commitTo('concord-client', client, 'Build the client package');
+  const args = ['pack', '--ignore-scripts', '--pack-destination', OUT, '.', `./${client}`];
+  process.exitCode = spawnSync('npm', args, { stdio: 'inherit' }).status ?? 1;
 }
