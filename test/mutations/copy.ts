@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
+import { RELAXED_COMPILER_OPTIONS } from './check.js';
 import { type Edit, edited } from './mutation.js';
 import { simulatorFiles } from './source.js';
 
@@ -10,9 +11,6 @@ import { simulatorFiles } from './source.js';
 const COPIES = join('.build', 'mutations');
 /** The compiler's last words that are shown. */
 const COMPLAINT_LENGTH_MAX = 2000;
-
-/** What a mutation leaves unused or out of reach is no reason not to compile it. */
-const COMPILER_OPTIONS = ['--declaration', 'false', '--noUnusedLocals', 'false', '--noUnusedParameters', 'false'];
 
 /** A copy on disk. */
 export interface Copy {
@@ -57,15 +55,7 @@ function copyFile(root: string, folder: string, path: string): void {
 
 async function compile(root: string, folder: string): Promise<void> {
   const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-  const options = [
-    '-p',
-    folder,
-    '--outDir',
-    join(folder, 'out'),
-    '--allowUnreachableCode',
-    'true',
-    ...COMPILER_OPTIONS,
-  ];
+  const options = ['-p', folder, '--outDir', join(folder, 'out'), ...RELAXED_COMPILER_OPTIONS];
   try {
     await promisify(execFile)(process.execPath, [compiler, ...options]);
   } catch (error) {

@@ -2,6 +2,7 @@
  * `npm run mutations`: puts each known mistake into a copy of the source and lets the simulator look for it. A mistake that it does not
  * find is one that somebody could make unseen.
  */
+import { createHash } from 'node:crypto';
 import { cpus } from 'node:os';
 import { Command, InvalidArgumentError } from 'commander';
 import { type Copy, makeCopy } from './copy.js';
@@ -16,6 +17,8 @@ const SOUND_SEEDS = 8;
 
 interface Options {
   readonly only?: readonly string[];
+  readonly sample?: number;
+  readonly sampleSeed: number;
   readonly seedsMax: number;
   readonly jobs: number;
   readonly json: boolean;
@@ -30,6 +33,8 @@ function optionsIn(argv: readonly string[]): Options {
       'puts each known mistake into a copy of the source and lets the simulator find it; exit 1 unless all are found',
     )
     .option('--only <name...>', 'these mutations and no others')
+    .option('--sample <n>', 'run a random sample of n mutations', count)
+    .option('--sample-seed <n>', 'choose the sample with this seed', count, 1)
     .option('--seeds-max <n>', 'seeds after which a mutation has not been caught', count, 400)
     .option('--jobs <n>', 'mutations tried side by side', count, cpus().length)
     .option('--json', 'the rows as one JSON array, and nothing else', false)
@@ -48,6 +53,13 @@ function chosen(only: readonly string[] | undefined): readonly Mutation[] {
   const unknown = only?.find((name) => !MUTATIONS.some((mutation) => mutation.name === name));
   if (unknown !== undefined) throw new Error(`there is no mutation ${unknown}`);
   return only === undefined ? MUTATIONS : MUTATIONS.filter(({ name }) => only.includes(name));
+}
+
+/** Orders by a hash of seed and name, so that adding a mutation replaces at most one member of a sample. */
+function selectSample(mutations: readonly Mutation[], { sample, sampleSeed }: Options): readonly Mutation[] {
+  if (sample === undefined) return mutations;
+  const rank = ({ name }: Mutation) => createHash('sha256').update(`${sampleSeed} ${name}`).digest().readUInt32BE();
+  return mutations.toSorted((a, b) => rank(a) - rank(b)).slice(0, sample);
 }
 
 /** Has something done with a copy of the source, edited and compiled, with these tests in it. */
@@ -129,7 +141,7 @@ async function tryAll(
 
 async function main(): Promise<void> {
   const options = optionsIn(process.argv);
-  const mutations = chosen(options.only);
+  const mutations = selectSample(chosen(options.only), options);
   const say = options.json ? () => {} : (line: string) => console.log(line);
   const width = Math.max(...mutations.map(({ name }) => name.length));
   const seed_ms = await checkHarness(mutations, options);

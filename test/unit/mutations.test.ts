@@ -1,15 +1,12 @@
-/** The mutations are about this source: each still finds what it replaces, once, in a file that the simulator runs. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+/** Checks that every mutation still matches the source. */
 import { expect } from 'chai';
+import { checkMutations } from '../mutations/check.js';
 import { MUTATIONS } from '../mutations/mistakes.js';
-import { edited, occurrences } from '../mutations/mutation.js';
+import type { Mutation } from '../mutations/mutation.js';
 import { projectRoot, simulatorFiles } from '../mutations/source.js';
 
 describe('the list of mutations', () => {
   const root = projectRoot();
-  const files = new Set(simulatorFiles(root));
-  const textOf = (file: string) => readFileSync(join(root, file), 'utf8');
 
   it('names each mutation once, in kebab-case', () => {
     const names = MUTATIONS.map(({ name }) => name);
@@ -29,22 +26,62 @@ describe('the list of mutations', () => {
     expect(new Set(edits).size).to.equal(edits.length);
   });
 
-  it('names tests that there are', () => {
-    for (const { name, test } of MUTATIONS)
-      if (test !== undefined) expect(occurrences(textOf(test.file), `'${test.title}'`), name).to.equal(1);
+  it('changes at least one file in each mutation, and only files that the simulator imports', () => {
+    const files = new Set(simulatorFiles(root));
+    for (const { name, edits } of MUTATIONS) {
+      expect(edits, name).to.not.have.length(0);
+      for (const { file, before, after } of edits) {
+        expect(files.has(file), `${name}: ${file} is part of the simulator`).to.equal(true);
+        expect(after, name).to.not.equal(before);
+      }
+    }
   });
 
-  for (const { name, edits } of MUTATIONS)
-    it(`can put in ${name}`, () => {
-      expect(edits).to.not.have.length(0);
-      const texts = new Map<string, string>();
-      for (const edit of edits) {
-        expect(files.has(edit.file), `${edit.file} is part of the simulator`).to.equal(true);
-        const text = texts.get(edit.file) ?? textOf(edit.file);
-        expect(occurrences(text, edit.before), `${edit.file}: ${edit.before}`).to.equal(1);
-        const after = edited(text, edit);
-        expect(after).to.not.equal(text);
-        texts.set(edit.file, after);
-      }
-    });
+  it('has only mutations that apply, compile and name an existing test', () => {
+    const problems = checkMutations(root, MUTATIONS);
+    expect(problems, `\n${problems.join('\n')}\n`).to.have.length(0);
+  });
+});
+
+describe('checkMutations', () => {
+  const root = projectRoot();
+  const file = 'test/mutations/mutation.ts';
+  const before = '.length - 1';
+  const mutation = (name: string, fields: Partial<Mutation>) => ({
+    name,
+    mistake: '',
+    source: '',
+    edits: [],
+    ...fields,
+  });
+
+  it('reports a mutation that does not compile, and not a valid mutation of the same file', () => {
+    const problems = checkMutations(root, [
+      mutation('valid', { edits: [{ file, before, after: '.length' }] }),
+      mutation('wrong-type', { edits: [{ file, before, after: '.length > 1' }] }),
+    ]);
+    expect(problems).to.deep.equal([
+      `wrong-type: does not compile: ${file}: error TS2322: Type 'boolean' is not assignable to type 'number'.`,
+    ]);
+  });
+
+  it('reports a mutation whose text or file does not exist', () => {
+    const [text, path] = checkMutations(root, [
+      mutation('no-text', { edits: [{ file, before: 'removed code', after: '' }] }),
+      mutation('no-file', { edits: [{ file: 'removed.ts', before, after: '' }] }),
+    ]);
+    expect(text).to.match(/^no-text: does not apply: .*removed code$/);
+    expect(path).to.match(/^no-file: does not apply: .*removed\.ts/);
+  });
+
+  it('reports a mutation whose directed test does not exist', () => {
+    const problems = checkMutations(root, [
+      mutation('no-title', { test: { file, title: 'removed' } }),
+      mutation('no-file', { test: { file: 'removed.test.ts', title: 'removed' } }),
+    ]);
+    expect(problems).to.deep.equal([
+      `no-title: ${file} has 0 tests titled 'removed', expected 1`,
+      "no-file: removed.test.ts has 0 tests titled 'removed', expected 1",
+    ]);
+  });
 });

@@ -118,7 +118,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
       {
         file: QUEUES,
         before: 'of pairs(messages)) stock.takeBack(queue, id, delivery, at);',
-        after: 'of pairs(messages)) if (delivery > 0) stock.confirm(queue, id);',
+        after: 'of pairs(messages)) if (delivery > 0) stock.confirm(queue, id, at);',
       },
     ],
   },

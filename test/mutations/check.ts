@@ -1,0 +1,96 @@
+/** Finds mutations that no longer match the source, without running them. */
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
+import { type Edit, edited, type Mutation, occurrences } from './mutation.js';
+
+/** A mutation can leave code unused or unreachable. */
+export const RELAXED_COMPILER_OPTIONS = [
+  ...['--declaration', 'false', '--allowUnreachableCode', 'true'],
+  ...['--noUnusedLocals', 'false', '--noUnusedParameters', 'false'],
+];
+
+const RELATIVE_IMPORT = /(?<=\b(?:from |import |import\()')\.[^']+(?=\.js')/g;
+/** The first line of a compiler error in a mutated file. The first directory is the name of the mutation. */
+const COMPILER_ERROR = /^([\w-]+)\/(.+)\(\d+,\d+\): (error TS\d+: .*)$/;
+
+/**
+ * Returns one message for each problem, starting with the name of the mutation: an edit does not apply, the result does
+ * not compile, or the directed test does not exist. The project in `root` must be built.
+ *
+ * To take only seconds, one compiler run checks the mutated files of all mutations against the declarations in dist/.
+ * If a mutation breaks only a file that it does not edit, only `npm run mutations` reports that.
+ */
+export function checkMutations(root: string, mutations: readonly Mutation[]): string[] {
+  const problems: string[] = [];
+  const mutants = new Map<string, Map<string, string>>();
+  for (const { name, edits, test } of mutations) {
+    if (test !== undefined) {
+      const path = join(root, test.file);
+      const count = existsSync(path) ? occurrences(readFileSync(path, 'utf8'), `'${test.title}'`) : 0;
+      if (count !== 1) problems.push(`${name}: ${test.file} has ${count} tests titled '${test.title}', expected 1`);
+    }
+    try {
+      mutants.set(name, applyEdits(root, edits));
+    } catch (error) {
+      problems.push(`${name}: does not apply: ${(error as Error).message}`);
+    }
+  }
+  return [...problems, ...typeCheck(root, mutants)];
+}
+
+/** Returns the new text of each edited file, by its path from `root`. */
+function applyEdits(root: string, edits: readonly Edit[]): Map<string, string> {
+  const texts = new Map<string, string>();
+  for (const edit of edits)
+    texts.set(edit.file, edited(texts.get(edit.file) ?? readFileSync(join(root, edit.file), 'utf8'), edit));
+  return texts;
+}
+
+/** `mutants` maps the name of a mutation to its edited files. */
+function typeCheck(root: string, mutants: ReadonlyMap<string, ReadonlyMap<string, string>>): string[] {
+  if ([...mutants.values()].every((texts) => texts.size === 0)) return [];
+  // Inside the project, so that the copies find its packages.
+  mkdirSync(join(root, '.build'), { recursive: true });
+  const directory = mkdtempSync(join(root, '.build', 'mutants-'));
+  try {
+    for (const [name, texts] of mutants) writeCopies(root, join(directory, name), texts);
+    return compile(root, directory).map(({ name, file, message }) => `${name}: does not compile: ${file}: ${message}`);
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
+}
+
+/** The copies import each other, and every other module from dist/. */
+function writeCopies(root: string, directory: string, texts: ReadonlyMap<string, string>): void {
+  for (const [file, text] of texts) {
+    const path = join(directory, file);
+    const redirect = (specifier: string) => {
+      const target = join(dirname(file), specifier);
+      return texts.has(`${target}.ts`) ? specifier : relative(dirname(path), join(root, 'dist', target));
+    };
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, text.replace(RELATIVE_IMPORT, redirect));
+  }
+}
+
+function compile(root: string, directory: string): { name: string; file: string; message: string }[] {
+  const config = {
+    extends: join(root, 'tsconfig.json'),
+    compilerOptions: { noEmit: true, incremental: false, tsBuildInfoFile: null },
+    include: ['.'],
+  };
+  writeFileSync(join(directory, 'tsconfig.json'), JSON.stringify(config));
+  const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
+  const { status, stdout, stderr } = spawnSync(
+    process.execPath,
+    [compiler, '--pretty', 'false', '--singleThreaded', ...RELAXED_COMPILER_OPTIONS],
+    { cwd: directory, encoding: 'utf8' },
+  );
+  const errors = stdout.split('\n').flatMap((line) => {
+    const [, name, file = '', message = ''] = COMPILER_ERROR.exec(line) ?? [];
+    return name === undefined ? [] : [{ name, file, message }];
+  });
+  if (status !== 0 && errors.length === 0) throw new Error(`the compiler failed: ${stdout}${stderr}`);
+  return errors;
+}
