@@ -155,10 +155,10 @@ export function readTold(argv: readonly string[], version: string, { variables, 
 
 /** The output of `--check`: each value, and where it comes from. */
 export function toldText({ config, origins }: Told): string {
-  const rows = ALL_SETTINGS.map(([name]) => [name, shownValue(config[name]), origins[name]] as const);
-  const width = (column: 0 | 1) => Math.max(...rows.map((row) => row[column].length));
-  const [names, values] = [width(0), width(1)];
-  return rows.map(([name, value, origin]) => `${name.padEnd(names)}  ${value.padEnd(values)}  ${origin}\n`).join('');
+  const rows = ALL_SETTINGS.map(([name]) => ({ name, value: shownValue(config[name]) }));
+  const names = Math.max(...rows.map(({ name }) => name.length));
+  const values = Math.max(...rows.map(({ value }) => value.length));
+  return rows.map(({ name, value }) => `${name.padEnd(names)}  ${value.padEnd(values)}  ${origins[name]}\n`).join('');
 }
 
 function shownValue(value: SettingValues[SettingName]): string {
@@ -389,17 +389,19 @@ export function advertised(
   addresses: readonly string[],
 ): string | null {
   if (advertise !== '') return advertise;
-  const { host, port } = parseAddress(listen);
-  if (!EVERYWHERE.has(host)) return '';
-  const [only, ...others] = addresses.filter((address) => host === '::' || isIPv4(address));
-  return peers.get(id) ?? (only === undefined || others.length > 0 ? null : formatAddress(only, port));
+  if (!EVERYWHERE.has(parseAddress(listen).host)) return '';
+  const [only = null, ...others] = reachableAddresses(listen, addresses);
+  return peers.get(id) ?? (others.length > 0 ? null : only);
 }
 
 /** The values of `advertise` that reach a node which listens on all addresses, ready to be pasted. */
 export function advertiseChoices(listen: string, addresses: readonly string[]): string[] {
+  return reachableAddresses(listen, addresses).map((address) => quoteForPasting(address));
+}
+
+function reachableAddresses(listen: string, addresses: readonly string[]): string[] {
   const { host, port } = parseAddress(listen);
-  const reachable = addresses.filter((address) => host === '::' || isIPv4(address));
-  return reachable.map((address) => quoteForPasting(formatAddress(address, port)));
+  return addresses.filter((address) => host === '::' || isIPv4(address)).map((address) => formatAddress(address, port));
 }
 
 function numberIn(word: string | undefined): number | null {

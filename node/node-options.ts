@@ -3,37 +3,20 @@ import type { CacheSettings } from './cache/settings.js';
 import type { Budgets } from './checkpoints/checkpoints.js';
 import type { FaultInjection } from './faults/injection.js';
 import type { FileSettings } from './files/settings.js';
+import type { NetworkOptions } from './network/network.js';
+import type { MapPlan } from './placement/map-keeper.js';
 import type { RaftSettings } from './raft/types.js';
 import type { MachineLimits } from './services/machines.js';
 import type { Identity } from './storage/identity.js';
 
 /** The options of a node. */
-export interface NodeOptions {
-  readonly id: string;
-  readonly listen: string;
-  /** Address at which others reach the node. Default, also for '': the `listen` address. */
-  readonly advertise?: string;
-  /** Most connections at a time. Default: `connections_max`. */
-  readonly connections?: number;
+export interface NodeOptions extends NetworkOptions, MapPlan {
   /** Absolute path of the data folder. */
   readonly data: string;
-  /** The first members: the configuration of every group before its first entry. */
-  readonly firstMembers: readonly string[];
-  /** Number of shards in the cluster. */
-  readonly shards: number;
-  /** Replicas of each shard, if there are as many members. */
-  readonly copies: number;
   /** The failure domain of this node. Default, also for '': none. */
   readonly zone?: string;
-  /** Silence after which a member's replicas move to other members, ms. */
-  readonly replace_ms: number;
   /** Interval between comparisons of each Raft group's replicas, ms. Default, also for 0: only on demand. */
   readonly compare_ms?: number;
-  /** Addresses of members from the configuration. They take precedence over those that the cluster knows. */
-  readonly members: ReadonlyMap<string, string>;
-  /** The `join` setting: addresses at which the node also looks for members that it cannot reach. */
-  readonly join?: readonly string[];
-  readonly identity: Identity;
   readonly raft: RaftSettings;
   readonly version: string;
   readonly pid: number;

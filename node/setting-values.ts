@@ -84,7 +84,8 @@ export function checkSetting(setting: Setting, value: unknown): string | null {
 }
 
 function unitOfSetting(setting: Setting): BaseUnit | null {
-  return unitOf(ALL_SETTINGS.find(([, one]) => one === setting)?.[0] ?? '');
+  const [name = ''] = ALL_SETTINGS.find(([, one]) => one === setting) ?? [];
+  return unitOf(name);
 }
 
 function orWithUnit(setting: Setting): string {

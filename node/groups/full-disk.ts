@@ -3,6 +3,7 @@
  * for another entry or vote, it neither leads nor votes nor follows until there is room again.
  */
 
+import type { Gossip } from '../network/gossip.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { GroupId } from '../raft/types.js';
 import type { Log } from '../storage/log.js';
@@ -15,35 +16,23 @@ const PAUSE = 3;
 /** Messages that are ignored while there is no room, because following and voting need writes. */
 const COSTS_DISK: ReadonlySet<string> = new Set(['append', 'vote_request', 'timeout_now']);
 
-/** The disks of this node and of the other members, as far as known. */
-export interface Others {
-  /** True when the disk of this node is nearly full. */
-  lacksSpace(): boolean;
-  /** Connected members that have room. */
-  withRoom(): readonly string[];
-  /** True when some other member has told that its disk is nearly full. */
-  lackSpace(): boolean;
-  /** Tells the other members whether this node lacks room. */
-  tell(lacking: boolean): void;
-}
-
 export class FullDisk {
   readonly #log: Log;
   readonly #groups: Groups;
   readonly #election_ms: number;
-  readonly #others: Others;
-  /** True when the others have been told that this node lacks room. */
-  #told = false;
+  readonly #lacksSpace: () => boolean;
+  readonly #gossip: () => Gossip;
   /** The last attempt to transfer each group: when it was, and the term in which this node led. */
   readonly #tried = new Map<GroupId, { readonly term: number; readonly at: number }>();
   /** Since when there has been no room, monotonic ms; null while there is. */
   #since: number | null = null;
 
-  constructor(log: Log, groups: Groups, election_ms: number, others: Others) {
+  constructor(log: Log, groups: Groups, election_ms: number, lacksSpace: () => boolean, gossip: () => Gossip) {
     this.#log = log;
     this.#groups = groups;
     this.#election_ms = election_ms;
-    this.#others = others;
+    this.#lacksSpace = lacksSpace;
+    this.#gossip = gossip;
   }
 
   get full(): boolean {
@@ -55,9 +44,9 @@ export class FullDisk {
    * such a majority, every command uses up space that commands need which free space.
    */
   refuses(raft: Pick<RaftGroup, 'id' | 'term' | 'canDecide'>, now: number): boolean {
-    const isLow = this.#others.lacksSpace();
-    if (!isLow && !this.#others.lackSpace()) return false;
-    const able = this.#others.withRoom();
+    const isLow = this.#lacksSpace();
+    if (!isLow && !this.#gossip().isAnyPeerLowOnSpace) return false;
+    const able = this.#gossip().peersWithSpace();
     if (!raft.canDecide((id) => (id === this.#groups.multi.self ? !isLow : able.includes(id)))) return true;
     if (!isLow) return false;
     const tried = this.#tried.get(raft.id);
@@ -77,16 +66,17 @@ export class FullDisk {
     else this.#since ??= now;
     if (this.#since === null) return;
     const inVain = now - this.#since > this.#election_ms;
-    if (inVain || !this.#groups.handOver(now)) this.#groups.resign('the disk is full', now);
+    if (inVain || !this.#groups.handOver(now))
+      for (const { raft } of this.#groups.replicas()) raft.resign('the disk is full', now);
   }
 
   #seeToLittleRoom(now: number): void {
-    const isLow = this.#others.lacksSpace();
-    if (isLow !== this.#told) this.#others.tell(isLow);
-    this.#told = isLow;
+    const isLow = this.#lacksSpace();
+    this.#gossip().setLowOnSpace(isLow);
     if (!isLow || this.full) return;
-    const able = this.#others.withRoom();
-    for (const raft of this.#groups.led()) {
+    const able = this.#gossip().peersWithSpace();
+    for (const { raft } of this.#groups.replicas()) {
+      if (!raft.leads) continue;
       const tried = this.#tried.get(raft.id);
       if (tried?.term === raft.term && now < tried.at + PAUSE * this.#election_ms) continue;
       if (able.some((id) => raft.transfer(id, now))) this.#tried.set(raft.id, { term: raft.term, at: now });

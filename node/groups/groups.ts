@@ -1,70 +1,38 @@
-/** All groups of a node: their consensus cores, state machines and watchers. Each turn drives them together. */
+/** Drives all replicas of a node through the steps of a loop iteration: propose, take the output, apply. */
+import type { Envelope } from '../../protocol/envelope.js';
 import { COORDINATION } from '../../protocol/groups.js';
+import { majorityOf } from '../../protocol/replication.js';
 import { groupsOfShards } from '../../protocol/shards.js';
 import { Leadership } from '../counts/leadership.js';
 import { ReplicaCounts } from '../counts/replica-counts.js';
 import { Slowest } from '../counts/slowest.js';
 import { Tally } from '../counts/tally.js';
-import { FenceFloor } from '../leader/fence-floor.js';
-import { OutOfTouch } from '../leader/out-of-touch.js';
-import { Planner, type ProblemReporter } from '../leader/planner.js';
-import { Revoker } from '../leader/revoker.js';
-import { SessionWatch } from '../leader/session-expiry.js';
-import { Sweeper } from '../leader/sweeper.js';
+import type { SessionWatch } from '../leader/session-expiry.js';
 import type { RaftGroup } from '../raft/group.js';
 import { MultiRaft } from '../raft/multi.js';
 import type { Run } from '../raft/run.js';
 import type { GroupId, NodeId, Outgoing, Role } from '../raft/types.js';
-import { type IntegrityHooks, Replica } from '../replicas/replica.js';
+import { Replica, type ReplicaHost } from '../replicas/replica.js';
 import type { SlowCommand } from '../replicas/slow-command.js';
-import { VALUES_TABLE, Values } from '../services/cache/entries.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
-import { prefixOf } from '../services/cut.js';
 import type { Files } from '../services/files/files.js';
-import type { Version } from '../services/files/rows.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import type { Locks } from '../services/locks/locks.js';
-import {
-  type Coordination,
-  coordinationMachine,
-  type MachineLimits,
-  ServiceCounts,
-  shardMachine,
-} from '../services/machines.js';
-import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
-import { ReadBudget } from '../services/read-cache.js';
+import { type MachineLimits, ServiceCounts } from '../services/machines.js';
+import type { Messages } from '../services/messages/messages.js';
 import type { Sessions } from '../services/sessions.js';
-import { Tables } from '../services/tables.js';
-import type { UserChange, Users } from '../services/users/users.js';
+import type { Users } from '../services/users/users.js';
 import { whyElsewhere } from '../shards/queue-shards.js';
-import type { StoredRow } from '../world/state-store.js';
+import { DirtyLimit } from './dirty-limit.js';
 import { type CoreOptions, coreOf } from './group-core.js';
-import { GroupRows } from './group-rows.js';
+import { LeaderTasks, type LeaderTasksHost } from './leader-tasks.js';
 import { LogCache } from './log-cache.js';
-
-/** The key prefixes of messages, and of values of keys, among the rows of a group. */
-const MESSAGES = prefixOf(MESSAGES_TABLE);
-const VALUES = prefixOf(VALUES_TABLE);
+import { type MachinesHost, StateMachines } from './state-machines.js';
 
 /** Longest time for which a turn applies entries, ms: whoever asks, votes or sends heartbeats must not wait for a long replay. */
 const APPLY_MS = 10;
 /** Groups that have no more entries than this to apply come first. */
 const BRIEF_ENTRIES = 100;
-/** If changed rows take more than this share of the memory budget, their groups wait for a checkpoint. */
-const UNWRITTEN_SHARE_MAX = 1 / 2;
-/** All groups together may always have this many bytes: each checkpoint writes one group, and small ones are slow. */
-const UNWRITTEN_TOTAL_MIN = 16 << 20;
-/** The share of the memory budget for rows that paged tables have read from the state store. */
-const READ_SHARE = 1 / 16;
-/**
- * Changed rows are counted again once a group has applied entries of this share of their limit, or LOOK_ENTRIES
- * entries, since a small entry can change many rows. Counting takes longer than a small entry.
- */
-const LOOK_SHARE = 1 / 1024;
-const LOOK_ENTRIES = 16;
-
-/** Delay before the watchers of a group run again after one of them has thrown, ms. */
-const WATCHER_RETRY_MS = 1000;
 
 /** What a node's groups are made from. */
 export interface GroupsOptions extends CoreOptions {
@@ -79,28 +47,10 @@ export interface GroupsOptions extends CoreOptions {
 }
 
 /** What groups need from their node. */
-export interface GroupsHost {
-  now(): number;
-  wake(): void;
-  /** The date by the clocks of a majority of the group's voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
-  wall(raft: RaftGroup): number | undefined;
-  /** How much later than `wall` the true time can be, ms. Default: 0. */
-  spread?(raft: RaftGroup): number;
-  /** A member that is not known to understand entries of that version, or ''. */
-  outdated(raft: RaftGroup, version: number): string;
-  /** Reads a run's bytes from its place on disk. `done` is not called when that part of the log was removed. */
-  read(place: unknown, done: (bytes: Buffer) => void): void;
-  /** Reads a row of a group from the state store. */
-  row(group: GroupId, key: Buffer): Buffer | undefined;
-  /** The rows of a group behind that key, ascending. */
-  rowsBehind(group: GroupId, key: Buffer): IterableIterator<StoredRow>;
-  /** Called when a version of a file was removed. */
-  forgotten(version: Version): void;
-  /** These users were changed or removed. Null: any user may have been. */
-  usersChanged?(users: ReadonlySet<string> | null): void;
-  readonly integrity?: IntegrityHooks;
-  readonly scheduleProblem?: ProblemReporter;
-}
+export interface GroupsHost
+  extends Pick<ReplicaHost, 'now' | 'wake' | 'read' | 'wall' | 'spread' | 'outdated' | 'integrity'>,
+    MachinesHost,
+    LeaderTasksHost {}
 
 /** A replica has a new role, term or leader. */
 export interface RoleChange {
@@ -112,21 +62,10 @@ export interface RoleChange {
   readonly reason: string;
 }
 
-/** A replica, and the watchers that propose what is due in its group. */
 interface Hosted {
   readonly replica: Replica;
-  readonly watchers: readonly { turn(now: number): void; deadline(): number }[];
-  /** When there is something to do next unless an event comes first, monotonic ms. */
+  /** When the replica next has work unless an event comes first, monotonic ms. */
   dueAt: number;
-  /** Up to so many applied bytes, its changed rows are known not to take too much. */
-  roomUntil: number;
-  /** The applied index at which its changed rows were last counted. */
-  countedAt: number;
-  /** Bytes of its changed rows as of the applied index `dirtyAt`. */
-  dirty: number;
-  dirtyAt: number;
-  /** The watchers do not run before this monotonic time, ms. */
-  watchFrom: number;
 }
 
 /** The output of a turn. */
@@ -151,22 +90,13 @@ export class Groups {
   readonly #slowest = new Slowest<SlowCommand>();
   readonly #host: GroupsHost;
   readonly #replicas = new Map<GroupId, Replica>();
-  /** For each shard, the messages of its queues and the values of its keys. */
-  readonly #messages = new Map<GroupId, readonly Messages[]>();
-  readonly #unwritten_max: number;
-  readonly #readBudget: ReadBudget;
+  readonly #machines: StateMachines;
   readonly #logCache: LogCache;
-  readonly #limits: MachineLimits;
-  #services: Coordination;
-  readonly #coordination: Replica;
-  readonly #watch: SessionWatch;
-  readonly #outOfTouch: OutOfTouch;
+  readonly #dirtyLimit: DirtyLimit;
+  readonly coordination: Replica;
+  readonly #tasks: LeaderTasks;
   /** The term in which each group was transferred because this node stops. */
   readonly #parted = new Map<GroupId, number>();
-  readonly #sweepers: Sweeper[] = [];
-  readonly #revokers: Revoker[] = [];
-  /** Changes of users in the entry of `c` that is being applied. */
-  #userChanges: UserChange[] = [];
   readonly #hosted: Hosted[] = [];
   /** Groups with something to do. A turn looks only at these, because of many groups only a few are busy at a time. */
   readonly #busy = new Set<Hosted>();
@@ -186,60 +116,49 @@ export class Groups {
     this.hasLogins = options.hasLogins ?? false;
     this.multi = new MultiRaft(options.self, options.settings);
     this.#logCache = new LogCache(options.settings.log_cache_bytes_max);
-    this.#unwritten_max = options.memory_budget * UNWRITTEN_SHARE_MAX;
-    this.#readBudget = new ReadBudget(options.memory_budget * READ_SHARE);
-    this.#limits = options.limits ?? {};
-    this.#services = this.#coordinationMachine();
-    this.#coordination = this.#add(COORDINATION, this.#services.machine, options, () => []);
-    this.#watch = new SessionWatch(this.#coordination, this);
-    this.#outOfTouch = new OutOfTouch(this.#coordination, () => this.shards(), options.settings.election_ms);
+    this.#machines = new StateMachines(options, this.counts, host, (change) => this.#tasks.userChanged(change));
+    this.coordination = this.#add(COORDINATION, this.#machines.services.machine, options);
+    this.#tasks = new LeaderTasks(this, options.settings.election_ms, host);
     for (const id of groupsOfShards(options.shards))
-      this.#add(id, this.#shardMachine(id), options, (shard) => {
-        const sweeper = new Sweeper(shard, this.#coordination, this);
-        this.#sweepers.push(sweeper);
-        return [sweeper, new FenceFloor(shard, () => this.#lowestFence()), new Planner(shard, host.scheduleProblem)];
-      });
+      this.#tasks.addShard(this.#add(id, this.#machines.reset(id), options));
+    this.#dirtyLimit = new DirtyLimit(this.replicas(), options.memory_budget);
   }
 
   get sessions(): Sessions {
-    return this.#services.sessions;
+    return this.#machines.services.sessions;
   }
 
   get locks(): Locks {
-    return this.#services.locks;
+    return this.#machines.services.locks;
   }
 
   /** The map of the cluster, as this node has applied it. */
   get map(): ClusterMap {
-    return this.#services.cluster;
+    return this.#machines.services.cluster;
   }
 
   /** Users and their rights, as this node has applied them. */
   get users(): Users {
-    return this.#services.users;
+    return this.#machines.services.users;
   }
 
   /** Names and versions of files, as this node has applied them. */
   get files(): Files {
-    return this.#services.files;
+    return this.#machines.services.files;
   }
 
   /** The messages of all shards. */
-  *messages(): IterableIterator<Messages> {
-    for (const stores of this.#messages.values()) yield* stores;
+  messages(): Messages[] {
+    return [...this.#machines.messages.values()].flat();
   }
 
   /** The messages of one shard; empty for a group that has none. */
   messagesOf(group: GroupId): readonly Messages[] {
-    return this.#messages.get(group) ?? [];
-  }
-
-  get coordination(): Replica {
-    return this.#coordination;
+    return this.#machines.messages.get(group) ?? [];
   }
 
   get watch(): SessionWatch {
-    return this.#watch;
+    return this.#tasks.watch;
   }
 
   replica(group: GroupId): Replica | undefined {
@@ -261,33 +180,15 @@ export class Groups {
     const isThere = (id: NodeId) => nodes.has(id);
     for (const { raft } of this.#replicas.values()) {
       const voters = raft.takesPart ? undefined : this.map.placement(raft.id)?.replicas;
-      if (voters === undefined ? !raft.canDecide(isThere) : 2 * voters.filter(isThere).length <= voters.length)
+      if (voters === undefined ? !raft.canDecide(isThere) : voters.filter(isThere).length < majorityOf(voters.length))
         return false;
     }
     return true;
   }
 
-  /** The number of requests that wait for each cache to give back a line, in the shards that this node leads. The greatest number comes first. */
-  waitedFor(): (readonly [requests: number, cache: string])[] {
-    const requests = new Map<string, number>();
-    for (const { raft, machine, suspended } of this.shards()) {
-      if (!raft.leads || suspended) continue;
-      for (const [session, waiting] of machine.waitedFor()) {
-        const cache = this.sessions.find(session)?.client ?? `session ${session}`;
-        requests.set(cache, (requests.get(cache) ?? 0) + waiting);
-      }
-    }
-    return [...requests].map(([cache, waiting]) => [waiting, cache] as const).sort(([a], [b]) => b - a);
-  }
-
   /** The replicas of all shards. */
   *shards(): IterableIterator<Replica> {
-    for (const replica of this.#replicas.values()) if (replica !== this.#coordination) yield replica;
-  }
-
-  /** The member whose word a read of the group waits for here: the leader, or on a leader the member that it heard last; '' for none. */
-  confirmer({ raft }: Replica): NodeId {
-    return raft.leads ? this.multi.heard : raft.leader;
+    for (const replica of this.#replicas.values()) if (replica !== this.coordination) yield replica;
   }
 
   /** The commands of the last hour that took longest, of all groups that this node led; and how long ago each was answered, ms. */
@@ -302,16 +203,13 @@ export class Groups {
   }
 
   /** Why a group does not serve the queue or the key that a request names; undefined when it does, or when the request names none. */
-  elsewhere(asked: {
-    readonly group: GroupId;
-    readonly operation: number;
-    readonly name: string;
-    readonly body: Buffer;
-  }) {
+  elsewhere(asked: Pick<Envelope, 'group' | 'operation' | 'name' | 'body'>) {
     // As long as the group is not loaded, it may hold messages of any queue.
-    const held = (queue: string) =>
-      this.#replicas.get(asked.group)?.suspended ? 1 : (this.#messages.get(asked.group)?.[0]?.find(queue)?.size ?? 0);
-    return whyElsewhere(asked, this.#messages.size, held);
+    const held = (queue: string) => {
+      const [messages] = this.messagesOf(asked.group);
+      return this.replica(asked.group)?.suspended ? 1 : (messages?.find(queue)?.size ?? 0);
+    };
+    return whyElsewhere(asked, this.#machines.messages.size, held);
   }
 
   /**
@@ -331,16 +229,6 @@ export class Groups {
     return waiting;
   }
 
-  /** The groups that this node leads. */
-  *led(): IterableIterator<RaftGroup> {
-    for (const { raft } of this.#replicas.values()) if (raft.leads) yield raft;
-  }
-
-  /** Stops leading everywhere. */
-  resign(reason: string, now: number): void {
-    for (const { raft } of this.#replicas.values()) raft.resign(reason, now);
-  }
-
   /** Applies committed entries. Returns true when more are left. */
   apply(): boolean {
     const until = this.#host.now() + APPLY_MS;
@@ -349,7 +237,7 @@ export class Groups {
     const later: Hosted[] = [];
     for (const one of this.#busy) {
       const { replica } = one;
-      const isFirst = replica === this.#coordination || replica.raft.commit - replica.applied <= BRIEF_ENTRIES;
+      const isFirst = replica === this.coordination || replica.raft.commit - replica.applied <= BRIEF_ENTRIES;
       (isFirst ? first : later).push(one);
     }
     const advanced: Hosted[] = [];
@@ -358,7 +246,7 @@ export class Groups {
       const { replica } = one;
       const { applied: before, suspended: wasSuspended } = replica;
       // No checkpoint can begin while a replica replays, so waiting for one would never end.
-      if (before < replica.raft.commit && !replica.suspended && this.#hasTooMuch(one)) replica.hold();
+      if (before < replica.raft.commit && !replica.suspended && this.#dirtyLimit.isExceededBy(replica)) replica.hold();
       else if (replica.apply(until)) {
         more = true;
         if (replica.applied !== before || wasSuspended) advanced.push(one);
@@ -373,65 +261,20 @@ export class Groups {
     return more;
   }
 
-  /** Counting is slow, so a group that has applied nothing keeps its last count, unless `isExact`. */
-  #dirtyTotal(isExact: boolean): number {
-    let total = 0;
-    for (const one of this.#hosted) {
-      const { applied, machine } = one.replica;
-      if (isExact || one.dirtyAt !== applied) one.dirty = machine.dirty;
-      one.dirtyAt = applied;
-      total += one.dirty;
-    }
-    return total;
-  }
-
-  #hasTooMuch(one: Hosted): boolean {
-    const { applied, appliedBytes, machine } = one.replica;
-    if (appliedBytes < one.roomUntil && applied < one.countedAt + LOOK_ENTRIES) return false;
-    const { dirty } = machine;
-    if (dirty > this.#unwritten_max) return true;
-    const total_max = Math.max(this.#unwritten_max, UNWRITTEN_TOTAL_MIN);
-    // A group within its equal share does not wait for the others, so busy shards cannot stop `c` or quiet shards.
-    const isLarge = dirty > total_max / this.#hosted.length;
-    one.dirty = dirty;
-    one.dirtyAt = applied;
-    // A last count is too high if that group has written a checkpoint since.
-    if (isLarge && this.#dirtyTotal(false) > total_max && this.#dirtyTotal(true) > total_max) return true;
-    one.countedAt = applied;
-    one.roomUntil = appliedBytes + this.#unwritten_max * LOOK_SHARE;
-    return false;
-  }
-
   /** Proposes what was queued, and what the watchers find due. */
   propose(now: number): void {
-    this.#watch.turn();
-    this.#outOfTouch.turn(now);
+    this.#tasks.turn(now);
     if (this.#isAllDue || now >= this.#dueAt)
       for (const one of this.#hosted) if (this.#isAllDue || now >= one.dueAt) this.#busy.add(one);
     this.#isAllDue = false;
-    for (const one of this.#busy) {
-      const { replica } = one;
-      this.#runWatchers(one, now);
-      replica.expire(now);
+    for (const { replica } of this.#busy) {
+      this.#tasks.run(replica, now);
+      replica.reads.expire(now);
       replica.flush();
     }
     const { nextRound } = this.multi;
     this.multi.beat(now, this.busy());
     this.#hasBeaten = this.multi.nextRound !== nextRound;
-  }
-
-  // Watchers only read the state, so an exception in one of them is no reason to stop the replica.
-  #runWatchers(one: Hosted, now: number): void {
-    if (one.replica.stopped !== null || now < one.watchFrom) return;
-    for (const watcher of one.watchers) {
-      try {
-        watcher.turn(now);
-      } catch (error) {
-        if (this.#host.integrity === undefined) throw error;
-        this.#host.integrity.failed(`a leader task of ${one.replica.raft.id}`, error);
-        one.watchFrom = now + WATCHER_RETRY_MS;
-      }
-    }
   }
 
   /** Takes the output of all cores, and passes on the results of reads and the runs to load. */
@@ -447,7 +290,7 @@ export class Groups {
       for (const to of out.snapshots) snapshots.push({ group: raft.id, to });
       if (out.repaired) repaired.push(raft.id);
       for (const run of out.loads) this.#load(replica, run);
-      if (out.reads.length > 0) replica.onReads(out.reads);
+      if (out.reads.length > 0) replica.reads.onResults(out.reads);
       if (!out.changed) continue;
       replica.onChange();
       replica.counts.leadership.see(raft);
@@ -473,25 +316,18 @@ export class Groups {
   deadline(): number {
     const now = this.#host.now();
     for (const one of this.#busy) {
-      const { replica, watchers } = one;
-      one.dueAt = replica.deadline();
-      if (replica.stopped === null)
-        for (const watcher of watchers) one.dueAt = Math.min(one.dueAt, Math.max(one.watchFrom, watcher.deadline()));
+      const { replica } = one;
+      one.dueAt = Math.min(replica.deadline(), this.#tasks.deadline(replica));
       this.#dueAt = Math.min(this.#dueAt, one.dueAt, replica.raft.deadline());
       if (!replica.stirs) this.#busy.delete(one);
     }
     // A round moves the deadlines of all groups that are led here: a node at rest would wake for the old ones.
     if (now >= this.#dueAt || (this.#hasBeaten && this.#dueAt <= this.multi.beatAt))
       this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multi.tickAt);
-    return this.#isAllDue ? now : Math.min(this.#dueAt, this.multi.beatAt, now + this.#watch.dueIn());
+    return this.#isAllDue ? now : Math.min(this.#dueAt, this.multi.beatAt, now + this.watch.dueIn());
   }
 
-  #add(
-    id: GroupId,
-    machine: GroupMachine,
-    options: GroupsOptions,
-    watchersOf: (replica: Replica) => Hosted['watchers'],
-  ) {
+  #add(id: GroupId, machine: GroupMachine, options: GroupsOptions): Replica {
     const stir = () => this.#busy.add(hosted);
     const raft: RaftGroup = coreOf(
       id,
@@ -503,39 +339,20 @@ export class Groups {
     this.multi.add(raft);
     const counts = new ReplicaCounts(this.commands, new Leadership(options.self, raft.term));
     const replica = new Replica(raft, machine, options.heads.get(id)?.index ?? 0, counts, {
-      now: () => this.#host.now(),
+      ...this.#host,
       wake: () => {
         stir();
         this.#host.wake();
       },
-      load: (run, done) => this.#host.read(run.place, done),
       nextContext: () => ++this.#context,
       nextRound: () => this.multi.nextRound,
-      wall: (one) => this.#host.wall(one),
-      spread: (one) => this.#host.spread?.(one) ?? 0,
-      outdated: (one, version) => this.#host.outdated(one, version),
-      integrity: this.#host.integrity,
       self: options.self,
       trip: (member) => this.multi.trip(member),
       slowest: this.#slowest,
-      applied: (one, applied) => {
-        if (applied.ended.length > 0 || one === this.#coordination) this.#sessionsMoved(applied.ended);
-        if (this.#userChanges.length > 0) this.#usersChanged();
-      },
+      applied: (one, { ended }) => this.#tasks.applied(one, ended),
     });
-    const revoker = new Revoker(replica, this);
-    this.#revokers.push(revoker);
     this.#replicas.set(id, replica);
-    const hosted: Hosted = {
-      replica,
-      watchers: [revoker, ...watchersOf(replica)],
-      dueAt: 0,
-      roomUntil: 0,
-      countedAt: 0,
-      dirty: 0,
-      dirtyAt: 0,
-      watchFrom: 0,
-    };
+    const hosted: Hosted = { replica, dueAt: 0 };
     this.#hosted.push(hosted);
     stir();
     return replica;
@@ -548,68 +365,14 @@ export class Groups {
 
   /** Empties the state of a group that is about to get another one. Meanwhile its replica applies and answers nothing. */
   empty(replica: Replica): void {
-    const { id } = replica.raft;
-    if (id === COORDINATION) {
-      this.#services = this.#coordinationMachine();
-      for (const revoker of this.#revokers) revoker.reset();
-    }
-    replica.suspend(id === COORDINATION ? this.#services.machine : this.#shardMachine(id));
+    if (replica === this.coordination) this.#tasks.resetRevokers();
+    replica.suspend(this.#machines.reset(replica.raft.id));
   }
 
   /** The state of a group was replaced: everything that is derived from it has to be told anew. */
   replaced(): void {
     this.#moved = true;
-    this.#sessionsMoved([]);
-    this.#sweep();
-    this.#host.usersChanged?.(null);
-  }
-
-  #usersChanged(): void {
-    const changes = this.#userChanges;
-    this.#userChanges = [];
-    const revocations = changes.flatMap(({ revocation }) => (revocation?.sessions.length ? [revocation] : []));
-    if (revocations.length > 0) {
-      for (const revoker of this.#revokers) revoker.revoke(revocations);
-      this.lookAtAll();
-    }
-    this.#host.usersChanged?.(new Set(changes.map(({ user }) => user)));
-  }
-
-  #coordinationMachine(): Coordination {
-    return coordinationMachine(
-      new Tables(),
-      this.#limits,
-      this.counts,
-      (version) => this.#host.forgotten(version),
-      // After a replay, leaders and connections are checked against all users.
-      (change) => this.#coordination.suspended || this.#userChanges.push(change),
-    );
-  }
-
-  #shardMachine(id: GroupId): GroupMachine {
-    const rowsOf = (table: Buffer) => (key: Buffer) => this.#host.row(id, Buffer.concat([table, key]));
-    const messages = new Messages(rowsOf(MESSAGES));
-    const values = new Values(rowsOf(VALUES));
-    this.#messages.set(id, [messages, values]);
-    const tables = new Tables(undefined, (table) => new GroupRows(this.#host, id, prefixOf(table), this.#readBudget));
-    return shardMachine(id, tables, this.#limits, messages, values, this.counts);
-  }
-
-  /** The lowest fencing token that any client can have, as far as this node knows. */
-  #lowestFence(): number {
-    const { suspended, applied, machine } = this.#coordination;
-    return suspended ? 0 : machine.fences.floor(applied + 1);
-  }
-
-  #sessionsMoved(ended: readonly number[]): void {
-    this.#watch.changed(ended);
-    if (ended.length > 0) this.#sweep();
-  }
-
-  /** Shards may have lanes of sessions that have ended: all of them look for those in the next turn. */
-  #sweep(): void {
-    for (const sweeper of this.#sweepers) sweeper.changed();
-    this.lookAtAll();
+    this.#tasks.stateReplaced();
   }
 
   /** Something may be due in any group. */

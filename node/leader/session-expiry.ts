@@ -4,7 +4,8 @@
  * anew. TTLs are counted in cluster time, which may be late but never early.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import { type OnConfirm, proposalOf, type Replica } from '../replicas/replica.js';
+import type { OnConfirm } from '../replicas/pending-reads.js';
+import { proposalOf, type Replica } from '../replicas/replica.js';
 import { ENTRY_SESSIONS_MAX, expireEntry } from '../services/entry.js';
 import type { Directory } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';

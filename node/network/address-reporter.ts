@@ -3,32 +3,31 @@ import { parseAddress } from '../../protocol/address.js';
 import { encode } from '../../protocol/codec.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
-import type { Network } from './network.js';
+import type { Network, NetworkOptions } from './network.js';
 
 const MOVE = OPERATIONS['member.move'];
 /** Interval between two comparisons with the map, ms. */
 const CHECK_MS = 1000;
 
-export interface AddressReporterHost {
-  map(): ClusterMap;
-  /** Sends a command to the leader of `c`. */
+type Settings = Pick<NetworkOptions, 'id' | 'listen' | 'advertise'>;
+
+/** The node's own session, in which it sends commands to the leader of `c`. */
+interface OwnSession {
   order(operation: number, body: Buffer, done: () => void): void;
 }
 
 export class AddressReporter {
-  readonly #settings: { readonly id: string; readonly listen: string; readonly advertise?: string };
+  readonly #settings: Settings;
   readonly #network: Network;
-  readonly #host: AddressReporterHost;
+  readonly #groups: { readonly map: ClusterMap };
+  readonly #session: OwnSession;
   #checkAt = Number.NEGATIVE_INFINITY;
 
-  constructor(
-    settings: { readonly id: string; readonly listen: string; readonly advertise?: string },
-    network: Network,
-    host: AddressReporterHost,
-  ) {
+  constructor(settings: Settings, network: Network, groups: { readonly map: ClusterMap }, session: OwnSession) {
     this.#settings = settings;
     this.#network = network;
-    this.#host = host;
+    this.#groups = groups;
+    this.#session = session;
   }
 
   /** Called at the end of each turn in which `c` has a leader. */
@@ -36,14 +35,14 @@ export class AddressReporter {
     if (now < this.#checkAt) return;
     this.#checkAt = now + CHECK_MS;
     const { members } = this.#network;
-    const map = this.#host.map();
+    const { map } = this.#groups;
     const own = map.member(this.#settings.id);
     const address = this.#address();
     // A map that is still being replayed can have any former address.
     if (own === undefined || own.state === 'removed' || map.changed < members.identity.asOf) return;
-    if (own.address === address || members.outdated(MOVE.since, () => true) !== '') return;
+    if (own.address === address || members.features.outdated(MOVE.since) !== '') return;
     this.#checkAt = Number.POSITIVE_INFINITY;
-    this.#host.order(MOVE.number, encode([own.id, address, members.identity.incarnation]), () => {
+    this.#session.order(MOVE.number, encode([own.id, address, members.identity.incarnation]), () => {
       this.#checkAt = now + CHECK_MS;
     });
   }

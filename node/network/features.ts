@@ -1,6 +1,14 @@
 /**
- * What nodes tell each other in `hello` and `welcome` beyond the fields of these messages, each as `name:value`. Releases ignore names that they do not know.
+ * The features that members exchange in `hello` and `welcome`, each as `name:value`, and the versions that follow from
+ * them. Every release ignores names that it does not know.
  */
+import { ownValue } from '../../protocol/records.js';
+import { ENTRIES_VERSION } from '../raft/run.js';
+import type { Identity } from '../storage/identity.js';
+import { type Known, outdatedAmong, versionOf } from './outdated.js';
+
+/** Maximum number of other members' versions in one `hello`: the first release accepts only 64 features. */
+const RELAYED_VERSIONS_MAX = 56;
 
 /**
  * `start`: name of the sender's present start. `met`: name of the newest start of the receiver that the sender has met. `election_ms`: the sender's election
@@ -9,20 +17,83 @@
  */
 type Feature = 'start' | 'met' | 'election_ms' | 'entries' | `entries_of_${string}`;
 
-/** The list to send, without empty values. */
-export function featuresOf(values: Readonly<Partial<Record<Feature, string>>>): string[] {
-  return Object.entries(values).flatMap(([name, value]) => (value === '' ? [] : [`${name}:${value}`]));
-}
-
 /** The value of a feature, '' when the other side did not send it. */
 export function featureOf(features: readonly string[], name: Feature): string {
   return features.find((feature) => feature.startsWith(`${name}:`))?.slice(name.length + 1) ?? '';
 }
 
 /** The versions of entries that other members understand, as the sender tells them. */
-export function entriesOfOthers(features: readonly string[]): [id: string, version: number][] {
+function entriesOfOthers(features: readonly string[]): [id: string, version: number][] {
   return features.flatMap((feature): [string, number][] => {
     const [, id, version] = /^entries_of_(.+):(\d+)$/.exec(feature) ?? [];
     return id === undefined ? [] : [[id, Number(version)]];
   });
+}
+
+export class MemberFeatures {
+  readonly #identity: () => Identity;
+  readonly #election_ms: number;
+  /** The features in each member's last `hello` or `welcome`. */
+  readonly #received = new Map<string, readonly string[]>();
+  /** The newest entry version that each member has announced. */
+  readonly #versions = new Map<string, number>();
+  /** Entry versions that members have relayed, for members that this node may never have met. */
+  #relayed: ReadonlyMap<string, number> = new Map();
+
+  constructor(identity: () => Identity, election_ms: number) {
+    this.#identity = identity;
+    this.#election_ms = election_ms;
+  }
+
+  toSend(peer: string): string[] {
+    const { starts, met, members } = this.#identity();
+    const relayed = Object.keys(members).flatMap((id) => {
+      const version = id === peer ? undefined : versionOf(id, this.#known());
+      return version === undefined ? [] : [`entries_of_${id}:${version}`];
+    });
+    const own = {
+      start: starts.at(-1),
+      met: ownValue(met, peer),
+      election_ms: this.#election_ms,
+      entries: ENTRIES_VERSION,
+    };
+    return Object.entries(own)
+      .flatMap(([name, value = '']) => (value === '' ? [] : [`${name}:${value}`]))
+      .concat(relayed.slice(0, RELAYED_VERSIONS_MAX));
+  }
+
+  record(peer: string, features: readonly string[]): void {
+    this.#received.set(peer, features);
+    // The first release does not send this feature.
+    this.#versions.set(peer, Number(featureOf(features, 'entries')) || 1);
+    this.#relayed = new Map([...this.#received.values()].flatMap(entriesOfOthers));
+  }
+
+  has(peer: string): boolean {
+    return this.#received.has(peer);
+  }
+
+  /** Returns '' if the member has not sent the feature. */
+  get(peer: string, name: Feature): string {
+    return featureOf(this.#received.get(peer) ?? [], name);
+  }
+
+  /** The election timeout of a member, ms; Infinity if it is unknown. */
+  electionOf(peer: string): number {
+    return Number(this.get(peer, 'election_ms')) || Number.POSITIVE_INFINITY;
+  }
+
+  /** True if the member has announced support for entries of `version`, and for the messages introduced with them. */
+  understands(peer: string, version: number): boolean {
+    return (this.#versions.get(peer) ?? 1) >= version;
+  }
+
+  /** Returns a member that could not follow a log with entries of `version`, or '' (outdated.ts). */
+  outdated(version: number, hasVote: (id: string) => boolean = () => true): string {
+    return outdatedAmong(Object.keys(this.#identity().members), this.#known(), version, hasVote);
+  }
+
+  #known(): Known {
+    return { said: this.#versions, met: this.#identity().met, heard: this.#relayed };
+  }
 }

@@ -1,4 +1,4 @@
-/** The other members: which nodes they are, whether a node that connects is one of them, and the links to them. */
+/** Decides which nodes are members of the cluster, persists that knowledge, and admits links only to those nodes. */
 
 import type { CloseReason, Connection } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -6,7 +6,6 @@ import { groupsOf } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { ownValue } from '../../protocol/records.js';
-import { ENTRIES_VERSION } from '../raft/run.js';
 import type { Newcomer } from '../services/entry.js';
 import { OlderCopyError } from '../storage/errors.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
@@ -15,16 +14,19 @@ import type { World } from '../world/world.js';
 import { Bootstrap, type Introduction, isComplete, type MemberFacts } from './bootstrap.js';
 import { Clocks } from './clocks.js';
 import type { FaultyLinks } from './faulty-links.js';
-import { entriesOfOthers, featureOf, featuresOf } from './features.js';
+import { featureOf, MemberFeatures } from './features.js';
+import { ELECTION_MS_MIN, Gossip } from './gossip.js';
 import type { LinkFailureHandlers } from './link-failures.js';
-import { type Known, outdatedAmong, versionOf } from './outdated.js';
 import { type PeerHandlers, Peers } from './peers.js';
 
 export interface MembersOptions {
   readonly id: string;
+  /** The initial members: the configuration of every Raft group before its first entry. */
   readonly firstMembers: readonly string[];
   readonly shards: number;
+  /** Addresses of members from the settings. They take precedence over those on the cluster map. */
   readonly members: ReadonlyMap<string, string>;
+  /** The `join` setting: addresses at which the node also looks for members that it cannot reach. */
   readonly join?: readonly string[];
   readonly identity: Identity;
   readonly raft: { readonly election_ms: number };
@@ -53,42 +55,14 @@ export interface MembersHandlers extends LinkFailureHandlers {
   wasRemoved(id: string): boolean;
 }
 
-/** Members that understand entries of this version answer questions about their clocks. */
-const WITH_CLOCKS = 3;
-/** These know what `behind` means. */
-const WITH_BEHIND = 3;
-/** Members that understand entries of this version know `addresses`, and send receipts while a large frame arrives. */
-const WITH_LINK_CHECKS = 4;
-
-/** The time that a ping and its pong get besides an election timeout, ms. */
-const PING_MS = 1000;
-/** Minimum of the election timeout in the deadlines of links, ms: a new link costs more than a short stall. */
-const ELECTION_MS_MIN = 1000;
-/** While a 0.2.0 member receives a large frame, it may send nothing but a `clock_ask` at this interval, ms. */
-const OLD_SILENCE_MS = 5000;
-
-/** Most members whose versions are told in one hello: the first release accepts no more than 64 features. */
-const TOLD_OF_MAX = 56;
-
 export class Members {
   readonly peers: Peers;
   readonly clocks: Clocks;
-  readonly #world: World;
+  readonly features: MemberFeatures;
+  readonly gossip: Gossip;
   readonly #options: MembersOptions;
   readonly #address: () => string;
   readonly #handlers: MembersHandlers;
-  /** By member, the features in its last hello or welcome. */
-  readonly #features = new Map<string, readonly string[]>();
-  /** Members whose disks are nearly full; `#isLacking`: whether that of this node is. */
-  readonly #lacking = new Set<string>();
-  #isLacking = false;
-  /** Members that are still catching up after their start; `#isBehind`: whether this node is. */
-  readonly #behind = new Set<string>();
-  #isBehind = true;
-  /** The newest version of entries that each member understands. */
-  readonly #entries = new Map<string, number>();
-  /** The same as told by others, about members that this node may never have met. */
-  #heard: ReadonlyMap<string, number> = new Map();
   /** By member, why it last refused this node or was refused. */
   readonly #refusals = new Map<string, string>();
   /** By member, the number of messages that it has sent, without pings and pongs. */
@@ -99,12 +73,12 @@ export class Members {
 
   /** `address` returns where this node is reached. */
   constructor(world: World, options: MembersOptions, address: () => string, handlers: MembersHandlers) {
-    this.#world = world;
     this.#options = options;
     this.#address = address;
     this.#handlers = handlers;
     this.#bootstrap = new Bootstrap(options.identity, options.firstMembers, options.shards);
     this.#faulty = options.faults?.links ?? null;
+    this.features = new MemberFeatures(() => this.identity, options.raft.election_ms);
     const links: PeerHandlers = {
       hello: (peer) => this.#hello(peer),
       welcomed: (peer, welcome, connection) => this.#welcomed(peer, welcome, connection),
@@ -112,20 +86,14 @@ export class Members {
         this.#refusals.delete(peer);
         // What hello or welcome said may be outdated by now.
         this.#introduce(peer);
-        if (this.#isLacking) this.#tellRoom(peer);
-        if (this.#isBehind) this.#tellBehind(peer);
-        // Ask for the clock before anything else is sent: a member that votes for this node has then answered already.
-        if (this.understands(peer, WITH_CLOCKS)) this.clocks.up(peer);
-        this.#sendAddresses(peer);
+        this.gossip.up(peer, this.identity.bootstrapped);
         handlers.up(peer);
       },
       down: (peer, reason) => {
-        this.#lacking.delete(peer);
-        this.#behind.delete(peer);
-        this.clocks.down(peer);
+        this.gossip.down(peer);
         handlers.down(peer, reason);
       },
-      silenceLimit: (peer) => this.#silenceLimit(peer),
+      silenceLimit: (peer) => this.gossip.idleTimeoutOf(peer),
       moved: () => handlers.moved(),
       linkFailureChanged: () => handlers.linkFailureChanged(),
       unreachable: (peer, failure) => handlers.unreachable(peer, failure),
@@ -143,6 +111,7 @@ export class Members {
       ask: (peer, sent) => this.peers.send(peer, { kind: 'clock_ask', sent }),
       moved: () => handlers.clocksMoved(),
     });
+    this.gossip = new Gossip(world, this, raft.election_ms);
   }
 
   /** Begins to connect to the other members. */
@@ -201,99 +170,9 @@ export class Members {
     return error;
   }
 
-  /** What this node tells a member in hello or welcome besides the fields of these messages. */
-  features(peer: string): string[] {
-    const { starts, met, members } = this.identity;
-    const others = Object.keys(members).filter((id) => id !== peer);
-    const known = others.flatMap((id) => {
-      const version = versionOf(id, this.#known());
-      return version === undefined ? [] : [[`entries_of_${id}`, String(version)]];
-    });
-    return featuresOf({
-      start: starts.at(-1) ?? '',
-      met: ownValue(met, peer) ?? '',
-      election_ms: String(this.#options.raft.election_ms),
-      entries: String(ENTRIES_VERSION),
-      ...Object.fromEntries(known.slice(0, TOLD_OF_MAX)),
-    });
-  }
-
-  /** The election timeout of a member, ms; Infinity when it has not told. */
-  electionOf(peer: string): number {
-    return Number(featureOf(this.#features.get(peer) ?? [], 'election_ms')) || Number.POSITIVE_INFINITY;
-  }
-
-  #silenceLimit(peer: string): number {
-    const theirs = this.electionOf(peer);
-    const election_ms = Math.max(ELECTION_MS_MIN, this.#options.raft.election_ms, Number.isFinite(theirs) ? theirs : 0);
-    return election_ms + PING_MS + (this.understands(peer, WITH_LINK_CHECKS) ? 0 : OLD_SILENCE_MS);
-  }
-
-  #sendAddresses(peer: string): void {
-    if (!this.identity.bootstrapped || !this.understands(peer, WITH_LINK_CHECKS)) return;
-    const connected = this.peers.ids().filter((id) => id !== peer && this.peers.isUp(id));
-    if (connected.length > 0)
-      this.peers.send(peer, { kind: 'addresses', members: connected.map((id) => [id, this.peers.addressOf(id)]) });
-  }
-
   /** The number of messages that have come from a member, without pings and pongs. */
   receivedFrom(peer: string): number {
     return this.#received.get(peer) ?? 0;
-  }
-
-  /** Connected members that have not reported a nearly full disk. */
-  withRoom(): string[] {
-    return [...this.peers.ids()].filter((id) => this.peers.isUp(id) && !this.#lacking.has(id));
-  }
-
-  /** True when some other member has reported that its disk is nearly full. */
-  get lackSpace(): boolean {
-    return this.#lacking.size > 0;
-  }
-
-  /** Tells the other members whether the disk of this node is nearly full. */
-  tellRoom(lacking: boolean): void {
-    this.#isLacking = lacking;
-    for (const peer of this.peers.ids()) if (this.peers.isUp(peer)) this.#tellRoom(peer);
-  }
-
-  // The first release does not know this message.
-  #tellRoom(peer: string): void {
-    if (this.understands(peer, 2)) this.peers.send(peer, { kind: 'room', lacking: this.#isLacking });
-  }
-
-  /** True while this node has yet to catch up after its start. */
-  get isBehind(): boolean {
-    return this.#isBehind;
-  }
-
-  /** This node has what the others had when it started, and tells them. */
-  caughtUp(): void {
-    this.#isBehind = false;
-    for (const peer of this.peers.ids()) if (this.peers.isUp(peer)) this.#tellBehind(peer);
-  }
-
-  #tellBehind(peer: string): void {
-    if (this.understands(peer, WITH_BEHIND)) this.peers.send(peer, { kind: 'behind', is: this.#isBehind });
-  }
-
-  /** Connected members that can lead as soon as they are asked to: they have room, and have caught up. */
-  ready(): string[] {
-    return this.withRoom().filter((id) => !this.#behind.has(id));
-  }
-
-  /** True when that member has told that it understands entries of `version`, and so the messages that were introduced with them. */
-  understands(peer: string, version: number): boolean {
-    return (this.#entries.get(peer) ?? 1) >= version;
-  }
-
-  /** A member that could not follow a log with entries of `version`, or '' (outdated.ts). */
-  outdated(version: number, hasVote: (id: string) => boolean): string {
-    return outdatedAmong(Object.keys(this.identity.members), this.#known(), version, hasVote);
-  }
-
-  #known(): Known {
-    return { said: this.#entries, met: this.identity.met, heard: this.#heard };
   }
 
   /** A message has come from a member, on any connection. */
@@ -306,28 +185,8 @@ export class Members {
       else this.#keepStart(peer);
       return;
     }
-    if (this.#faulty?.hears(peer) === false) return;
-    if (message.kind === 'addresses') {
-      for (const [id, address] of message.members) this.peers.hint(id, address);
-      return;
-    }
-    if (message.kind === 'clock_ask') {
-      this.peers.send(peer, { kind: 'clock', sent: message.sent, wall: Math.max(0, Math.floor(this.#world.wall())) });
-      return;
-    }
-    if (message.kind === 'clock') {
-      this.clocks.heard(peer, message.sent, message.wall);
-      return;
-    }
-    if (message.kind === 'room') {
-      if (message.lacking) this.#lacking.add(peer);
-      else this.#lacking.delete(peer);
-    }
-    if (message.kind === 'behind') {
-      if (message.is) this.#behind.add(peer);
-      else this.#behind.delete(peer);
-    }
-    this.#handlers.peerMessage(peer, message);
+    if (this.#faulty?.hears(peer) !== false && !this.gossip.receive(peer, message))
+      this.#handlers.peerMessage(peer, message);
   }
 
   /** An error when an injected fault cuts this node off from the member, else null. */
@@ -374,11 +233,8 @@ export class Members {
   #hear({ id, features }: Pick<MessageOf<'hello'>, 'id' | 'features'>): ConcordError | null {
     const { starts, repairing, shards, bootstrapped } = this.identity;
     const refills = repairing.length > 0 && repairing.length >= groupsOf(shards).length;
-    if (refills || !isOlderCopy(starts, featureOf(features, 'met'), this.#features.has(id))) {
-      this.#features.set(id, features);
-      // The first release does not send this feature.
-      this.#entries.set(id, Number(featureOf(features, 'entries')) || 1);
-      this.#heard = new Map([...this.#features.values()].flatMap(entriesOfOthers));
+    if (refills || !isOlderCopy(starts, featureOf(features, 'met'), this.features.has(id))) {
+      this.features.record(id, features);
       return null;
     }
     const self = this.#options.id;
@@ -398,8 +254,7 @@ export class Members {
   // Note the start of a member only after the member has learned which start this node met before: that may be what shows the member that its data folder is an
   // older copy.
   #keepStart(peer: string): void {
-    const start = featureOf(this.#features.get(peer) ?? [], 'start');
-    if (this.#bootstrap.metStart(peer, start)) this.#remember(() => {});
+    if (this.#bootstrap.metStart(peer, this.features.get(peer, 'start'))) this.#remember(() => {});
   }
 
   /** The other members and their addresses on the cluster map, or ''. */
@@ -426,7 +281,7 @@ export class Members {
       incarnation: this.identity.incarnation,
       bootstrapped: this.identity.bootstrapped,
       address: this.#address(),
-      features: this.features(peer),
+      features: this.features.toSend(peer),
       auth: Buffer.alloc(0),
       recorded: ownValue(this.identity.members, peer) ?? '',
       as_of: this.identity.asOf,

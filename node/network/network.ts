@@ -48,7 +48,7 @@ const IGNORED: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} }
 
 export interface NetworkOptions extends MembersOptions {
   readonly listen: string;
-  /** The address at which others reach this node; default: where it listens. */
+  /** The address at which others reach this node. Default, also for '': the `listen` address. */
   readonly advertise?: string;
   /** Most connections, if there are descriptors for them. Default: `connections_max`. */
   readonly connections?: number;
@@ -280,14 +280,17 @@ export class Network {
       incarnation,
       bootstrapped,
       address: this.address,
-      features: [this.#life, ...(hello.role === 'peer' ? this.members.features(hello.id) : this.#clientFeatures())],
+      features: [
+        this.#life,
+        ...(hello.role === 'peer' ? this.members.features.toSend(hello.id) : this.#clientFeatures()),
+      ],
       frame_bytes_max: LIMITS.frame_bytes_max,
       recorded: hello.role === 'peer' ? (ownValue(members, hello.id) ?? '') : '',
     };
   }
 
   #clientFeatures(): string[] {
-    const outdated = this.members.outdated(OPERATIONS['queue.batch'].since, () => true);
+    const outdated = this.members.features.outdated(OPERATIONS['queue.batch'].since);
     return outdated === '' ? [APPENDS, BATCHES, RECEIPTS] : [APPENDS, RECEIPTS];
   }
 

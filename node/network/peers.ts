@@ -144,6 +144,10 @@ export class Peers {
     return [...this.#peers.keys()];
   }
 
+  connected(): string[] {
+    return this.ids().filter((id) => this.isUp(id));
+  }
+
   isUp(id: string): boolean {
     return this.#peers.get(id)?.connection != null;
   }

@@ -14,7 +14,7 @@ import {
 } from '../../protocol/metrics.js';
 import type { Distribution, Histogram } from '../counts/histogram.js';
 import type { Tally } from '../counts/tally.js';
-import { type Matcher, matcherOf } from './pattern.js';
+import { fitsGlob } from '../services/glob.js';
 
 /** Series of a node: labels name what is bounded by configuration, and never more than a few names of clients' making. */
 const SERIES_MAX = 16_384;
@@ -204,4 +204,18 @@ function totals(name: MetricName, labels: Labels, { sum, count }: Distribution):
 
 function row(name: MetricName, ending: string, labels: Labels, value: number): MetricRow {
   return [`${METRIC_PREFIX}${name}${ending}`, labels, value];
+}
+
+/** Tells whether a name is meant. */
+type Matcher = (name: string) => boolean;
+
+/**
+ * With `*` (any text) or `?` (any character) a pattern has to fit a whole name, with its prefix or without; another one is looked for
+ * anywhere in it. The empty pattern means every name. Patterns come from clients: the work is bounded by the lengths
+ * of pattern and name.
+ */
+export function matcherOf(pattern: string): Matcher {
+  if (!/[*?]/.test(pattern)) return (name) => name.includes(pattern);
+  return (name) =>
+    fitsGlob(name, pattern) || (name.startsWith(METRIC_PREFIX) && fitsGlob(name.slice(METRIC_PREFIX.length), pattern));
 }

@@ -2,73 +2,55 @@
 
 import { CHANGES, type History } from '../../protocol/client/cache/history.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { majorityOf } from '../../protocol/replication.js';
 import { waitText } from '../../protocol/waits.js';
 import { dirtyMax, RUNS_MAX } from '../checkpoints/checkpoints.js';
-import { BODIES_SHARE, type StateKeeper } from '../checkpoints/state-keeper.js';
+import { BODIES_SHARE } from '../checkpoints/state-keeper.js';
 import type { Histogram } from '../counts/histogram.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Disk } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
-import type { Integrity } from '../integrity/integrity.js';
 import type { Network } from '../network/network.js';
-import type { NodeOptions } from '../node-options.js';
 import { HELD_KINDS } from '../raft/durability.js';
 import { lastOf } from '../raft/run.js';
 import type { RaftSettings } from '../raft/types.js';
-import { READS_MAX, type Replica } from '../replicas/replica.js';
+import { READS_MAX } from '../replicas/pending-reads.js';
+import type { Replica } from '../replicas/replica.js';
 import { type Commands, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/commands.js';
 import type { Reads } from '../requests/reads.js';
 import { LastBackup } from '../services/last-backup.js';
 import type { HoldingName } from '../services/machine.js';
-import type { Messages } from '../services/messages/messages.js';
 import { CHUNKS_IN_FLIGHT_MAX, SENDING_MAX } from '../snapshots/sender.js';
-import type { Log } from '../storage/log.js';
 import type { ProcessProbe } from '../world/process.js';
-import type { World } from '../world/world.js';
 import { addLocks } from './lock-metrics.js';
 import { Metrics } from './metrics.js';
 import { addEachQueue, addQueues } from './queue-metrics.js';
 import { addQuorum } from './quorum-metrics.js';
+import type { StateSources } from './state.js';
 
-/** The parts of a node. */
-export interface Parts {
-  readonly groups: Groups;
+/** The subsystems that have metrics. */
+export interface Parts extends StateSources {
   readonly commands: Commands;
   readonly reads: Reads;
-  /** As in World. */
-  readonly certificate: World['certificate'];
-  /** How long its turns took. */
-  readonly turns: Histogram;
+  readonly turn: { readonly lengths: Histogram };
   readonly disk: Disk;
-  readonly log: Log;
-  readonly keeper: StateKeeper;
-  readonly integrity: Integrity;
-  readonly network: Network;
-  readonly cache: History;
   readonly files: NodeFiles;
-  readonly settings: RaftSettings;
-  readonly options: NodeOptions;
-  readonly process: ProcessProbe | undefined;
-  /** Monotonic, ms. */
-  now(): number;
-  /** Since its start, ms. */
-  uptime(): number;
 }
 
 /** The metrics of a node. */
 export function nodeMetrics(parts: Parts): Metrics {
   const metrics = new Metrics();
   metrics.add('up', {}, () => 1);
-  metrics.add('uptime_seconds', {}, () => Math.round(parts.uptime()) / 1000);
+  metrics.add('uptime_seconds', {}, () => Math.round(parts.now() - parts.startedAt) / 1000);
   metrics.add('version_info', { version: parts.options.version }, () => 1);
-  if (parts.process !== undefined) addProcess(metrics, parts.process, parts.options.data);
-  const { certificate } = parts;
+  const { process, certificate } = parts.world;
+  if (process !== undefined) addProcess(metrics, process, parts.options.data);
   if (certificate !== undefined)
     metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.ends_at / 1000));
-  metrics.histogram('turn_seconds', {}, parts.turns);
+  metrics.histogram('turn_seconds', {}, parts.turn.lengths);
   addRequests(metrics, parts);
   for (const replica of parts.groups.replicas()) {
-    addReplica(metrics, replica, parts.settings, parts.network.connections_max);
+    addReplica(metrics, replica, parts.options.raft, parts.network.connections_max);
     metrics.add('voters_to_spare', { group: replica.raft.id }, () => toSpare(replica, parts));
     addHoldings(metrics, replica);
   }
@@ -79,7 +61,7 @@ export function nodeMetrics(parts: Parts): Metrics {
   addQueues(metrics, parts.groups);
   addEachQueue(metrics, parts.groups, parts.options, parts.now);
   addQuorum(metrics, parts.groups, (id) => parts.network.peers.isUp(id));
-  addCache(metrics, parts.cache);
+  addCache(metrics, parts.cache.host.controller.history);
   addLines(metrics, parts.groups);
   addFiles(metrics, parts.files);
   addDisk(metrics, parts);
@@ -165,13 +147,13 @@ function addReplica(metrics: Metrics, replica: Replica, settings: RaftSettings, 
   metrics.limited('log_cache_bytes', labels, settings.log_cache_bytes_max, () => raft.log.cached);
 }
 
-function toSpare({ raft }: Replica, { groups, network, settings, now }: Parts): number {
+function toSpare({ raft }: Replica, { groups, network, options, now }: Parts): number {
   const { voters } = raft.view().configuration;
   // A node that stands still, or is cut off, keeps its connections. Its leader notices that it does not answer.
   const isThere = (id: string) =>
-    raft.leads ? now() - (raft.contactAt(id) ?? 0) < settings.election_ms : network.peers.isUp(id);
+    raft.leads ? now() - (raft.contactAt(id) ?? 0) < options.raft.election_ms : network.peers.isUp(id);
   const there = voters.filter((id) => id === groups.multi.self || isThere(id)).length;
-  return there - (Math.floor(voters.length / 2) + 1);
+  return there - majorityOf(voters.length);
 }
 
 function uncommittedBytes({ raft }: Replica): number {
@@ -190,9 +172,22 @@ function addHoldings(metrics: Metrics, replica: Replica): void {
 }
 
 function addLines(metrics: Metrics, groups: Groups): void {
-  metrics.named('cache_waited_for', 'cache', () => groups.waitedFor());
+  metrics.named('cache_waited_for', 'cache', () => waitersByCache(groups));
   metrics.add('cache_recalls_total', {}, () => groups.counts.lines.recalls);
   metrics.add('cache_losses_total', {}, () => groups.counts.lines.losses);
+}
+
+/** The number of requests that wait for each cache to relinquish a cache line, in the shards that this node leads. */
+function waitersByCache(groups: Groups): (readonly [requests: number, cache: string])[] {
+  const requests = new Map<string, number>();
+  for (const { raft, machine, suspended } of groups.shards()) {
+    if (!raft.leads || suspended) continue;
+    for (const [session, waiting] of machine.waitedFor()) {
+      const cache = groups.sessions.find(session)?.client ?? `session ${session}`;
+      requests.set(cache, (requests.get(cache) ?? 0) + waiting);
+    }
+  }
+  return [...requests].map(([cache, waiting]) => [waiting, cache] as const).sort(([a], [b]) => b - a);
 }
 
 function addFiles(metrics: Metrics, files: NodeFiles): void {
@@ -230,6 +225,8 @@ function addDisk(metrics: Metrics, { disk, log, keeper }: Parts): void {
 
 function addKept(metrics: Metrics, { groups, keeper }: Parts): void {
   const { store, budgets, checkpoints, sender, receiver, damaged } = keeper;
+  const messageBytes = (id: string, part: 'resident' | 'indexed') =>
+    groups.messagesOf(id).reduce((bytes, messages) => bytes + messages[part], 0);
   const lastBackup = () => groups.coordination.machine.service(LastBackup)?.time ?? 0;
   metrics.add('last_backup_time_seconds', {}, () => Math.floor(lastBackup() / 1000));
   metrics.histogram('checkpoint_seconds', {}, checkpoints.times);
@@ -240,20 +237,11 @@ function addKept(metrics: Metrics, { groups, keeper }: Parts): void {
     metrics.add('checkpoint_index', labels, () => checkpoints.index(id));
     metrics.limited('dirty_bytes', labels, dirtyMax(budgets), () => replica.machine.dirty);
     if (groups.messagesOf(id).length === 0) continue;
-    const sum = (bytesOf: (store: Messages) => number) => () =>
-      groups.messagesOf(id).reduce((bytes, store) => bytes + bytesOf(store), 0);
-    metrics.add(
-      'message_bodies_bytes',
-      labels,
-      sum((store) => store.resident),
-    );
-    metrics.add(
-      'message_index_bytes',
-      labels,
-      sum((store) => store.indexed),
-    );
+    metrics.add('message_bodies_bytes', labels, () => messageBytes(id, 'resident'));
+    metrics.add('message_index_bytes', labels, () => messageBytes(id, 'indexed'));
   }
-  metrics.limited('message_memory_bytes', {}, budgets.memory_budget * BODIES_SHARE, () => messageMemory(groups));
+  const memory = () => groups.messages().reduce((bytes, { resident, indexed }) => bytes + resident + indexed, 0);
+  metrics.limited('message_memory_bytes', {}, budgets.memory_budget * BODIES_SHARE, memory);
   metrics.add('base_bytes', {}, () => store.bytes());
   metrics.add('base_full', {}, () => Number(store.full));
   metrics.limited('snapshots_sending', {}, SENDING_MAX, () => sender.sending);
@@ -279,12 +267,6 @@ function addIntegrity(metrics: Metrics, { groups, integrity }: Parts): void {
   metrics.add('replica_comparisons_total', {}, () => integrity.comparisons.completed);
   metrics.add('replica_rebuilds_total', {}, () => integrity.stops.rebuilds);
   metrics.add('internal_errors_total', {}, () => integrity.internalErrors);
-}
-
-function messageMemory(groups: Groups): number {
-  let bytes = 0;
-  for (const { resident, indexed } of groups.messages()) bytes += resident + indexed;
-  return bytes;
 }
 
 function addClients(metrics: Metrics, network: Network): void {

@@ -1,4 +1,5 @@
 /** Metrics by which alerts distinguish a lost quorum from a leader that Prometheus cannot scrape. */
+import { majorityOf } from '../../protocol/replication.js';
 import type { Groups } from '../groups/groups.js';
 import type { Replica } from '../replicas/replica.js';
 import type { Metrics } from './metrics.js';
@@ -28,5 +29,5 @@ function hasLeader({ raft }: Replica, groups: Groups, isUp: (id: string) => bool
   if (voters.includes(self) && replicas.includes(self)) return false;
   // If all replicas of a shard are down, only the other nodes can report it.
   const reachable = replicas.filter((id) => id === self || isUp(id)).length;
-  return replicas.length > 0 && 2 * reachable <= replicas.length ? false : null;
+  return replicas.length > 0 && reachable < majorityOf(replicas.length) ? false : null;
 }

@@ -1,8 +1,6 @@
 /** What a node says of itself: the state that panes and `status` show, and the rows of `sessions`. */
 
 import type {
-  CacheState,
-  Fault,
   GroupState,
   LockState,
   MemberState,
@@ -12,39 +10,43 @@ import type {
 } from '../../protocol/node-state.js';
 import { lockModeName } from '../../protocol/services/locks.js';
 import { SESSIONS } from '../../protocol/services/sessions.js';
+import type { NodeCache } from '../cache/node-cache.js';
 import type { StateKeeper } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';
+import type { Integrity } from '../integrity/integrity.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Network } from '../network/network.js';
+import type { NodeOptions } from '../node-options.js';
 import type { Replica } from '../replicas/replica.js';
+import type { Redirects } from '../requests/redirects.js';
 import type { SessionAddresses } from '../requests/session-addresses.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { Queues } from '../services/queues/queues.js';
 import type { Sessions } from '../services/sessions.js';
 import type { Log } from '../storage/log.js';
+import type { World } from '../world/world.js';
 
 /** Queues that a node tells of, and workers of each that it names. */
 const QUEUES_MAX = 8;
 const CLIENTS_MAX = 3;
 
-/** Facts that only the node itself has. */
-export interface NodeFacts {
-  readonly node: string;
-  readonly version: string;
-  readonly pid: number;
-  readonly members: readonly (readonly [id: string, address: string])[];
-  integrityOf(replica: Replica): Pick<GroupState, 'stopped' | 'differs'>;
-  /** A member that answered a heartbeat after this monotonic time, in ms, is responsive. */
-  readonly heardSince: number;
-  /** Since its start, ms. */
-  readonly started_ms: number;
-  readonly cache: CacheState;
-  /** Reads and writes that its cache has answered. */
-  readonly cached: number;
-  /** As in NodeState. */
-  readonly certificate_ends: number | null;
-  /** Only of a node that takes faults. */
-  readonly faults?: readonly Fault[];
+/** The node's state reports its certificate if that expires within this time, ms. */
+const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
+
+/** The subsystems from which the state of a node is read. */
+export interface StateSources {
+  readonly world: World;
+  readonly options: NodeOptions;
+  readonly groups: Groups;
+  readonly network: Network;
+  readonly redirects: Redirects;
+  readonly log: Log;
+  readonly keeper: StateKeeper;
+  readonly integrity: Integrity;
+  readonly cache: NodeCache;
+  /** Monotonic ms. */
+  readonly startedAt: number;
+  now(): number;
 }
 
 /** A row of `sessions`. */
@@ -69,13 +71,11 @@ export interface SessionRow {
 }
 
 /** The state of a node as it is now. */
-export function nodeState(
-  groups: Groups,
-  network: Network,
-  log: Log,
-  keeper: StateKeeper,
-  facts: NodeFacts,
-): NodeState {
+export function nodeState(sources: StateSources): NodeState {
+  const { world, options, groups, network, log, keeper, cache } = sources;
+  const members = sources.redirects.members();
+  const now = sources.now();
+  const expiresAt = world.certificate?.ends_at ?? Number.POSITIVE_INFINITY;
   const states: Record<string, GroupState> = {};
   const led: GroupMachine[] = [];
   let leads = 0;
@@ -102,29 +102,29 @@ export function nodeState(
       voters: configuration.voters,
       learners: configuration.learners,
       aim: aim?.voters ?? null,
-      ...facts.integrityOf(replica),
+      ...sources.integrity.statusOf(replica),
     };
   }
   const leadsC = groups.coordination.raft.leads;
   const isResponsive = (id: string) =>
-    (groups.coordination.raft.contactAt(id) ?? Number.NEGATIVE_INFINITY) > facts.heardSince;
+    (groups.coordination.raft.contactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
   return {
-    node: facts.node,
+    node: options.id,
     cluster: clusterName(network.members.identity.cluster),
     address: network.address,
-    pid: facts.pid,
-    version: facts.version,
-    started_ms: facts.started_ms,
+    pid: options.pid,
+    version: options.version,
+    started_ms: Math.round(now - sources.startedAt),
     leads,
-    members: facts.members.map(([id, address]) => ({
+    members: members.map(([id, address]) => ({
       id,
       address,
-      connected: id === facts.node || network.peers.isUp(id),
+      connected: id === options.id || network.peers.isUp(id),
       leaving: groups.map.member(id)?.state === 'leaving',
       ...unreachable(network, id),
       ...(groups.map.zoneOf(id) !== '' && { zone: groups.map.zoneOf(id) }),
     })),
-    responsive: leadsC ? facts.members.map(([id]) => id).filter(isResponsive) : [],
+    responsive: leadsC ? members.map(([id]) => id).filter(isResponsive) : [],
     shards: network.members.identity.shards,
     ...(groups.map.facts && { replicas: groups.map.replicas }),
     groups: states,
@@ -133,15 +133,15 @@ export function nodeState(
     space: log.space(),
     bytes: { log: log.bytes(), base: keeper.store.bytes() },
     repair: keeper.repair,
-    cache: facts.cache,
+    cache: cache.state,
     queues: busiestQueues(led, groups.sessions),
     locks: leadsC ? recentLocks(groups) : [],
     files: leadsC ? groups.files.recent() : [],
-    served: groups.commands.work + groups.reads.work + facts.cached,
+    served: groups.commands.work + groups.reads.work + cache.served,
     clocks: network.members.clocks.wrong(network.members.all()),
-    certificate_ends: facts.certificate_ends,
+    certificate_ends: expiresAt - world.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
     slowest: slowestCommands(groups),
-    ...(facts.faults && { faults: facts.faults }),
+    ...(options.faults && { faults: options.faults.faults() }),
   };
 }
 
@@ -208,4 +208,43 @@ export function sessionRows(groups: Groups, node: string, after = 0, addresses?:
     rows.push({ id, client, ...origin, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null });
   }
   return rows;
+}
+
+/** How far a replica is. */
+export interface Reached {
+  readonly group: string;
+  readonly applied: number;
+  /** The highest commit index that it has heard of since its start; 0 before. */
+  readonly told: number;
+  /** It is being filled, from its own checkpoint or with a snapshot. */
+  readonly installing: boolean;
+}
+
+/** What a node still lacks, in words; null when it is nothing. */
+export function behind(isRepairing: boolean, replicas: readonly Reached[]): string | null {
+  if (isRepairing) return 'the node is rebuilding corrupt data from its peers';
+  const lacking = replicas.filter(({ applied, told, installing }) => installing || told === 0 || applied < told);
+  const [first, ...others] = lacking.map(({ group }) => group);
+  if (first === undefined) return null;
+  return `the node is catching up in Raft group ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`;
+}
+
+/** Returns what the node must still catch up on, or null. */
+export function catchUpStatus({ options, groups, keeper }: StateSources): string | null {
+  // A replica that was removed while it was down never learns of it if that part of the log is compacted.
+  const hasLeft = ({ raft }: Replica) => {
+    const placement = groups.map.placement(raft.id);
+    return placement?.settled === true && !placement.replicas.includes(options.id);
+  };
+  // Stopped replicas are ignored: an unready node would receive no clients, although its other Raft groups work.
+  const replicas = [...groups.replicas()].filter(
+    (one) => groups.takesPart(one) && !hasLeft(one) && one.stopped === null,
+  );
+  const progress = replicas.map(({ raft: { id, told }, applied, suspended }) => ({
+    group: id,
+    applied,
+    told,
+    installing: keeper.isInstalling(id) || suspended,
+  }));
+  return behind(keeper.repair !== null, progress);
 }

@@ -2,13 +2,17 @@
 
 import { encode } from '../../protocol/codec.js';
 import { CLUSTER } from '../../protocol/services/cluster.js';
+import type { NodeCache } from '../cache/node-cache.js';
+import type { StateKeeper } from '../checkpoints/state-keeper.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
+import type { Integrity } from '../integrity/integrity.js';
 import type { Network } from '../network/network.js';
-import type { GroupId, NodeId } from '../raft/types.js';
+import type { NodeOptions } from '../node-options.js';
+import type { GroupId } from '../raft/types.js';
 import { RULES_V4 } from '../services/rules.js';
 import { GroupMover } from './group-mover.js';
 import { LastCopies } from './last-copies.js';
-import { MapKeeper, type MapPlan } from './map-keeper.js';
+import { MapKeeper } from './map-keeper.js';
 import { ZoneReporter } from './zone-reporter.js';
 
 /** Longest wait for confirmation that the map is up to date, ms. */
@@ -18,10 +22,12 @@ const SET_ZONE = CLUSTER.operations['member.zone'].number;
 
 /** What the layout needs from the other parts of its node. */
 export interface LayoutHost {
-  repairs(id: NodeId): number;
-  mustNotLead(id: NodeId): boolean;
-  /** Sends a command to `c` in the node's own session, and calls `done` after any outcome. */
-  command(operation: number, body: Buffer, done: () => void): void;
+  readonly groups: Groups;
+  readonly network: Network;
+  readonly keeper: StateKeeper;
+  readonly cache: NodeCache;
+  readonly integrity: Integrity;
+  readonly now: () => number;
 }
 
 export class Layout {
@@ -34,14 +40,9 @@ export class Layout {
   /** The last change of the map that was looked at (ClusterMap.changed). */
   #seen = 0;
 
-  constructor(
-    self: string,
-    plan: MapPlan & { readonly zone?: string },
-    groups: Groups,
-    network: Network,
-    state: LayoutHost,
-    now: () => number,
-  ) {
+  constructor(plan: NodeOptions, host: LayoutHost) {
+    const { groups, network, keeper, cache, integrity, now } = host;
+    const { id: self, zone = '' } = plan;
     this.#self = self;
     this.#groups = groups;
     this.#network = network;
@@ -53,7 +54,7 @@ export class Layout {
       cluster: () => network.members.identity.cluster,
       firstMembers: () => network.members.firstMembers(),
       isUp: (id) => id === self || network.peers.isUp(id),
-      repairs: (id) => state.repairs(id),
+      repairs: (id) => keeper.repairs(id),
       hasFiles: (leaving, staying) => files.needed(leaving, staying),
     });
     this.#mover = new GroupMover({
@@ -62,21 +63,21 @@ export class Layout {
       map,
       mayLead: (id) =>
         id === self ||
-        (network.members.ready().includes(id) &&
-          !state.mustNotLead(id) &&
+        (network.members.gossip.readyPeers().includes(id) &&
+          !cache.isStopping(id) &&
+          !integrity.stops.hasStoppedReplica(id) &&
           !groups.coordination.raft.isCutOff(id, now())),
       shards: () => groups.shards(),
       since: (group) => groups.since(group),
       refresh: (done) => groups.coordination.confirm(now() + REFRESH_MS, (refused) => done(refused === null)),
       settled: (shards) => this.#tell(shards),
     });
-    const { zone = '' } = plan;
     this.#zone = new ZoneReporter(self, zone, {
       map() {
         const { suspended, machine, raft } = groups.coordination;
         return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.map;
       },
-      report: (done) => state.command(SET_ZONE, encode([self, zone]), done),
+      report: (done) => cache.host.order(SET_ZONE, encode([self, zone]), done),
     });
   }
 

@@ -15,7 +15,6 @@ import { OUTCOMES } from '../counts/tally.js';
 import type { Client } from '../network/client.js';
 import type { RaftGroup } from '../raft/group.js';
 import { eachEntry, lastOf, type Run } from '../raft/run.js';
-import type { ReadResult } from '../raft/state.js';
 import type { Proposal } from '../raft/types.js';
 import { ENTRY_KINDS, tickEntry } from '../services/entry.js';
 import { explainEntry, operationNameOf } from '../services/explain.js';
@@ -27,6 +26,7 @@ import { Attached } from './attached.js';
 import { DateTeller, type Told } from './date-teller.js';
 import { Gathering, type InHand } from './gathering.js';
 import { InOrder } from './in-order.js';
+import { type OnConfirm, PendingReads, type PendingReadsHost, READS_MAX } from './pending-reads.js';
 import { isAwaited, type SlowCommand, slowWaits } from './slow-command.js';
 import { isContainable, stopOf, stoppedError } from './stop.js';
 import { Watchers } from './watchers.js';
@@ -37,10 +37,6 @@ const APPLY_ENTRIES_MAX = 4096;
 const APPLY_TOGETHER = 256;
 /** Bytes of runs that are read from disk at once to be applied. A single run may be larger, and the log limits their number. */
 const LOAD_BYTES_MAX = 1 << 20;
-/** Longest time for which a confirmed read waits until its entries are applied, ms: after a start that may take long, and another node can answer at once. */
-const CATCH_UP_MS_MAX = 200;
-/** Most reads that wait at one node for one group. */
-export const READS_MAX = 65_536;
 /**
  * Least delay before an entry is proposed only because time has passed, ms: cluster time advances in steps, and a leader that transfers its leadership takes no
  * proposals.
@@ -71,20 +67,6 @@ interface Queued {
   readonly waiter: Waiter | null;
 }
 
-/** Called once: with null when a read may be answered from applied state, else with the reason why not. */
-export type OnConfirm = (refusal: ConcordError | null) => void;
-
-interface Asked {
-  readonly done: OnConfirm;
-  readonly deadline: number;
-}
-
-interface Confirmed extends Asked {
-  readonly index: number;
-  /** There is no time to ask another node. */
-  readonly isLast: boolean;
-}
-
 /** What a replica reports to the modules in integrity/, and asks of them. */
 export interface IntegrityHooks {
   /** The replica has stopped. `error` is the exception, if there was one. */
@@ -100,14 +82,9 @@ export interface IntegrityHooks {
 }
 
 /** What a replica needs from its node. */
-export interface ReplicaHost {
-  now(): number;
-  /** Reads a run's bytes from disk. */
-  load(run: Run, done: (bytes: Buffer) => void): void;
-  /** A number that no earlier attempt to read has used. */
-  nextContext(): number;
-  /** Number of the next heartbeat round. */
-  nextRound(): number;
+export interface ReplicaHost extends PendingReadsHost {
+  /** Reads a run's bytes from its place on disk. `done` is not called if that part of the log was removed. */
+  read(place: unknown, done: (bytes: Buffer) => void): void;
   wake(): void;
   /** The date by the clocks of a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
   wall(raft: RaftGroup): number | undefined;
@@ -130,6 +107,7 @@ export class Replica {
   readonly raft: RaftGroup;
   #machine: GroupMachine;
   readonly counts: ReplicaCounts;
+  readonly reads: PendingReads;
   readonly #host: ReplicaHost;
   #hasCaughtUp = false;
   #applied: number;
@@ -153,16 +131,6 @@ export class Replica {
   readonly #waiters = new InOrder<Waiter>();
   readonly #attached = new Attached();
   readonly #watchers: Watchers;
-  /** Reads that came in this turn: one confirmation is good for all of them. */
-  #came: Asked[] = [];
-  #isUrgent = false;
-  /** By context, reads that wait for their confirmation. */
-  readonly #asked = new Map<number, readonly Asked[]>();
-  #askedCount = 0;
-  /** The earliest deadline of those that were asked for, or an earlier time. */
-  #expireAt = Number.POSITIVE_INFINITY;
-  /** Confirmed reads that wait until their entries are applied here. */
-  #confirmed: Confirmed[] = [];
   #tickProposed = false;
   readonly #dates = new DateTeller();
   readonly #gathering = new Gathering();
@@ -176,6 +144,7 @@ export class Replica {
     this.#machine = machine;
     this.counts = counts;
     this.#host = host;
+    this.reads = new PendingReads(this, host);
     this.#injectFaults();
   }
 
@@ -186,7 +155,7 @@ export class Replica {
 
   /** True when the replica has had an event that the end of the turn has to deal with. */
   get stirs(): boolean {
-    const hasCome = this.#queue.length > 0 || this.#came.length > 0;
+    const hasCome = this.#queue.length > 0 || this.reads.hasNew;
     return hasCome || this.raft.stirred || this.#applied < this.#applyTo;
   }
 
@@ -195,9 +164,8 @@ export class Replica {
     return this.#waiters.size;
   }
 
-  /** Reads that wait for confirmation, or for entries to be applied. */
   get readsWaiting(): number {
-    return this.#came.length + this.#askedCount + this.#confirmed.length;
+    return this.reads.size;
   }
 
   /** Cluster time now, ms. */
@@ -265,10 +233,7 @@ export class Replica {
     for (const { waiter } of this.#queue.splice(0)) if (waiter !== null) this.#giveUp(waiter, definite);
     this.#queuedBytes = 0;
     this.#dropClients(stoppedError(this.raft.id, stop, false));
-    const reads = [...this.#came.splice(0), ...[...this.#asked.values()].flat(), ...this.#confirmed.splice(0)];
-    this.#asked.clear();
-    this.#askedCount = 0;
-    for (const { done } of reads) done(definite);
+    this.reads.failAll(definite);
     this.#host.integrity?.stopped(this, error);
     this.#host.wake();
   }
@@ -337,33 +302,17 @@ export class Replica {
    * urgent, the heartbeats that are due anyway confirm it.
    */
   confirm(deadline: number, done: OnConfirm, isUrgent = true): void {
-    if (this.readsWaiting >= READS_MAX) {
-      done(new ConcordError('OVERLOADED', `too many reads are waiting in Raft group ${this.raft.id}: retry shortly`));
-      return;
+    const { id, leads } = this.raft;
+    if (this.reads.size >= READS_MAX)
+      done(new ConcordError('OVERLOADED', `too many reads are waiting in Raft group ${id}: retry shortly`));
+    else if (this.#stop !== null) done(stoppedError(id, this.#stop, true));
+    // A read is sent to the leader if no other node can answer it. Any other read is faster on another replica.
+    else if (this.suspended && !leads)
+      done(new ConcordError('NO_LEADER', `this node has not loaded the state of Raft group ${id} yet`));
+    else {
+      this.reads.add(deadline, done, isUrgent);
+      this.#host.wake();
     }
-    if (this.#stop !== null) {
-      done(stoppedError(this.raft.id, this.#stop, true));
-      return;
-    }
-    // A leader is asked because nobody else may answer. All others answer sooner than a state is replaced.
-    if (this.suspended && !this.raft.leads) {
-      done(new ConcordError('NO_LEADER', `this node has not loaded the state of Raft group ${this.raft.id} yet`));
-      return;
-    }
-    this.#came.push({ done, deadline });
-    this.#isUrgent ||= isUrgent;
-    this.#host.wake();
-  }
-
-  #ask(): void {
-    if (this.#came.length === 0) return;
-    const context = this.#host.nextContext();
-    this.#asked.set(context, this.#came);
-    this.#askedCount += this.#came.length;
-    for (const { deadline } of this.#came) this.#expireAt = Math.min(this.#expireAt, deadline);
-    this.raft.read(context, this.#host.nextRound(), this.#host.now(), this.#isUrgent);
-    this.#came = [];
-    this.#isUrgent = false;
   }
 
   /** Answers a read from applied state. False when the state machine refused the read. */
@@ -382,7 +331,7 @@ export class Replica {
    * due.
    */
   flush(): void {
-    this.#ask();
+    this.reads.requestIndex();
     if (this.holdsProposals || this.#awaitsClocks()) return;
     const isDue = this.#isDue();
     if (this.#queue.length === 0 && !isDue) return;
@@ -433,28 +382,6 @@ export class Replica {
     return { commands: this.#queue.length, bytes: this.#queuedBytes, earlier, isSaving };
   }
 
-  /** Takes results of reads from the core. */
-  onReads(results: readonly ReadResult[]): void {
-    for (const { context, index, refused } of results) {
-      const asked = this.#asked.get(context);
-      if (asked === undefined) continue;
-      this.#asked.delete(context);
-      this.#askedCount -= asked.length;
-      for (const one of asked) {
-        if (refused) one.done(this.#unconfirmed(one.deadline));
-        else if (index <= this.#applied && !this.suspended) one.done(null);
-        else this.#catchUp(one, index);
-      }
-    }
-  }
-
-  /** A read is confirmed, and waits until its entry is applied here. */
-  #catchUp({ done, deadline: last }: Asked, index: number): void {
-    const deadline = Math.min(last, this.#host.now() + CATCH_UP_MS_MAX);
-    this.#confirmed.push({ index, done, deadline, isLast: deadline === last });
-    this.#expireAt = Math.min(this.#expireAt, deadline);
-  }
-
   /** Role, term or leader have changed. When this node has lost its leadership, clients that wait are told at once. */
   onChange(): void {
     const leads = this.raft.leads;
@@ -469,35 +396,9 @@ export class Replica {
     this.#tickProposed = false;
   }
 
-  /** Fails reads whose deadline has passed. */
-  expire(now: number): void {
-    if (now < this.#expireAt) return;
-    this.#expireAt = Number.POSITIVE_INFINITY;
-    const isLate = ({ deadline }: Asked) => deadline <= now;
-    for (const [context, asked] of this.#asked) {
-      const left = asked.filter((one) => !isLate(one));
-      if (left.length === 0) this.#asked.delete(context);
-      else this.#asked.set(context, left);
-      this.#askedCount -= asked.length - left.length;
-      for (const { deadline } of left) this.#expireAt = Math.min(this.#expireAt, deadline);
-      for (const { done, deadline } of asked.filter(isLate)) done(this.#unconfirmed(deadline));
-    }
-    const confirmed = this.#confirmed;
-    this.#confirmed = confirmed.filter(({ deadline }) => deadline > now);
-    for (const { deadline } of this.#confirmed) this.#expireAt = Math.min(this.#expireAt, deadline);
-    for (const { index, deadline, isLast, done } of confirmed)
-      if (deadline <= now)
-        done(
-          new ConcordError(
-            isLast ? 'DEADLINE' : 'NO_LEADER',
-            `this node has not applied entry ${index} of Raft group ${this.raft.id} yet`,
-          ),
-        );
-  }
-
   /** Monotonic time at which this replica wants a turn: for the deadline of a read, or because cluster time makes something due. */
   deadline(): number {
-    let deadline = this.#expireAt;
+    let { deadline } = this.reads;
     if (this.raft.leads && !this.#tickProposed && this.#isRunning) {
       const due = this.#dueAt();
       if (due < Number.POSITIVE_INFINITY)
@@ -548,7 +449,7 @@ export class Replica {
     }
     this.raft.applied(this.#applied);
     if (this.#stop !== null && this.#applied === this.#replayTo) this.hold();
-    if (!this.suspended) this.#release();
+    if (!this.suspended) this.reads.release(this.#applied);
     return this.#canApply();
   }
 
@@ -562,7 +463,7 @@ export class Replica {
     const loading = new Set(missing);
     this.#loading = loading;
     for (const run of missing)
-      this.#host.load(run, (bytes) => {
+      this.#host.read(run.place, (bytes) => {
         loading.delete(run);
         this.raft.reloaded(run, bytes);
         if (loading.size === 0) this.#host.wake();
@@ -635,7 +536,7 @@ export class Replica {
 
   #watch(client: Client, body: Buffer): void {
     const [session] = readArgument('line.watch', body) ?? [];
-    if (session !== undefined) this.#watchers.add(session, client, this.#machine.noticesOf(session));
+    if (session !== undefined) this.#watchers.watch(session, client, this.#machine.noticesOf(session));
   }
 
   #countFenced(outcome: Outcome): void {
@@ -658,18 +559,6 @@ export class Replica {
     if (outcome.form === 'pending') return { kind: 'pending', correlation, group: this.raft.id, term, index };
     const { ok, result } = resultOf(outcome);
     return { kind: 'reply', correlation, group: this.raft.id, term, index, ok, result };
-  }
-
-  #release(): void {
-    while ((this.#confirmed[0]?.index ?? Number.POSITIVE_INFINITY) <= this.#applied)
-      this.#confirmed.shift()?.done(null);
-  }
-
-  #unconfirmed(deadline: number): ConcordError {
-    const isLate = this.#host.now() >= deadline;
-    return isLate
-      ? new ConcordError('DEADLINE', 'the read timed out before a majority of replicas confirmed the leader')
-      : new ConcordError('NOT_LEADER');
   }
 
   /** On a leader: the cluster time at which an entry is wanted, ms, or Infinity. */

@@ -4,17 +4,17 @@ import type { Client } from '../network/client.js';
 import type { Notice, Notices } from '../services/machine.js';
 import { Attached } from './attached.js';
 
-export class Watchers {
+export class Watchers extends Attached {
   readonly #group: string;
-  readonly #attached = new Attached();
 
   constructor(group: string) {
+    super();
     this.#group = group;
   }
 
   /** A cache has sent `line.watch`. The answer has the first part of its notices; the others follow at once. */
-  add(session: number, client: Client, { recalls, orphans }: Notices): void {
-    this.#attached.add(session, client);
+  watch(session: number, client: Client, { recalls, orphans }: Notices): void {
+    this.add(session, client);
     this.#push(session, recalls.slice(LIMITS.recalls_max), orphans.slice(LIMITS.recalls_max));
   }
 
@@ -35,21 +35,8 @@ export class Watchers {
     for (const [session, { recalls, orphans }] of bySession) this.#push(session, recalls, orphans);
   }
 
-  delete(session: number): void {
-    this.#attached.delete(session);
-  }
-
-  detach(client: Client): void {
-    this.#attached.detach(client);
-  }
-
-  /** This node no longer leads: the caches ask the next leader. */
-  clear(): void {
-    this.#attached.clear();
-  }
-
   #push(session: number, recalls: Notices['recalls'], orphans: Notices['orphans']): void {
-    const client = this.#attached.of(session);
+    const client = this.of(session);
     if (client === undefined) return;
     for (let at = 0; at < Math.max(recalls.length, orphans.length); at += LIMITS.recalls_max) {
       const part = <T>(all: readonly T[]): T[] => all.slice(at, at + LIMITS.recalls_max);

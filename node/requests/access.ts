@@ -1,6 +1,8 @@
 /** Whether a client may have what it asks for. Whoever showed the certificate of a node may, and everybody where there are none. */
 import { ConcordError } from '../../protocol/errors.js';
 import { needText } from '../../protocol/rights.js';
+import { hashOf, readSecret } from '../../protocol/secret.js';
+import type { Groups } from '../groups/groups.js';
 import type { Asked, Login } from '../network/client.js';
 import type { Sessions } from '../services/sessions.js';
 import { missingOf } from '../services/users/rights.js';
@@ -12,6 +14,30 @@ export interface AccessState {
   readonly known: number;
   readonly users: Users;
   readonly sessions: Sessions;
+}
+
+export function accessStateOf({ coordination, users, sessions }: Groups): AccessState {
+  return { known: coordination.known, users, sessions };
+}
+
+/** So long others may take to say what this node has not heard yet, ms. */
+const ASK_MS_MAX = 2000;
+
+/**
+ * A user who was made a moment ago may not have come here yet: before a secret is refused, `c` is asked once. What is wrong with it is not told, so nobody
+ * learns which users there are.
+ */
+export function logIn(groups: Groups, now: number, secret: Buffer, done: (found: Login | ConcordError) => void): void {
+  const user = readSecret(secret.toString())?.user;
+  const failed = new ConcordError('LOGIN_FAILED');
+  if (user === undefined) {
+    done(failed);
+    return;
+  }
+  const login: Login = { user, hash: hashOf(secret) };
+  const isKnown = () => !groups.coordination.suspended && groups.users.knows(user, login.hash);
+  if (isKnown()) done(login);
+  else groups.coordination.confirm(now + ASK_MS_MAX, (refused) => done(refused ?? (isKnown() ? login : failed)));
 }
 
 /** For each login, the row of its user in which its secret was last found. */

@@ -29,15 +29,20 @@ const TRANSFER_MS_MAX = 5000;
 /** Longest time for which admin requests are handled back to back, ms. */
 const BURST_MS = 250;
 
-/** Words that are answered by others, later. */
-const OTHERS: ReadonlySet<string> = new Set([INVITED, 'certificate', 'backup']);
+type Argument = Readonly<Record<string, unknown>>;
 
-/** What the words need of their node. */
-export interface AdminHost {
-  readonly self: string;
-  now(): number;
+/** Sends the response to an admin request. `value` is ignored if there is an error. */
+export type Respond = (error: Error | null, value: unknown) => void;
+
+export interface ReplicaSource {
   replica(group: string): Replica | undefined;
   notLeader(replica: Replica): ConcordError;
+}
+
+/** What the words need of their node. */
+export interface AdminHost extends ReplicaSource {
+  readonly self: string;
+  now(): number;
   /** Reads a run from disk; null when it was given back meanwhile. */
   load(run: Run, done: (bytes: Buffer | null) => void): void;
   /** Index of the newest flushed checkpoint of a group; 0 while there is none. */
@@ -63,22 +68,18 @@ export interface AdminHost {
   /** How the shards lie on the members, or why the queue of that name is where it is. @throws ConcordError NOT_FOUNDED */
   ring(name: string): unknown;
   /** Carries an order for the cache out. @throws FieldError */
-  cache(word: string, argument: Record<string, unknown>, deadline_ms: number, done: (value: unknown) => void): void;
+  cache(word: string, argument: Argument, deadline_ms: number, done: (value: unknown) => void): void;
   /** Looks at the bytes of files here. */
-  files(word: string, argument: Record<string, unknown>, done: (error: Error | null, value: unknown) => void): void;
+  files(word: string, argument: Argument, done: Respond): void;
   /** What a machine needs that was invited to become a node. */
-  invited(argument: Record<string, unknown>, done: (error: Error | null, value: unknown) => void): void;
+  invited(argument: Argument, done: Respond): void;
   /** Tells the certificate of this node with its key, or has other files take their place. */
-  certificate(argument: Record<string, unknown>, done: (error: Error | null, value: unknown) => void): void;
+  certificate(argument: Argument, done: Respond): void;
   /** Gives what a backup is made of. */
-  backup(
-    argument: Record<string, unknown>,
-    deadline_ms: number,
-    done: (error: Error | null, value: unknown) => void,
-  ): void;
+  backup(argument: Argument, deadline_ms: number, done: Respond): void;
   wake(): void;
   /** Absent on a node that was started without. */
-  readonly faults?: FaultInjection;
+  readonly faults?: FaultInjection | undefined;
   /** Faults came or went. */
   broken?(word: string): void;
 }
@@ -86,8 +87,7 @@ export interface AdminHost {
 interface PendingTransfer {
   readonly replica: Replica;
   readonly to: string;
-  readonly client: Client;
-  readonly correlation: number;
+  readonly respond: Respond;
   readonly deadline: number;
 }
 
@@ -116,106 +116,58 @@ export class Admin {
 
   /** Answers, now or later, in every case. */
   ask(client: Client, message: MessageOf<'admin'>): void {
-    // Status and metrics take milliseconds each, and a client can pipeline thousands of requests.
-    if (this.#budget.isExhausted)
-      fail(
-        client,
-        message.correlation,
-        new ConcordError('OVERLOADED', 'too many concurrent admin requests: retry shortly'),
-      );
-    else this.#budget.spend(() => this.#dispatch(client, message));
-  }
-
-  #dispatch(client: Client, message: MessageOf<'admin'>): void {
-    const { correlation } = message;
+    const { word, correlation } = message;
+    const respond: Respond = (error, value) => {
+      if (error === null) client.answer({ kind: 'answer', correlation, value });
+      else fail(client, correlation, this.#errorFor(word, error));
+    };
     try {
-      const argument = asRecord(message.argument);
-      switch (message.word) {
-        case 'status':
-          client.answer({ kind: 'answer', correlation, value: this.#host.status() });
-          break;
-        case 'sessions':
-          this.#led(COORDINATION);
-          client.answer({ kind: 'answer', correlation, value: this.#host.sessions(u53.check(argument['after'] ?? 0)) });
-          break;
-        case 'metrics': {
-          const pattern = nameText.check(argument['pattern'] ?? '');
-          const from = orNull(u53).check(argument['from'] ?? null);
-          client.answer({ kind: 'answer', correlation, value: this.#host.metrics(pattern, from) });
-          break;
-        }
-        case 'ring': {
-          const name = nameText.check(argument['name'] ?? '');
-          client.answer({ kind: 'answer', correlation, value: this.#host.ring(name) });
-          break;
-        }
-        case 'log':
-          this.#log(client, correlation, argument);
-          break;
-        case 'trace':
-          this.#trace(client, correlation, argument);
-          break;
-        case 'compare':
-          this.#compare(client, correlation, argument, message.deadline_ms);
-          break;
-        case 'skip':
-          this.#skip(client, correlation, argument);
-          break;
-        case 'transfer':
-          this.#transfer(client, correlation, argument, Math.min(message.deadline_ms, TRANSFER_MS_MAX));
-          break;
-        default:
-          if (isCacheWord(message.word)) {
-            this.#host.cache(message.word, argument, message.deadline_ms, (value) =>
-              client.answer({ kind: 'answer', correlation, value }),
-            );
-            break;
-          }
-          if (isFileWord(message.word) || OTHERS.has(message.word)) {
-            const answered = (error: Error | null, value: unknown) => {
-              if (error !== null) this.#refuse(client, message, error);
-              else client.answer({ kind: 'answer', correlation, value });
-            };
-            if (message.word === INVITED) this.#host.invited(argument, answered);
-            else if (message.word === 'certificate') this.#host.certificate(argument, answered);
-            else if (message.word === 'backup') this.#host.backup(argument, message.deadline_ms, answered);
-            else this.#host.files(message.word, argument, answered);
-            break;
-          }
-          if (isFaultWord(message.word)) {
-            this.#break(client, correlation, message.word, argument);
-            break;
-          }
-          throw new ConcordError('UNKNOWN_COMMAND', `unknown admin request ${message.word}`);
-      }
+      // Status and metrics take milliseconds each, and a client can pipeline thousands of requests.
+      if (this.#budget.isExhausted)
+        throw new ConcordError('OVERLOADED', 'too many concurrent admin requests: retry shortly');
+      this.#budget.spend(() => this.#dispatch(client, message, respond));
     } catch (error) {
-      this.#refuse(client, message, error);
+      fail(client, correlation, this.#errorFor(word, error));
     }
   }
 
-  #refuse(client: Client, { word, correlation }: MessageOf<'admin'>, error: unknown): void {
-    if (error instanceof FieldError)
-      fail(client, correlation, new ConcordError('INVALID', `${word}: ${error.message}`));
-    else if (error instanceof ConcordError) fail(client, correlation, error);
-    else fail(client, correlation, this.#host.failed(word, error));
+  #dispatch(client: Client, { word, argument: given, deadline_ms }: MessageOf<'admin'>, respond: Respond): void {
+    const host = this.#host;
+    const argument = asRecord(given);
+    if (word === 'status') respond(null, host.status());
+    else if (word === 'sessions') {
+      ledReplicaOf(host, COORDINATION);
+      respond(null, host.sessions(u53.check(argument['after'] ?? 0)));
+    } else if (word === 'metrics') {
+      const pattern = nameText.check(argument['pattern'] ?? '');
+      respond(null, host.metrics(pattern, orNull(u53).check(argument['from'] ?? null)));
+    } else if (word === 'ring') respond(null, host.ring(nameText.check(argument['name'] ?? '')));
+    else if (word === 'log') this.#log(argument, respond);
+    else if (word === 'trace') this.#trace(client, argument, respond);
+    else if (word === 'compare') this.#compare(argument, deadline_ms, respond);
+    else if (word === 'skip') this.#skip(argument, respond);
+    else if (word === 'transfer') this.#transfer(argument, Math.min(deadline_ms, TRANSFER_MS_MAX), respond);
+    else if (word === INVITED) host.invited(argument, respond);
+    else if (word === 'certificate') host.certificate(argument, respond);
+    else if (word === 'backup') host.backup(argument, deadline_ms, respond);
+    else if (isCacheWord(word)) host.cache(word, argument, deadline_ms, (value) => respond(null, value));
+    else if (isFileWord(word)) host.files(word, argument, respond);
+    else if (isFaultWord(word)) this.#break(word, argument, respond);
+    else throw new ConcordError('UNKNOWN_COMMAND', `unknown admin request ${word}`);
+  }
+
+  #errorFor(word: string, error: unknown): ConcordError {
+    if (error instanceof FieldError) return new ConcordError('INVALID', `${word}: ${error.message}`);
+    return error instanceof ConcordError ? error : this.#host.failed(word, error);
   }
 
   /** Looks at transfers that are under way. Called at the end of each turn. */
   turn(now: number): void {
     if (this.#transfers.length === 0) return;
-    this.#transfers = this.#transfers.filter(({ replica, to, client, correlation, deadline }) => {
-      const { raft } = replica;
-      if (raft.leader === to) {
-        const value = { group: raft.id, from: this.#host.self, to, term: raft.term };
-        client.answer({ kind: 'answer', correlation, value });
-        return false;
-      }
-      if (now < deadline) return true;
-      fail(
-        client,
-        correlation,
-        new ConcordError('TRANSFER_FAILED', `${to} did not become leader of ${raft.id} in time`),
-      );
+    this.#transfers = this.#transfers.filter(({ replica: { raft }, to, respond, deadline }) => {
+      if (raft.leader === to) respond(null, { group: raft.id, from: this.#host.self, to, term: raft.term });
+      else if (now < deadline) return true;
+      else respond(new ConcordError('TRANSFER_FAILED', `${to} did not become leader of ${raft.id} in time`), null);
       return false;
     });
   }
@@ -224,40 +176,34 @@ export class Admin {
     return this.#transfers.reduce((earliest, { deadline }) => Math.min(earliest, deadline), Number.POSITIVE_INFINITY);
   }
 
-  #break(client: Client, correlation: number, word: FaultWord, argument: Record<string, unknown>): void {
+  #break(word: FaultWord, argument: Argument, respond: Respond): void {
     const { faults, self } = this.#host;
     if (faults === undefined)
       throw new ConcordError('FAULTS_OFF', `${self} was started without --faults`, { details: { node: self } });
     faults.order(word, argument, (error, value) => {
-      if (error !== null) fail(client, correlation, error);
-      else client.answer({ kind: 'answer', correlation, value });
+      respond(error, value);
       this.#host.broken?.(word);
     });
   }
 
-  #compare(client: Client, correlation: number, argument: Record<string, unknown>, deadline_ms: number): void {
-    const replica = this.#led(groupText.check(argument['group']));
+  #compare(argument: Argument, deadline_ms: number, respond: Respond): void {
+    const replica = ledReplicaOf(this.#host, groupText.check(argument['group']));
     const notLeader = () => this.#host.notLeader(replica);
-    this.#host.compare(replica, this.#host.now() + deadline_ms, (error, result) => {
-      if (error !== null) fail(client, correlation, withLeader(error, notLeader));
-      else client.answer({ kind: 'answer', correlation, value: { group: replica.raft.id, ...result } });
-    });
-  }
-
-  #skip(client: Client, correlation: number, argument: Record<string, unknown>): void {
-    const replica = this.#replica(groupText.check(argument['group']));
-    const operation = replica.stopped?.operation;
-    this.#host.skip(
-      replica,
-      u53.check(argument['index']),
-      flag.check(argument['force'] ?? false),
-      ([group, index, term]) =>
-        client.answer({ kind: 'answer', correlation, value: { group, index, term, operation } }),
+    this.#host.compare(replica, this.#host.now() + deadline_ms, (error, result) =>
+      respond(error && withLeader(error, notLeader), { group: replica.raft.id, ...result }),
     );
   }
 
-  #transfer(client: Client, correlation: number, argument: Record<string, unknown>, deadline_ms: number): void {
-    const replica = this.#led(groupText.check(argument['group']));
+  #skip(argument: Argument, respond: Respond): void {
+    const replica = replicaOf(this.#host, groupText.check(argument['group']));
+    const operation = replica.stopped?.operation;
+    const at = u53.check(argument['index']);
+    const force = flag.check(argument['force'] ?? false);
+    this.#host.skip(replica, at, force, ([group, index, term]) => respond(null, { group, index, term, operation }));
+  }
+
+  #transfer(argument: Argument, deadline_ms: number, respond: Respond): void {
+    const replica = ledReplicaOf(this.#host, groupText.check(argument['group']));
     const to = idText.check(argument['to']);
     if (to === this.#host.self) throw new ConcordError('ALREADY', `${to} is already the leader of ${replica.raft.id}`);
     if (!replica.raft.transfer(to, this.#host.now()))
@@ -265,12 +211,12 @@ export class Admin {
         'TRANSFER_FAILED',
         `${to} cannot lead ${replica.raft.id} now: it is not a voter, is lagging or is unresponsive, or another leadership transfer is in progress`,
       );
-    this.#transfers.push({ replica, to, client, correlation, deadline: this.#host.now() + deadline_ms });
+    this.#transfers.push({ replica, to, respond, deadline: this.#host.now() + deadline_ms });
     this.#host.wake();
   }
 
-  #log(client: Client, correlation: number, argument: Record<string, unknown>): void {
-    const replica = this.#replica(groupText.check(argument['group']));
+  #log(argument: Argument, respond: Respond): void {
+    const replica = replicaOf(this.#host, groupText.check(argument['group']));
     const count = Math.min(LOG_ROWS_MAX, u53.check(argument['count']));
     const { log } = replica.raft;
     const from = Math.max(1, argument['from'] == null ? log.last - count + 1 : u53.check(argument['from']));
@@ -284,8 +230,7 @@ export class Admin {
     const rows: LogRow[] = [];
     const end = () => {
       const kept = rows.filter(({ index }) => index >= log.first);
-      const value = from < log.first ? [this.#released(replica), ...kept] : kept;
-      client.answer({ kind: 'answer', correlation, value });
+      respond(null, from < log.first ? [this.#released(replica), ...kept] : kept);
     };
     const next = (index: number): void => {
       const run = index > to ? undefined : log.runAt(index);
@@ -318,38 +263,33 @@ export class Admin {
    * What became of an entry here; or of a request that the same client is about to send, once that is answered. A node tells its own times: no two clocks
    * agree, so only what lies between two of them means anything elsewhere.
    */
-  #trace(client: Client, correlation: number, argument: Record<string, unknown>): void {
+  #trace(client: Client, argument: Argument, respond: Respond): void {
     const { now } = this.#host;
     if (argument['group'] !== undefined) {
-      const { raft } = this.#replica(groupText.check(argument['group']));
-      client.answer({ kind: 'answer', correlation, value: raft.times(u53.check(argument['index'])) });
+      const { raft } = replicaOf(this.#host, groupText.check(argument['group']));
+      respond(null, raft.times(u53.check(argument['index'])));
       return;
     }
     const arrived = now();
     const traced = new Traced(() => {
-      const value: Told = {
-        arrived,
-        answered: now(),
-        by: traced.by,
-        stored: traced.stored,
-        hops: traced.hops?.all ?? [],
-      };
-      client.answer({ kind: 'answer', correlation, value });
+      const { by, stored, hops } = traced;
+      respond(null, { arrived, answered: now(), by, stored, hops: hops?.all ?? [] } satisfies Told);
     });
     client.trace(u53.check(argument['request']), traced);
   }
+}
 
-  #replica(group: string): Replica {
-    const replica = this.#host.replica(group);
-    if (replica === undefined) throw new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`);
-    return replica;
-  }
+function replicaOf(source: ReplicaSource, group: string): Replica {
+  const replica = source.replica(group);
+  if (replica === undefined) throw new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`);
+  return replica;
+}
 
-  #led(group: string): Replica {
-    const replica = this.#replica(group);
-    if (!replica.raft.leads) throw this.#host.notLeader(replica);
-    return replica;
-  }
+/** @throws ConcordError if this node does not lead the Raft group */
+export function ledReplicaOf(source: ReplicaSource, group: string): Replica {
+  const replica = replicaOf(source, group);
+  if (!replica.raft.leads) throw source.notLeader(replica);
+  return replica;
 }
 
 function explain(entry: Buffer): { kind: string; session: number | null; command: string; bytes: number } {
@@ -360,6 +300,6 @@ function explain(entry: Buffer): { kind: string; session: number | null; command
   return { kind, session: session === 0 ? null : session, command, bytes };
 }
 
-function asRecord(value: unknown): Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as Record<string, unknown>) : {};
+function asRecord(value: unknown): Argument {
+  return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as Argument) : {};
 }

@@ -63,10 +63,11 @@ export function actionOfCommand(envelope: Envelope): Action | undefined {
 function describe(asked: Pick<Envelope, 'operation' | 'name' | 'body'>, request: string): Action {
   const { name: action, operation, service } = operationOf(asked.operation) as Declared;
   const argument = attempt(() => operation.argument.check(decode(asked.body)) as readonly unknown[]);
-  const target = service.home === 'shard' ? asked.name || DEFAULT_QUEUE : textOf(argument?.[0]);
+  const [subject, , secretsKept] = argument ?? [];
+  const target = service.home === 'shard' ? asked.name || DEFAULT_QUEUE : textOf(subject);
   const text = argument === undefined ? '' : operation.explain(argument, asked.name, 0);
   // Only this number distinguishes forgetting a secret from a change that keeps it.
-  const kept = action === 'user.set' && argument !== undefined ? ` (earlier secrets kept: up to ${argument[2]})` : '';
+  const kept = action === 'user.set' && argument !== undefined ? ` (earlier secrets kept: up to ${secretsKept})` : '';
   return { action, target, detail: text + kept, request, isRoutine: ROUTINE.has(action) };
 }
 

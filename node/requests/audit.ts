@@ -1,18 +1,16 @@
 /** The audit log: one line in the node's log for each operator action and each failed login. */
-import { decode } from '../../protocol/codec.js';
 import type { Scheduler } from '../../protocol/env.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { clip } from '../../protocol/fields.js';
 import type { Message } from '../../protocol/messages.js';
-import { REFUSAL } from '../../protocol/operations.js';
 import { readSecret } from '../../protocol/secret.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
-import type { Client } from '../network/client.js';
-import { onAnswer } from '../network/on-answer.js';
+import { type Client, onAnswer } from '../network/client.js';
 import { hostOf } from '../network/peers.js';
 import { type Action, actionOf, actionOfCommand } from './audit-actions.js';
 import { LineLimiter } from './line-limiter.js';
+import { refusalCodeOf } from './rejection.js';
 
 /** The fields of an audit line. All are always present. */
 export type AuditLine = {
@@ -143,7 +141,7 @@ export class Audit {
 
 function outcomeOf(response: Message): string {
   if (response.kind === 'failure') return response.definite ? response.code : 'unknown';
-  return response.kind === 'reply' && !response.ok ? REFUSAL.check(decode(response.result))[0] : 'ok';
+  return refusalCodeOf(response) ?? 'ok';
 }
 
 /** Redacts before it truncates. JSON escapes control characters, but not the Unicode line separators at which some tools split lines. */

@@ -2,6 +2,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { text } from '../../protocol/fields.js';
 import type { OwnCertificate } from '../world/world.js';
+import type { Respond } from './admin.js';
 
 /** Length of one file. A chain of ten certificates has a tenth of it. */
 const FILE_LENGTH_MAX = 200_000;
@@ -14,7 +15,7 @@ const file = text(FILE_LENGTH_MAX);
 export function certificateWord(
   certificate: OwnCertificate | undefined,
   argument: Readonly<Record<string, unknown>>,
-  done: (error: Error | null, value: unknown) => void,
+  done: Respond,
 ): void {
   if (certificate === undefined) throw new ConcordError('INVALID', 'this node has no certificate');
   if (Object.keys(argument).length === 0) {

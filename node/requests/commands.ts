@@ -5,10 +5,11 @@ import type { MessageOf } from '../../protocol/messages.js';
 import { OPERATIONS, operationOf } from '../../protocol/operations.js';
 import { whyInvalid } from '../../protocol/validate.js';
 import { OUTCOMES } from '../counts/tally.js';
+import type { Groups } from '../groups/groups.js';
 import { type Client, fail } from '../network/client.js';
 import { proposalOf, type Replica } from '../replicas/replica.js';
 import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
-import { type Directory, LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
+import { LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
 import { readArgument } from '../services/values.js';
 import { whyBadCron } from './cron-check.js';
 import { canLetGo, isLettingGo } from './letting-go.js';
@@ -41,12 +42,9 @@ export const PARKED_BYTES_MAX = 64 << 20;
 /** What commands need of their node. */
 export interface CommandHost {
   now(): number;
-  replica(group: string): Replica | undefined;
   /** True while the disk has no room for commands of that group that take space. */
   lacksSpace(replica: Replica): boolean;
   notLeader(replica: Replica): ConcordError;
-  /** Why the group does not serve what the command is about; undefined when it does. */
-  elsewhere(command: Envelope): ConcordError | undefined;
   /** Finds out whether there is what a command rests on, where no log can tell. False: nothing has to be found out, and `done` is not called. */
   verify(command: Envelope, done: (error: ConcordError | null) => void): boolean;
   /** Why the user of a command that was delayed at this node may no longer send it; null if they may. */
@@ -91,8 +89,7 @@ interface Parked {
 
 export class Commands {
   readonly #host: CommandHost;
-  /** Applied state of `c` on this node. */
-  readonly #directory: Directory;
+  readonly #groups: Groups;
   readonly #coordination: Replica;
   /** Commands that named no group here or the wrong one, or could not be read. */
   misdirected = 0;
@@ -106,10 +103,10 @@ export class Commands {
   #askedFor = 0;
   readonly #cronBudget = new WorkBudget(() => this.#host.now(), CRON_BURST_MS);
 
-  constructor(host: CommandHost, directory: Directory, coordination: Replica) {
+  constructor(host: CommandHost, groups: Groups) {
     this.#host = host;
-    this.#directory = directory;
-    this.#coordination = coordination;
+    this.#groups = groups;
+    this.#coordination = groups.coordination;
   }
 
   /** A command from a client: it is answered, now or later, in every case. */
@@ -125,13 +122,13 @@ export class Commands {
     }
     if (!isVerified) client = this.#host.watch?.(client, envelope) ?? client;
     const { group } = envelope;
-    const replica = this.#host.replica(group);
+    const replica = this.#groups.replica(group);
     if (replica === undefined) {
       this.misdirected++;
       fail(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
-    const elsewhere = this.#host.elsewhere(envelope);
+    const elsewhere = this.#groups.elsewhere(envelope);
     if (elsewhere !== undefined) {
       this.misdirected++;
       fail(client, correlation, elsewhere);
@@ -167,7 +164,7 @@ export class Commands {
       return false;
     }
     const { group, session, operation, principal } = envelope;
-    const replica = this.#host.replica(group);
+    const replica = this.#groups.replica(group);
     if (replica === undefined || session === 0 || principal !== client.user || !canLetGo(operation)) return false;
     if (!replica.suspended && isLettingGo(replica.machine, envelope)) this.submit(client, message);
     else {
@@ -335,17 +332,17 @@ export class Commands {
       return refuse(command, new ConcordError('DEADLINE', message));
     }
     if (until > seen) return until;
-    if (client.user !== undefined && session > 0 && this.#directory.sessions.userOf(session) !== client.user)
+    if (client.user !== undefined && session > 0 && this.#groups.sessions.userOf(session) !== client.user)
       return refuse(command, this.#notOwn(session, client.user));
     if (known) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
-    else if (this.#directory.sessions.alive(session))
+    else if (this.#groups.sessions.alive(session))
       replica.propose(proposalOf(firstCommandEntry(seen, bytes), version), waiter);
     else return refuse(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
     return 0;
   }
 
   #notOwn(session: number, user: string): ConcordError {
-    if (!this.#directory.sessions.alive(session))
+    if (!this.#groups.sessions.alive(session))
       return new ConcordError('SESSION_EXPIRED', `session ${session} has ended`);
     return new ConcordError('FORBIDDEN', `session ${session} does not belong to user ${user}`);
   }
@@ -353,7 +350,7 @@ export class Commands {
   /** The version of entries that it needs. */
   #versionOf({ client, operation, session, closes }: Command): number {
     if (operation === OPEN && client.user !== undefined) return OWNED_SINCE;
-    return closes > 0 && this.#directory.sessions.isCacheOfOther(closes, session)
+    return closes > 0 && this.#groups.sessions.isCacheOfOther(closes, session)
       ? LEAVING_SINCE
       : (operationOf(operation)?.operation.since ?? 1);
   }
@@ -373,11 +370,16 @@ export class Commands {
 }
 
 function closedBy({ operation, body }: Envelope): number {
-  return operation === CLOSE ? (readArgument('session.close', body)?.[0] ?? 0) : 0;
+  if (operation !== CLOSE) return 0;
+  const [session = 0] = readArgument('session.close', body) ?? [];
+  return session;
 }
 
 function backupIn({ operation, body }: Envelope): number {
-  if (operation === TAKE) return readArgument('line.take', body)?.[1] ?? 0;
+  if (operation === TAKE) {
+    const [, backup = 0] = readArgument('line.take', body) ?? [];
+    return backup;
+  }
   if (operation !== GIVE) return 0;
   return (readArgument('line.give', body) ?? []).reduce((newest, [, , , backup]) => Math.max(newest, backup), 0);
 }

@@ -3,7 +3,10 @@ import { isAddress } from '../../protocol/address.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Groups } from '../groups/groups.js';
+import { clusterName } from '../network/bootstrap.js';
 import type { World } from '../world/world.js';
+import type { Respond } from './admin.js';
+import type { Redirects } from './redirects.js';
 
 /** A machine that does not answer by then is not reached, ms. */
 const REACH_MS_MAX = 3000;
@@ -20,34 +23,29 @@ export interface Given {
   readonly nodes: readonly string[];
 }
 
-/** The node that answers. */
-interface Self {
-  readonly id: string;
-  readonly cluster: string;
-  /** Where members are reached. */
-  readonly nodes: readonly string[];
+interface InvitedHost {
+  readonly world: World;
+  readonly options: { readonly id: string; readonly identity: { readonly cluster: string } };
+  readonly groups: Groups;
+  readonly redirects: Redirects;
 }
 
 export class Invited {
-  readonly #world: World;
-  readonly #groups: Groups;
-  readonly #self: () => Self;
+  readonly #host: InvitedHost;
   /** Numbers given to those who have not joined yet. */
   #last = 0;
 
-  constructor(world: World, groups: Groups, self: () => Self) {
-    this.#world = world;
-    this.#groups = groups;
-    this.#self = self;
+  constructor(host: InvitedHost) {
+    this.#host = host;
   }
 
   /** `argument` may name an address that is to be called, or the `id` that the new node wants. */
-  answer(argument: Readonly<Record<string, unknown>>, done: (error: Error | null, value: unknown) => void): void {
-    const { certificate } = this.#world;
+  answer(argument: Readonly<Record<string, unknown>>, done: Respond): void {
+    const { certificate } = this.#host.world;
     const { reach, id } = argument;
     if (certificate === undefined)
       done(new ConcordError('INVALID', 'cannot invite a node: this cluster has no TLS certificate'), null);
-    else if (typeof id === 'string' && this.#groups.map.names().includes(id))
+    else if (typeof id === 'string' && this.#host.groups.map.names().includes(id))
       done(
         new ConcordError('NAME_TAKEN', `${id} is or was a member, and ids are never reused: choose another --id`),
         null,
@@ -59,16 +57,17 @@ export class Invited {
   }
 
   #given({ files, name }: NonNullable<World['certificate']>): Given {
-    const { cluster, nodes } = this.#self();
-    const numbers = this.#groups.map.names().map((id) => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
+    const cluster = clusterName(this.#host.options.identity.cluster);
+    const nodes = this.#host.redirects.members().map(([, address]) => address);
+    const numbers = this.#host.groups.map.names().map((id) => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
     this.#last = Math.max(this.#last, ...numbers) + 1;
     return { ...files, tls_name: name, cluster, id: `n${this.#last}`, nodes };
   }
 
-  #reach(address: string, done: (error: Error | null, value: unknown) => void): void {
-    const { id } = this.#self();
+  #reach(address: string, done: Respond): void {
+    const { id } = this.#host.options;
     let isOpen = false;
-    const socket = this.#world.network.connect(address, {
+    const socket = this.#host.world.network.connect(address, {
       open() {
         isOpen = true;
         socket.destroy();
@@ -82,6 +81,6 @@ export class Invited {
         else done(new ConcordError('UNREACHABLE', `${id} cannot reach ${address}${why}`), null);
       },
     });
-    const late = this.#world.scheduler.after(REACH_MS_MAX, () => socket.destroy());
+    const late = this.#host.world.scheduler.after(REACH_MS_MAX, () => socket.destroy());
   }
 }

@@ -67,7 +67,8 @@ export class Reads {
     const since = this.#host.now();
     replica.confirm(since + message.deadline_ms, (error) => {
       const traced = client.traced(correlation);
-      if (traced !== undefined) traced.by = this.#groups.confirmer(replica);
+      // The member whose confirmation the read waited for: on a leader, the follower that responded last.
+      if (traced !== undefined) traced.by = replica.raft.leads ? this.#groups.multi.heard : replica.raft.leader;
       const failure = error === null ? this.#answer(replica, client, message) : this.#unconfirmed(replica, error);
       if (failure !== undefined) refuse(failure);
       replica.counts.readTimes.recordMs(this.#host.now() - since);

@@ -6,9 +6,11 @@ import type { Connection } from '../../protocol/connection.js';
 import type { Scheduler } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message } from '../../protocol/messages.js';
+import type { Groups } from '../groups/groups.js';
 import type { Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
-import { type AccessState, whyForbidden, whyLoggedOut } from './access.js';
+import type { Network } from '../network/network.js';
+import { type AccessState, accessStateOf, whyForbidden, whyLoggedOut } from './access.js';
 import { askedOf } from './needs.js';
 
 /**
@@ -23,18 +25,17 @@ const AMBIGUOUS =
 const SUBSCRIPTION = askedOf({ kind: 'subscribe', correlation: 0, interval_ms: 1 });
 
 export interface RecheckHost {
-  readonly scheduler: Scheduler;
+  readonly world: { readonly scheduler: Scheduler };
   readonly status: { revoke(connection: Connection, reason: string): void };
-  clients(): Iterable<ClientConnection>;
-  /** Null while the state of `c` is being replaced. */
-  state(): AccessState | null;
+  readonly groups: Groups;
+  readonly network: Network;
 }
 
 /** Checks the connections of these users again. Null: those of all users. */
 export function recheck(host: RecheckHost, users: ReadonlySet<string> | null): void {
-  const state = host.state();
-  if (state === null) return;
-  for (const client of [...host.clients()])
+  if (host.groups.coordination.suspended) return;
+  const state = accessStateOf(host.groups);
+  for (const client of [...host.network.clients.all()])
     if (client.login !== null && (users?.has(client.login.user) ?? true)) recheckOne(host, state, client, client.login);
 }
 
@@ -44,7 +45,7 @@ function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnect
   const unsubscribed = loggedOut ?? whyForbidden(state, login.user, SUBSCRIPTION);
   if (unsubscribed !== null) host.status.revoke(connection, unsubscribed.message);
   if (loggedOut !== null)
-    host.scheduler.after(DRAIN_MS, () =>
+    host.world.scheduler.after(DRAIN_MS, () =>
       loggedOut.code === 'LOGIN_FAILED'
         ? connection.refuse(loggedOut.code, loggedOut.message, loggedOut.details)
         : connection.end(),

@@ -28,16 +28,22 @@ export function encodeUnfencedVoidFor(command: Envelope): Buffer {
 export function reportingVoidAs(client: Client, error: ConcordError): Client {
   const { code, message, details } = failureOf(error);
   const result = encode([code, message, details]);
-  const isVoided = (response: Message) =>
-    response.kind === 'reply' && !response.ok && REFUSAL.check(decode(response.result))[0] === 'VOID';
   return {
     number: client.number,
     user: client.user,
-    answer: (response) => client.answer(isVoided(response) ? ({ ...response, result } as Message) : response),
+    answer: (response) =>
+      client.answer(refusalCodeOf(response) === 'VOID' ? ({ ...response, result } as Message) : response),
     letGo: () => client.letGo(),
     inTurn: (begin) => client.inTurn(begin),
     push: (pushed) => client.push(pushed),
     trace: (correlation, traced) => client.trace(correlation, traced),
     traced: (correlation) => client.traced(correlation),
   };
+}
+
+/** The error code of a reply in which a state machine has rejected a command; undefined for any other response. */
+export function refusalCodeOf(response: Message): string | undefined {
+  if (response.kind !== 'reply' || response.ok) return undefined;
+  const [code] = REFUSAL.check(decode(response.result));
+  return code;
 }

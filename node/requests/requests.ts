@@ -10,7 +10,7 @@ import type { NodeFiles } from '../files/node-files.js';
 import type { Groups } from '../groups/groups.js';
 import { type Asked, fail, type Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
-import { type AccessState, whyForbidden, whyLoggedOut } from './access.js';
+import { accessStateOf, whyForbidden, whyLoggedOut } from './access.js';
 import type { Admin } from './admin.js';
 import type { Audit } from './audit.js';
 import type { Commands } from './commands.js';
@@ -50,10 +50,6 @@ function refusalOf(groups: Groups, login: Login, message: Message, asked: Asked)
     return new ConcordError('NO_LEADER', 'this node has not loaded the users and their permissions yet');
   const state = accessStateOf(groups);
   return whyLoggedOut(state, login) ?? whyForbidden(state, login.user, asked);
-}
-
-export function accessStateOf({ coordination, users, sessions }: Groups): AccessState {
-  return { known: coordination.known, users, sessions };
 }
 
 /** Bytes that a large request holds on to until it is answered; 0 for a light one. */

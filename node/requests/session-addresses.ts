@@ -3,8 +3,7 @@
  * from the session's next keepalive.
  */
 import { decode } from '../../protocol/codec.js';
-import type { Client } from '../network/client.js';
-import { onAnswer } from '../network/on-answer.js';
+import { type Client, onAnswer } from '../network/client.js';
 import type { Directory } from '../services/sessions.js';
 
 /** Entries of ended sessions that are tolerated in addition to one per open session. */

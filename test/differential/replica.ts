@@ -1,4 +1,4 @@
-/** The state machine of one group on a simulated state store, wired as in a node (node/groups/groups.ts). */
+/** The state machine of one group on a simulated state store, wired as in a node (node/groups/state-machines.ts). */
 import { GroupRows } from '../../node/groups/group-rows.js';
 import { VALUES_TABLE, Values } from '../../node/services/cache/entries.js';
 import { type Cut, prefixOf } from '../../node/services/cut.js';

@@ -28,14 +28,11 @@ describe('commands on their way into a log', () => {
     commands = new Commands(
       {
         now: () => world.now,
-        replica: (group) => groups.replica(group),
         notLeader: (replica) => world.notLeader(replica),
         lacksSpace: () => lacksSpace,
-        elsewhere: (command) => groups.elsewhere(command),
         verify: () => false,
       },
       groups,
-      groups.coordination,
     );
     world.onTurn = () => commands.retry();
   }

@@ -41,9 +41,9 @@ export const READ_MISTAKES: readonly Mutation[] = [
     source: 'thesis 6.4, step 4; etcd issue 3879',
     edits: [
       {
-        file: 'node/replicas/replica.ts',
-        before: 'else if (index <= this.#applied && !this.suspended)',
-        after: 'else if (!this.suspended)',
+        file: 'node/replicas/pending-reads.ts',
+        before: 'else if (index <= this.#replica.applied && !this.#replica.suspended)',
+        after: 'else if (!this.#replica.suspended)',
       },
     ],
   },

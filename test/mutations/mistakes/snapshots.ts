@@ -17,9 +17,9 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
     source: 'our own checklist: a new state is a new space',
     edits: [
       {
-        file: 'node/node.ts',
-        before: 'store.get(this.#keeper.checkpoints.of(group)?.space ?? 0, key)',
-        after: 'store.get((heads.get(group) ?? this.#keeper.checkpoints.of(group))?.space ?? 0, key)',
+        file: 'node/subsystems.ts',
+        before: 'store.get(spaceOf(group), key)',
+        after: 'store.get(heads.get(group)?.space ?? spaceOf(group), key)',
       },
     ],
   },
@@ -124,14 +124,9 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
     source: 'our own checklist: whoever looks on is told where the new state is',
     edits: [
       {
-        file: 'node/groups/groups.ts',
-        before: '      this.#services = this.#coordinationMachine();\n      for (const revoker',
-        after: '      for (const revoker',
-      },
-      {
-        file: 'node/groups/groups.ts',
-        before: 'replica.suspend(id === COORDINATION ? this.#services.machine :',
-        after: 'replica.suspend(id === COORDINATION ? this.#coordinationMachine().machine :',
+        file: 'node/groups/state-machines.ts',
+        before: 'this.services = this.#createServices();\n    return this.services.machine;',
+        after: 'return this.#createServices().machine;',
       },
     ],
   },

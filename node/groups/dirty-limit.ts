@@ -1,0 +1,61 @@
+/** Limits the memory of rows that no checkpoint has written yet: a replica over the limit stops applying entries. */
+import type { Replica } from '../replicas/replica.js';
+
+/** The share of the memory budget for dirty rows. */
+const DIRTY_SHARE_MAX = 1 / 2;
+/** Minimum limit for all Raft groups together, bytes: each checkpoint writes one group, and small ones are slow. */
+const TOTAL_BYTES_MIN = 16 << 20;
+/**
+ * Counting takes longer than applying a small entry. A replica's rows are therefore recounted only after entries of
+ * this share of the limit, or after RECOUNT_ENTRIES entries, since a small entry can change many rows.
+ */
+const RECOUNT_SHARE = 1 / 1024;
+const RECOUNT_ENTRIES = 16;
+
+class DirtyCount {
+  /** Bytes of dirty rows as of the applied index `index`. */
+  bytes = 0;
+  index = 0;
+  /** The replica counts as within the limit until its `applied` or its `appliedBytes` reach these values. */
+  recountIndex = RECOUNT_ENTRIES;
+  recountBytes = 0;
+}
+
+export class DirtyLimit {
+  readonly #counts: ReadonlyMap<Replica, DirtyCount>;
+  readonly #bytes_max: number;
+
+  constructor(replicas: Iterable<Replica>, memory_budget: number) {
+    this.#counts = new Map([...replicas].map((replica) => [replica, new DirtyCount()]));
+    this.#bytes_max = memory_budget * DIRTY_SHARE_MAX;
+  }
+
+  isExceededBy(replica: Replica): boolean {
+    const { applied, appliedBytes, machine } = replica;
+    const count = this.#counts.get(replica) as DirtyCount;
+    if (appliedBytes < count.recountBytes && applied < count.recountIndex) return false;
+    const { dirty } = machine;
+    if (dirty > this.#bytes_max) return true;
+    const total_max = Math.max(this.#bytes_max, TOTAL_BYTES_MIN);
+    // A group within its equal share does not wait for the others, so busy shards cannot stop `c` or quiet shards.
+    const isLarge = dirty > total_max / this.#counts.size;
+    count.bytes = dirty;
+    count.index = applied;
+    // A cached count is too high if that group has written a checkpoint since.
+    if (isLarge && this.#total(false) > total_max && this.#total(true) > total_max) return true;
+    count.recountIndex = applied + RECOUNT_ENTRIES;
+    count.recountBytes = appliedBytes + this.#bytes_max * RECOUNT_SHARE;
+    return false;
+  }
+
+  /** Counting is slow, so a replica that has applied nothing keeps its cached count, unless `isExact`. */
+  #total(isExact: boolean): number {
+    let total = 0;
+    for (const [{ applied, machine }, count] of this.#counts) {
+      if (isExact || count.index !== applied) count.bytes = machine.dirty;
+      count.index = applied;
+      total += count.bytes;
+    }
+    return total;
+  }
+}

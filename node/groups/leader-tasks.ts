@@ -1,0 +1,142 @@
+/** Runs the background tasks of leaders (leader/) for all replicas of a node, and notifies them of changes in `c`. */
+import { FenceFloor } from '../leader/fence-floor.js';
+import { OutOfTouch } from '../leader/out-of-touch.js';
+import { Planner, type ProblemReporter } from '../leader/planner.js';
+import { Revoker } from '../leader/revoker.js';
+import { SessionWatch } from '../leader/session-expiry.js';
+import { Sweeper } from '../leader/sweeper.js';
+import type { Replica, ReplicaHost } from '../replicas/replica.js';
+import type { Directory } from '../services/sessions.js';
+import type { UserChange, Users } from '../services/users/users.js';
+
+/** Delay before the tasks of a Raft group run again after one of them has thrown, ms. */
+const RETRY_MS = 1000;
+
+export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity'> {
+  /** These users were changed or removed. Null: any user may have been. */
+  usersChanged?(users: ReadonlySet<string> | null): void;
+  readonly scheduleProblem?: ProblemReporter;
+}
+
+interface HostedGroups extends Directory {
+  readonly users: Users;
+  readonly hasLogins: boolean;
+  readonly coordination: Replica;
+  shards(): Iterable<Replica>;
+  lookAtAll(): void;
+}
+
+interface ReplicaTasks {
+  readonly tasks: readonly { turn(now: number): void; deadline(): number }[];
+  /** The tasks do not run before this monotonic time, ms. */
+  notBefore: number;
+}
+
+export class LeaderTasks {
+  readonly watch: SessionWatch;
+  readonly #groups: HostedGroups;
+  readonly #host: LeaderTasksHost;
+  readonly #outOfTouch: OutOfTouch;
+  readonly #byReplica = new Map<Replica, ReplicaTasks>();
+  readonly #sweepers: Sweeper[] = [];
+  readonly #revokers: Revoker[] = [];
+  /** Changes of users in the entry of `c` that is being applied. */
+  readonly #userChanges: UserChange[] = [];
+
+  constructor(groups: HostedGroups, election_ms: number, host: LeaderTasksHost) {
+    const { coordination } = groups;
+    this.#groups = groups;
+    this.#host = host;
+    this.#byReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0 });
+    this.watch = new SessionWatch(coordination, groups);
+    this.#outOfTouch = new OutOfTouch(coordination, () => groups.shards(), election_ms);
+  }
+
+  addShard(shard: Replica): void {
+    const revoker = this.#addRevoker(shard);
+    const sweeper = new Sweeper(shard, this.#groups.coordination, this.#groups);
+    this.#sweepers.push(sweeper);
+    const floor = new FenceFloor(shard, () => this.#lowestFence());
+    const planner = new Planner(shard, this.#host.scheduleProblem);
+    this.#byReplica.set(shard, { tasks: [revoker, sweeper, floor, planner], notBefore: 0 });
+  }
+
+  /** Runs the tasks that exist once per node. */
+  turn(now: number): void {
+    this.watch.turn();
+    this.#outOfTouch.turn(now);
+  }
+
+  /** Runs the tasks of one replica. Tasks only read the state, so an exception does not stop the replica. */
+  run(replica: Replica, now: number): void {
+    const entry = this.#byReplica.get(replica) as ReplicaTasks;
+    if (replica.stopped !== null || now < entry.notBefore) return;
+    for (const task of entry.tasks) {
+      try {
+        task.turn(now);
+      } catch (error) {
+        if (this.#host.integrity === undefined) throw error;
+        this.#host.integrity.failed(`a leader task of ${replica.raft.id}`, error);
+        entry.notBefore = now + RETRY_MS;
+      }
+    }
+  }
+
+  /** When to call `run` for the replica again, monotonic ms. */
+  deadline(replica: Replica): number {
+    const { tasks, notBefore } = this.#byReplica.get(replica) as ReplicaTasks;
+    let deadline = Number.POSITIVE_INFINITY;
+    if (replica.stopped === null) for (const task of tasks) deadline = Math.min(deadline, task.deadline());
+    return Math.max(notBefore, deadline);
+  }
+
+  userChanged(change: UserChange): void {
+    // After a replay, leaders and connections are checked against all users.
+    if (!this.#groups.coordination.suspended) this.#userChanges.push(change);
+  }
+
+  /** Called after each applied entry, with the sessions that the entry has ended. */
+  applied(replica: Replica, ended: readonly number[]): void {
+    if (ended.length > 0 || replica === this.#groups.coordination) this.watch.changed(ended);
+    if (ended.length > 0) this.#sweep();
+    if (this.#userChanges.length > 0) this.#publishUserChanges(this.#userChanges.splice(0));
+  }
+
+  /** Must be called when the state of `c` is discarded. */
+  resetRevokers(): void {
+    for (const revoker of this.#revokers) revoker.reset();
+  }
+
+  stateReplaced(): void {
+    this.watch.changed([]);
+    this.#sweep();
+    this.#host.usersChanged?.(null);
+  }
+
+  #addRevoker(replica: Replica): Revoker {
+    const revoker = new Revoker(replica, this.#groups);
+    this.#revokers.push(revoker);
+    return revoker;
+  }
+
+  #publishUserChanges(changes: readonly UserChange[]): void {
+    const revocations = changes.flatMap(({ revocation }) => (revocation?.sessions.length ? [revocation] : []));
+    if (revocations.length > 0) {
+      for (const revoker of this.#revokers) revoker.revoke(revocations);
+      this.#groups.lookAtAll();
+    }
+    this.#host.usersChanged?.(new Set(changes.map(({ user }) => user)));
+  }
+
+  /** The lowest fencing token that any client can have, as far as this node knows. */
+  #lowestFence(): number {
+    const { suspended, applied, machine } = this.#groups.coordination;
+    return suspended ? 0 : machine.fences.floor(applied + 1);
+  }
+
+  /** Makes every shard look for lanes of ended sessions in the next loop iteration. */
+  #sweep(): void {
+    for (const sweeper of this.#sweepers) sweeper.changed();
+    this.#groups.lookAtAll();
+  }
+}

@@ -1,0 +1,69 @@
+/** Creates the state machines of a node's Raft groups, and connects them to the state store. */
+import { COORDINATION } from '../../protocol/groups.js';
+import type { GroupId } from '../raft/types.js';
+import { VALUES_TABLE, Values } from '../services/cache/entries.js';
+import { prefixOf } from '../services/cut.js';
+import type { Version } from '../services/files/rows.js';
+import type { GroupMachine } from '../services/group-machine.js';
+import {
+  type Coordination,
+  coordinationMachine,
+  type MachineLimits,
+  type ServiceCounts,
+  shardMachine,
+} from '../services/machines.js';
+import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
+import { ReadBudget } from '../services/read-cache.js';
+import { Tables } from '../services/tables.js';
+import type { UserChange } from '../services/users/users.js';
+import { GroupRows, type RowReads } from './group-rows.js';
+
+/** The share of the memory budget for rows that paged tables have read from the state store. */
+const READ_SHARE = 1 / 16;
+
+export interface MachinesHost extends RowReads {
+  /** Called when a version of a file was removed. */
+  forgotten(version: Version): void;
+}
+
+export class StateMachines {
+  /** The services of `c`. `reset` replaces them. */
+  services: Coordination;
+  /** For each shard, the messages of its queues and the values of its keys. */
+  readonly messages = new Map<GroupId, readonly Messages[]>();
+  readonly #limits: MachineLimits;
+  readonly #counts: ServiceCounts;
+  readonly #host: MachinesHost;
+  readonly #readBudget: ReadBudget;
+  readonly #createServices: () => Coordination;
+
+  constructor(
+    { limits = {}, memory_budget }: { readonly limits?: MachineLimits; readonly memory_budget: number },
+    counts: ServiceCounts,
+    host: MachinesHost,
+    userChanged: (change: UserChange) => void,
+  ) {
+    this.#limits = limits;
+    this.#counts = counts;
+    this.#host = host;
+    this.#readBudget = new ReadBudget(memory_budget * READ_SHARE);
+    this.#createServices = () => coordinationMachine(new Tables(), limits, counts, host.forgotten, userChanged);
+    this.services = this.#createServices();
+  }
+
+  /** Returns an empty state machine, which replaces any earlier one of the Raft group. */
+  reset(id: GroupId): GroupMachine {
+    if (id !== COORDINATION) return this.#createShard(id);
+    this.services = this.#createServices();
+    return this.services.machine;
+  }
+
+  #createShard(id: GroupId): GroupMachine {
+    const rowsOf = (table: string) => new GroupRows(this.#host, id, prefixOf(table), this.#readBudget);
+    const readerOf = (rows: GroupRows) => (key: Buffer) => rows.get(key);
+    const messages = new Messages(readerOf(rowsOf(MESSAGES_TABLE)));
+    const values = new Values(readerOf(rowsOf(VALUES_TABLE)));
+    this.messages.set(id, [messages, values]);
+    return shardMachine(id, new Tables(undefined, rowsOf), this.#limits, messages, values, this.#counts);
+  }
+}

@@ -1,0 +1,147 @@
+/** The reads that wait at one replica: first for a read index from the leader, then until that index is applied. */
+import { ConcordError } from '../../protocol/errors.js';
+import type { RaftGroup } from '../raft/group.js';
+import type { ReadResult } from '../raft/state.js';
+
+/** Maximum number of reads that wait at one node for one Raft group. */
+export const READS_MAX = 65_536;
+/** Maximum wait until the read index is applied, ms. A replay can take long, and another node can answer sooner. */
+const CATCH_UP_MS_MAX = 200;
+
+/** Called once: with null if the read can be answered from applied state, otherwise with the reason why not. */
+export type OnConfirm = (refusal: ConcordError | null) => void;
+
+interface PendingRead {
+  readonly done: OnConfirm;
+  readonly deadline: number;
+}
+
+interface ConfirmedRead extends PendingRead {
+  readonly index: number;
+  /** True if `deadline` is the client's own, so no time is left to retry on another node. */
+  readonly isLast: boolean;
+}
+
+interface ReadSource {
+  readonly raft: RaftGroup;
+  readonly applied: number;
+  readonly suspended: boolean;
+}
+
+export interface PendingReadsHost {
+  now(): number;
+  /** Returns a number that no earlier read index request has used. */
+  nextContext(): number;
+  /** Returns the number of the next heartbeat round. */
+  nextRound(): number;
+}
+
+export class PendingReads {
+  readonly #replica: ReadSource;
+  readonly #host: PendingReadsHost;
+  /** The reads of this loop iteration. They share one read index request. */
+  #new: PendingRead[] = [];
+  #isUrgent = false;
+  /** The reads that wait for a read index, by the context of the request. */
+  readonly #requested = new Map<number, readonly PendingRead[]>();
+  #requestedCount = 0;
+  #confirmed: ConfirmedRead[] = [];
+  #expireAt = Number.POSITIVE_INFINITY;
+
+  constructor(replica: ReadSource, host: PendingReadsHost) {
+    this.#replica = replica;
+    this.#host = host;
+  }
+
+  get size(): number {
+    return this.#new.length + this.#requestedCount + this.#confirmed.length;
+  }
+
+  get hasNew(): boolean {
+    return this.#new.length > 0;
+  }
+
+  /** When to call `expire`, monotonic ms. Can be earlier than necessary. */
+  get deadline(): number {
+    return this.#expireAt;
+  }
+
+  add(deadline: number, done: OnConfirm, isUrgent: boolean): void {
+    this.#new.push({ done, deadline });
+    this.#isUrgent ||= isUrgent;
+  }
+
+  requestIndex(): void {
+    if (this.#new.length === 0) return;
+    const context = this.#host.nextContext();
+    this.#requested.set(context, this.#new);
+    this.#requestedCount += this.#new.length;
+    this.#watchDeadlines(this.#new);
+    this.#replica.raft.read(context, this.#host.nextRound(), this.#host.now(), this.#isUrgent);
+    this.#new = [];
+    this.#isUrgent = false;
+  }
+
+  onResults(results: readonly ReadResult[]): void {
+    for (const { context, index, refused } of results) {
+      const reads = this.#requested.get(context);
+      if (reads === undefined) continue;
+      this.#requested.delete(context);
+      this.#requestedCount -= reads.length;
+      for (const read of reads) {
+        if (refused) read.done(this.#unconfirmedError(read));
+        else if (index <= this.#replica.applied && !this.#replica.suspended) read.done(null);
+        else this.#awaitApplied(read, index);
+      }
+    }
+  }
+
+  /** Completes the confirmed reads whose read index is at most `applied`. */
+  release(applied: number): void {
+    while ((this.#confirmed[0]?.index ?? Number.POSITIVE_INFINITY) <= applied) this.#confirmed.shift()?.done(null);
+  }
+
+  expire(now: number): void {
+    if (now < this.#expireAt) return;
+    this.#expireAt = Number.POSITIVE_INFINITY;
+    const isLate = ({ deadline }: PendingRead) => deadline <= now;
+    for (const [context, reads] of this.#requested) {
+      const left = reads.filter((read) => !isLate(read));
+      if (left.length === 0) this.#requested.delete(context);
+      else this.#requested.set(context, left);
+      this.#requestedCount -= reads.length - left.length;
+      this.#watchDeadlines(left);
+      for (const read of reads.filter(isLate)) read.done(this.#unconfirmedError(read));
+    }
+    const late = this.#confirmed.filter(isLate);
+    this.#confirmed = this.#confirmed.filter((read) => !isLate(read));
+    this.#watchDeadlines(this.#confirmed);
+    for (const { index, isLast, done } of late) {
+      const message = `this node has not applied entry ${index} of Raft group ${this.#replica.raft.id} yet`;
+      done(new ConcordError(isLast ? 'DEADLINE' : 'NO_LEADER', message));
+    }
+  }
+
+  failAll(error: ConcordError): void {
+    const reads = [...this.#new.splice(0), ...[...this.#requested.values()].flat(), ...this.#confirmed.splice(0)];
+    this.#requested.clear();
+    this.#requestedCount = 0;
+    for (const { done } of reads) done(error);
+  }
+
+  #awaitApplied({ done, deadline: last }: PendingRead, index: number): void {
+    const deadline = Math.min(last, this.#host.now() + CATCH_UP_MS_MAX);
+    this.#confirmed.push({ index, done, deadline, isLast: deadline === last });
+    this.#expireAt = Math.min(this.#expireAt, deadline);
+  }
+
+  #watchDeadlines(reads: readonly PendingRead[]): void {
+    for (const { deadline } of reads) this.#expireAt = Math.min(this.#expireAt, deadline);
+  }
+
+  #unconfirmedError({ deadline }: PendingRead): ConcordError {
+    return this.#host.now() >= deadline
+      ? new ConcordError('DEADLINE', 'the read timed out before a majority of replicas confirmed the leader')
+      : new ConcordError('NOT_LEADER');
+  }
+}
