@@ -4,7 +4,7 @@
  * When a timer fires, the node first reads its sockets: after a stall of the event loop, expired timers run before the heartbeats that have already arrived.
  */
 import type { Scheduler, Timer } from '../protocol/env.js';
-import { Durations } from './counts/histogram.js';
+import { Durations } from '../protocol/histogram.js';
 
 /** What a node does in a turn. */
 export interface TurnHandlers {

@@ -3,7 +3,7 @@
  * removed: only entries that a flushed checkpoint covers, and not all of those, because members that were away for a short while may still need them.
  */
 
-import { Durations, Histogram } from '../counts/histogram.js';
+import { Durations, Histogram } from '../../protocol/histogram.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { Cut } from '../services/cut.js';

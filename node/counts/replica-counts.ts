@@ -1,5 +1,5 @@
 /** What a replica counts while it works: plain numbers, read when somebody asks for metrics. */
-import { Durations, Histogram } from './histogram.js';
+import { Durations, Histogram } from '../../protocol/histogram.js';
 import type { Leadership } from './leadership.js';
 import type { Tally } from './tally.js';
 

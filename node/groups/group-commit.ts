@@ -1,5 +1,5 @@
 /** Writes to the log on disk: the saves of all groups go into one batch. While a batch is being synced, the next one is collected (group commit). */
-import { Durations, Histogram } from '../counts/histogram.js';
+import { Durations, Histogram } from '../../protocol/histogram.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { Run } from '../raft/run.js';
 import type { Batch, Log, LogPlace } from '../storage/log.js';

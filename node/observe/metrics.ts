@@ -3,6 +3,7 @@
  * them, used when somebody asks. All series are there from the start, with their labels.
  */
 import { ConcordError } from '../../protocol/errors.js';
+import type { Distribution, Histogram } from '../../protocol/histogram.js';
 import {
   type LabelsOf,
   METRIC_PREFIX,
@@ -12,7 +13,6 @@ import {
   type MetricPage,
   type MetricRow,
 } from '../../protocol/metrics.js';
-import type { Distribution, Histogram } from '../counts/histogram.js';
 import type { Tally } from '../counts/tally.js';
 import { type Matcher, matcherOf } from './pattern.js';
 

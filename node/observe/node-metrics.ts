@@ -1,11 +1,11 @@
 /** Everything that a node measures: which number of which of its parts each metric is. */
 
 import { CHANGES, type History } from '../../protocol/client/cache/history.js';
+import type { Histogram } from '../../protocol/histogram.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { waitText } from '../../protocol/waits.js';
 import { dirtyMax, RUNS_MAX } from '../checkpoints/checkpoints.js';
 import { BODIES_SHARE, type StateKeeper } from '../checkpoints/state-keeper.js';
-import type { Histogram } from '../counts/histogram.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Disk } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';

@@ -16,7 +16,7 @@
  * batch is durable, and no older one is removed before that.
  */
 import type { Scheduler, Timer } from '../../protocol/env.js';
-import { Durations } from '../counts/histogram.js';
+import { Durations } from '../../protocol/histogram.js';
 import { type Done, type FileError, type Files, isFull } from '../world/world.js';
 import { ReleasedError, StorageError } from './errors.js';
 import type { Inventory, Pin } from './inventory.js';

@@ -1,7 +1,7 @@
 /** What only a real process can tell about itself: memory, processor time, and how late its event loop is. */
 import { readFileSync, statfsSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import type { Distribution } from '../counts/histogram.js';
+import type { Distribution } from '../../protocol/histogram.js';
 
 /** Interval between checks of the event loop, ms. Shorter delays may go unseen, but more frequent checks would wake an idle node. */
 const LOOK_MS = 250;

@@ -46,13 +46,6 @@ describe('a histogram of latencies', () => {
     cleared.clear();
     expect([cleared.count, cleared.quantile(0.5), cleared.max_ms]).to.deep.equal([0, 0, 0]);
   });
-
-  it('adds another one to itself', () => {
-    const sum = histogram(1, 2);
-    sum.add(histogram(3, 4));
-    expect([sum.count, sum.max_ms]).to.deep.equal([4, 4]);
-    expect(sum.quantile(0.75)).to.equal(histogram(1, 2, 3, 4).quantile(0.75));
-  });
 });
 
 /** Calls that end when the test says so, and how many were under way at most. */

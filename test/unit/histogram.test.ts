@@ -1,7 +1,7 @@
 /** Histograms of a node: quantiles close to the exact ones, exact counts and sums, bounds that hold what they say. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Durations, Histogram } from '../../node/counts/histogram.js';
+import { Durations, Histogram } from '../../protocol/histogram.js';
 
 /** Whole numbers of every magnitude. */
 const values = fc.array(

@@ -2,11 +2,11 @@
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';
-import { Durations } from '../../node/counts/histogram.js';
 import { behind } from '../../node/observe/behind.js';
 import { exposition } from '../../node/observe/exposition.js';
 import { serveHttp, type Watched } from '../../node/observe/http.js';
 import { Metrics } from '../../node/observe/metrics.js';
+import { Durations } from '../../protocol/histogram.js';
 import { METRICS } from '../../protocol/metrics.js';
 
 describe('metrics as Prometheus reads them', () => {

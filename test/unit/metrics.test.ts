@@ -1,11 +1,11 @@
 /** The registry of metrics: what it tells of what is measured, which names a pattern means, and where an answer ends. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Durations, Histogram } from '../../node/counts/histogram.js';
 import { Leadership } from '../../node/counts/leadership.js';
 import { OUTCOMES, Tally } from '../../node/counts/tally.js';
 import { Metrics } from '../../node/observe/metrics.js';
 import { matcherOf } from '../../node/observe/pattern.js';
+import { Durations, Histogram } from '../../protocol/histogram.js';
 import { METRIC_PREFIX, METRICS, type MetricRow } from '../../protocol/metrics.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { failureOf } from './failure.js';

@@ -1,5 +1,5 @@
 /** Counters of the locks since this process began, for metrics. No decision depends on them. */
-import { Histogram } from '../../counts/histogram.js';
+import { Histogram } from '../../../protocol/histogram.js';
 import { Contention } from './contention.js';
 import type { Mode } from './modes.js';
 import type { Hold, Request } from './rows.js';

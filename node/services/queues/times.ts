@@ -1,5 +1,5 @@
 /** For metrics only: how long messages wait, and how long workers take for them, in cluster time, since this process began. */
-import { Histogram } from '../../counts/histogram.js';
+import { Histogram } from '../../../protocol/histogram.js';
 
 /** Messages that are timed at once, a power of two. When there are more, these are a sample of all. */
 const FOLLOWED = 8192;

@@ -1,0 +1,114 @@
+/** Counts values in fixed buckets that widen with the value. Recording a value allocates no memory. */
+
+/** Larger values count as this. */
+const VALUE_MAX = 2 ** 32 - 1;
+/** The upper bounds of the buckets that metrics export. */
+const BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);
+
+export interface BucketLayout {
+  /** Each power of two is divided into 2^stepBits buckets. */
+  readonly stepBits: number;
+  /** 1 if a power of two is the last value of its bucket, as `buckets` requires; 0 if it is the first. */
+  readonly offset: 0 | 1;
+}
+
+const METRIC_LAYOUT: BucketLayout = { stepBits: 3, offset: 1 };
+
+/** How values were spread. */
+export interface Distribution {
+  readonly count: number;
+  readonly sum: number;
+  /** The value that the fraction `q` (0 to 1) of all values does not exceed. 0 when there is none. */
+  quantile(q: number): number;
+}
+
+/** A histogram of integers up to 2^32 - 1, which it reports in a larger unit. */
+export class Histogram implements Distribution {
+  readonly #perUnit: number;
+  readonly #layout: BucketLayout;
+  readonly #counts: Float64Array;
+  #count = 0;
+  #sum = 0;
+  #max = 0;
+
+  /** With a `perUnit` of 1,000,000, the histogram records microseconds and reports seconds. */
+  constructor(perUnit = 1, layout = METRIC_LAYOUT) {
+    this.#perUnit = perUnit;
+    this.#layout = layout;
+    this.#counts = new Float64Array(this.#bucketOf(VALUE_MAX) + 1);
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  get sum(): number {
+    return this.#sum / this.#perUnit;
+  }
+
+  /** Adds a value, rounded up to an integer. */
+  record(value: number): void {
+    const integer = Math.min(Math.max(Math.ceil(value), 0), VALUE_MAX);
+    const bucket = this.#bucketOf(integer);
+    this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
+    this.#count++;
+    this.#sum += integer;
+    if (integer > this.#max) this.#max = integer;
+  }
+
+  clear(): void {
+    this.#counts.fill(0);
+    this.#count = 0;
+    this.#sum = 0;
+    this.#max = 0;
+  }
+
+  /** Never below the exact quantile, and above it by at most the width of one bucket. */
+  quantile(q: number): number {
+    const rank = Math.max(1, Math.ceil(q * this.#count));
+    let seen = 0;
+    for (let i = 0; i < this.#counts.length; i++) {
+      seen += this.#counts[i] ?? 0;
+      if (seen >= rank) return Math.min(this.#lastIn(i), this.#max) / this.#perUnit;
+    }
+    return 0;
+  }
+
+  /** How many values were at most each of some bounds, ascending; the last bound is Infinity. */
+  buckets(): [bound: number, count: number][] {
+    const rows: [number, number][] = [];
+    let seen = 0;
+    let next = 0;
+    for (const bound of BOUNDS) {
+      for (; this.#lastIn(next) <= bound; next++) seen += this.#counts[next] ?? 0;
+      rows.push([bound / this.#perUnit, seen]);
+    }
+    rows.push([Number.POSITIVE_INFINITY, this.count]);
+    return rows;
+  }
+
+  #bucketOf(value: number): number {
+    const { stepBits, offset } = this.#layout;
+    const shifted = Math.max(0, value - offset);
+    const shift = Math.max(0, 31 - Math.clz32(shifted) - stepBits);
+    return (shift << stepBits) + (shifted >>> shift);
+  }
+
+  #lastIn(bucket: number): number {
+    const { stepBits, offset } = this.#layout;
+    const shift = Math.max(0, (bucket >>> stepBits) - 1);
+    return (bucket - (shift << stepBits) + 1) * 2 ** shift - 1 + offset;
+  }
+}
+
+/** A histogram of durations, told in seconds. */
+export class Durations extends Histogram {
+  constructor() {
+    super(1_000_000);
+  }
+
+  /** Adds a duration. */
+  recordMs(ms: number): void {
+    this.record(ms * 1000);
+  }
+}
