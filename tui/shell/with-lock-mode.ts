@@ -1,7 +1,7 @@
 /** `concord with-lock` from the shell: gets the lock, runs the program, gives the lock back. */
 import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
-import { surelyLasts } from '../../protocol/clock-drift.js';
+import { surelyLasts } from '../../protocol/clock.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ShellOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';

@@ -3,7 +3,7 @@
  * and follows the table in transitions.ts. Nobody is told of a write before it is safe, in the row or with the backup that the row names. Until then reads get
  * the value before it.
  */
-import { surelyLasts } from '../../clock-drift.js';
+import { surelyLasts } from '../../clock.js';
 import type { Cause, LineState } from '../../services/cache.js';
 import type { Action, ControllerSettings, Give, Grant, PolicyName } from './actions.js';
 import { History } from './history.js';

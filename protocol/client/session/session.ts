@@ -1,6 +1,6 @@
 /** The session of a client. The first command that needs it opens it, and keepalives to the leader of `c` renew it. The clock tells when it may have ended. */
 import { type Alarms, Reminder } from '../../alarms.js';
-import { surelyLasts } from '../../clock-drift.js';
+import { surelyLasts } from '../../clock.js';
 import { encode } from '../../codec.js';
 import type { Timer } from '../../env.js';
 import { encodeEnvelope } from '../../envelope.js';
