@@ -1,19 +1,20 @@
 /**
- * Values to bytes and back: msgpack-lite without its extension types, behind a guard on both sides. Decoding scans first (scan.ts);
- * encoding refuses what msgpack-lite would change silently (a Map becomes {}).
+ * Encodes and decodes the protocol's own values. Arrays of scalars, which most requests consist of, take the fast path
+ * of writer.ts. msgpack-lite encodes all other values, after a check that rejects what it would change silently (a Map
+ * would become {}). Input is untrusted, and msgpack-lite enforces no limits, so reader.ts decodes it.
  */
 import { types } from 'node:util';
-import type { DecoderOptions, EncoderOptions, Codec as KnownCodec } from 'msgpack-lite';
+import type { EncoderOptions, Codec as KnownCodec } from 'msgpack-lite';
 // Without its streams: they ask for modules of Node by `require`, which a program lacks that was bundled into one ES module.
 // @ts-expect-error: its typings know only the whole.
 import msgpack from 'msgpack-lite/lib/browser.js';
 import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
-import { scan } from './scan.js';
-import { decodeSimple, encodeSimple, encodeSimpleBorrowed } from './simple.js';
+import { Reader } from './reader.js';
+import { createScratch, Writer } from './writer.js';
 
 /** The parts of msgpack-lite that its typings leave out. */
-interface Writer {
+interface LibraryEncoder {
   buffer: Buffer | undefined;
   buffers: Buffer[] | undefined;
   start: number;
@@ -21,19 +22,12 @@ interface Writer {
   write(value: unknown): void;
   read(): Buffer;
 }
-interface Reader {
-  buffer: Buffer | undefined;
-  offset: number;
-  fetch(): unknown;
-}
 interface Codec extends KnownCodec {
   extPackers: unknown;
-  encode(encoder: Writer, value: unknown): void;
-  decode(decoder: Reader): unknown;
+  encode(encoder: LibraryEncoder, value: unknown): void;
 }
-const { Encoder, Decoder, createCodec } = msgpack as {
-  readonly Encoder: new (options: EncoderOptions) => Writer;
-  readonly Decoder: new (options: DecoderOptions) => Reader;
+const { Encoder, createCodec } = msgpack as {
+  readonly Encoder: new (options: EncoderOptions) => LibraryEncoder;
   readonly createCodec: () => Codec;
 };
 
@@ -45,23 +39,10 @@ const codec = createCodec();
 codec.extPackers = Object.create(null);
 // Every value passes here, also those within others. What is a Uint8Array and no Buffer would become a map of digits.
 const write = codec.encode;
-codec.encode = (encoder, value) => write(encoder, asBuffer(value));
-// And every value that is read, once `scan` has seen that all of it is there. Most are bytes and small integers, for which msgpack-lite does too much.
-const read = codec.decode;
-codec.decode = (decoder) => {
-  const { buffer, offset } = decoder;
-  const lead = buffer?.[offset] ?? 0;
-  if (buffer === undefined || (lead >= 0x80 && (lead < 0xc4 || lead > 0xc6))) return read(decoder);
-  decoder.offset = offset + 1;
-  if (lead < 0x80) return lead;
-  const width = 1 << (lead - 0xc4);
-  const start = offset + 1 + width;
-  const bytes = Buffer.allocUnsafe(buffer.readUIntBE(offset + 1, width));
-  decoder.offset = start + buffer.copy(bytes, 0, start, start + bytes.length);
-  return bytes;
-};
-const writer = new Encoder({ codec });
-const reader = new Decoder({ codec });
+codec.encode = (target, value) => write(target, asBuffer(value));
+const encoder = new Encoder({ codec });
+const scratch = createScratch();
+const reader = new Reader('the value');
 
 /**
  * The MessagePack bytes of `value`, in memory of their own. Holds null, booleans, numbers, strings, Buffers, arrays and plain
@@ -69,29 +50,30 @@ const reader = new Decoder({ codec });
  * @throws ConcordError INVALID that names what cannot be carried (see `checkEncodable`)
  */
 export function encode(value: unknown): Buffer {
-  const simple = encodeSimple(value);
-  if (simple !== undefined) return simple;
+  const writer = new Writer(scratch);
+  if (writer.tryValue(value)) return writer.copy();
   look(value);
   return Buffer.from(encodeAny(voidAt === '' ? value : withoutVoids(value)));
 }
 
 /** As `encode`, unchecked, and into memory that the next call writes over: for what is copied on at once. */
 export function encodeBorrowed(value: unknown): Buffer {
-  return encodeSimpleBorrowed(value) ?? encodeAny(value);
+  const writer = new Writer(scratch);
+  return writer.tryValue(value) ? writer.view() : encodeAny(value);
 }
 
 function encodeAny(value: unknown): Buffer {
-  writer.start = 0;
-  writer.offset = 0;
+  encoder.start = 0;
+  encoder.offset = 0;
   try {
-    writer.write(value);
-    return writer.read();
+    encoder.write(value);
+    return encoder.read();
   } catch (error) {
     // What was written of this value would come out in front of the next one.
-    if (writer.buffers !== undefined) writer.buffers.length = 0;
+    if (encoder.buffers !== undefined) encoder.buffers.length = 0;
     throw new ConcordError('INVALID', `cannot encode the value as MessagePack: ${(error as Error).message}`);
   } finally {
-    if (writer.buffer !== undefined && writer.buffer.length > KEPT_BYTES_MAX) writer.buffer = undefined;
+    if (encoder.buffer !== undefined && encoder.buffer.length > KEPT_BYTES_MAX) encoder.buffer = undefined;
   }
 }
 
@@ -101,20 +83,13 @@ export function asBuffer(value: unknown): unknown {
   return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
 }
 
-/** The value in `bytes`, sharing no memory with them. @throws ConcordError BAD_MESSAGE when they are not exactly one safe value */
+/**
+ * The value in `bytes`, sharing no memory with them.
+ * @throws ConcordError BAD_MESSAGE, with the offset, unless they are exactly one value within the limits of depth and
+ * items, without extension types, integers beyond 2^53 - 1, keys other than strings, or the key `__proto__`
+ */
 export function decode(bytes: Buffer): unknown {
-  const simple = decodeSimple(bytes);
-  if (simple !== undefined) return simple;
-  scan(bytes);
-  reader.buffer = bytes;
-  reader.offset = 0;
-  try {
-    return reader.fetch();
-  } catch (error) {
-    throw new ConcordError('BAD_MESSAGE', `invalid MessagePack: ${(error as Error).message}`);
-  } finally {
-    reader.buffer = undefined;
-  }
+  return reader.decode(bytes);
 }
 
 /**
@@ -193,7 +168,7 @@ function checkObject(value: object, before: number): number {
 }
 
 /** Each realm (a vm context, a test under Jest) has an Object.prototype of its own. */
-function isPlain(value: object): boolean {
+export function isPlain(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Object.prototype || prototype === null) return true;
   return Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype as object, 'isPrototypeOf');

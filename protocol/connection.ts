@@ -11,10 +11,9 @@ import { causeOfSocketError, type FailureCause } from './failure-cause.js';
 import { clip } from './fields.js';
 import { FrameDecoder, FrameWriter } from './frame.js';
 import { mayFollow, readHello, readWelcome, refusalOf } from './hello.js';
-import { readPlain } from './hot.js';
 import { LIMITS } from './limits.js';
 import type { Message, MessageName, MessageOf, Sender } from './messages.js';
-import { addMessage, decodeMessage } from './wire.js';
+import { addMessage, decodeMessage, readPlain } from './wire.js';
 
 /**
  * A ping can wait behind a large frame on a slow link, or behind requests that this side has stopped reading. In both

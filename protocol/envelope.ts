@@ -5,8 +5,8 @@
  */
 import { bytes as bytesField, FieldError, text, u32, u53 } from './fields.js';
 import { LIMITS } from './limits.js';
-import { putBytes, putInteger, putText } from './put.js';
 import { Reader } from './reader.js';
+import { ITEM_BYTES_MAX, Writer } from './writer.js';
 
 /** First item of every envelope. */
 export const ENVELOPE_VERSION = 1;
@@ -52,20 +52,10 @@ export const ENVELOPE_FIELDS = {
 export function encodeEnvelope(e: Envelope): Buffer {
   checkEnvelope(e);
   const texts = e.group.length + e.name.length + e.fence.length + e.principal.length;
-  const bytes = Buffer.allocUnsafe(ITEMS * HEAD_BYTES_MAX + 3 * texts + e.body.length);
-  bytes[0] = 0x90 + ITEMS;
-  let at = putInteger(bytes, 1, ENVELOPE_VERSION);
-  at = putText(bytes, at, e.group);
-  at = putInteger(bytes, at, e.session);
-  at = putInteger(bytes, at, e.lane);
-  at = putInteger(bytes, at, e.confirmed);
-  at = putInteger(bytes, at, e.deadline_ms);
-  at = putText(bytes, at, e.name);
-  at = putText(bytes, at, e.fence);
-  at = putText(bytes, at, e.principal);
-  at = putInteger(bytes, at, e.operation);
-  at = putBytes(bytes, at, e.body);
-  return bytes.subarray(0, at);
+  const out = new Writer(Buffer.allocUnsafe(ITEMS * ITEM_BYTES_MAX + 3 * texts + e.body.length));
+  out.array(ITEMS).uint(ENVELOPE_VERSION).text(e.group).uint(e.session).uint(e.lane).uint(e.confirmed);
+  out.uint(e.deadline_ms).text(e.name).text(e.fence).text(e.principal).uint(e.operation).bytes(e.body);
+  return out.view();
 }
 
 /**
@@ -91,8 +81,6 @@ export function decodeEnvelope(bytes: Buffer, from = 0): Envelope {
 
 const CHECKS = Object.entries(ENVELOPE_FIELDS) as [keyof Envelope, (typeof ENVELOPE_FIELDS)[keyof Envelope]][];
 const ITEMS = CHECKS.length + 1;
-/** What an item takes besides its text or bytes: at most a lead byte and a float. The array's own head fits in what the version spares. */
-const HEAD_BYTES_MAX = 9;
 
 const reader = new Reader('the envelope');
 

@@ -1,7 +1,7 @@
 /** Frames: a u32 big-endian length, then that many bytes of body. Takes them out of a stream of chunks and puts them into one buffer. */
 import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
-import { copyOf } from './put.js';
+import { copyOf } from './writer.js';
 
 /** Bytes of the length in front of a body. */
 export const HEAD_BYTES = 4;

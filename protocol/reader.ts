@@ -1,38 +1,72 @@
-/**
- * Reads the values of one MessagePack array by hand, each as the type that is due, in any form that the codec takes. For the few
- * shapes that every command meets: several times faster than the codec, and nothing that was not asked for is looked at.
- */
+/** The MessagePack reader. It accepts every encoding of a number or a length, not only the shortest. */
+import { isUtf8 } from 'node:buffer';
+import { ConcordError } from './errors.js';
 import { FieldError } from './fields.js';
+import { LIMITS } from './limits.js';
+import { copyOf } from './writer.js';
 
-const U32_MAX = 0xffff_ffff;
-/** Names up to this many bytes are remembered, since the same ones come again and again. */
-const SHORT_TEXT = 32;
-/** So many of them: a power of 2. */
-const REMEMBERED = 4096;
+export type ItemKind = 'number' | 'nil' | 'flag' | 'text' | 'bytes' | 'array' | 'map' | 'other';
 
-/** A reader. It may be used for one value after another. */
+/** By tag byte. `other` is an extension or the unused tag 0xc1. */
+const KINDS = new Array<ItemKind>(256).fill('number');
+/** By tag byte: the size of the number or length that follows it; 0 if the tag itself contains that value. */
+const WIDTHS = new Uint8Array(256);
+
+function defineTags(kind: ItemKind, first: number, widths: readonly number[]): void {
+  KINDS.fill(kind, first, first + widths.length);
+  WIDTHS.set(widths, first);
+}
+KINDS.fill('map', 0x80, 0x90).fill('array', 0x90, 0xa0).fill('text', 0xa0, 0xc0).fill('other', 0xc1, 0xd9);
+defineTags('nil', 0xc0, [0]);
+defineTags('flag', 0xc2, [0, 0]);
+defineTags('bytes', 0xc4, [1, 2, 4]);
+defineTags('number', 0xca, [4, 8, 1, 2, 4, 8, 1, 2, 4, 8]);
+defineTags('text', 0xd9, [1, 2, 4]);
+defineTags('array', 0xdc, [2, 4]);
+defineTags('map', 0xde, [2, 4]);
+
+const TRUE = 0xc3;
+const UINT_64 = 0xcf;
+const INT_64 = 0xd3;
+const TIMESTAMP_TYPE = 0xff;
+/** The range of a Date, in both directions from 1970. */
+const DATE_MS_MAX = 8.64e15;
+/** Limits the stack that `exactValue` uses. */
+const EXACT_DEPTH_MAX = 500;
+const NOTHING = Buffer.alloc(0);
+
+/** Reads one input at a time and can be reused. All methods except `decode` throw FieldError for unexpected input. */
 export class Reader {
-  private bytes: Buffer;
-  private at = 0;
-  /** Where what is read ends. */
-  private to = 0;
-  private readonly what: string;
+  readonly #subject: string;
+  #bytes: Buffer = NOTHING;
+  #at = 0;
+  #end = 0;
+  #items = 0;
 
-  /** `what` is read, for errors: "an envelope". */
-  constructor(what: string) {
-    this.what = what;
-    this.bytes = NOTHING;
+  /** `subject` names the input in errors: "the envelope". */
+  constructor(subject: string) {
+    this.#subject = subject;
   }
 
-  /** Begins with `bytes` from `from` to `to`: an array of `items`. @throws FieldError, here and below, when they are not what is due */
+  open(bytes: Buffer, from = 0, to = bytes.length): void {
+    this.#bytes = bytes;
+    this.#at = from;
+    this.#end = to;
+  }
+
+  /** Opens an input that must be an array of `items`. */
   begin(bytes: Buffer, from: number, items: number, to = bytes.length): void {
-    this.bytes = bytes;
-    this.at = from;
-    this.to = to;
-    if (this.count() !== items) throw new FieldError(`${this.what} must be an array of ${items} items`);
+    this.open(bytes, from, to);
+    if (this.length('array') !== items) throw new FieldError(`${this.#subject} must be an array of ${items} items`);
   }
 
-  /** What `read` makes of `bytes`, an array of `items` and nothing behind it; undefined when they hold anything else. */
+  /** Checks that all input has been read, and releases it. */
+  end(): void {
+    if (this.#at !== this.#end) throw new FieldError(`unexpected bytes after ${this.#subject}`);
+    this.#bytes = NOTHING;
+  }
+
+  /** Calls `read` for the items of an array that fills `bytes`. Returns undefined if `bytes` hold anything else. */
   whole<T>(bytes: Buffer, items: number, read: () => T): T | undefined {
     try {
       this.begin(bytes, 0, items);
@@ -40,161 +74,279 @@ export class Reader {
       this.end();
       return value;
     } catch (error) {
-      if (error instanceof FieldError) return undefined;
-      throw error;
+      return ignoreFieldError(error);
     }
   }
 
-  /** An integer of 0 to 2^32 - 1. */
-  u32(): number {
-    const value = this.integer();
-    if (value >= 0 && value <= U32_MAX && Number.isInteger(value)) return value;
-    throw this.wrong('u32');
+  /** The kind of the next item; undefined at the end of the input. */
+  peek(): ItemKind | undefined {
+    return this.#at < this.#end ? KINDS[this.#bytes[this.#at] as number] : undefined;
   }
 
-  /** An integer of 0 to 2^53 - 1. */
+  /** Reads a number. Returns NaN if the item is of another kind. */
+  number(): number {
+    const tag = this.#byte();
+    return tag < 0x80 ? tag : this.#number(tag);
+  }
+
+  /** Reads the header of an item and returns its length in bytes or elements; -1 if the item is of another kind. */
+  length(kind: 'text' | 'bytes' | 'array'): number {
+    const tag = this.#byte();
+    return KINDS[tag] === kind ? this.#length(tag) : -1;
+  }
+
+  /** Skips `length` bytes and returns the offset of the first. */
+  skip(length: number): number {
+    const start = this.#at;
+    if (length > this.#end - start) throw this.#truncated();
+    this.#at = start + length;
+    return start;
+  }
+
+  u32(): number {
+    const value = this.number();
+    if (value >>> 0 === value) return value;
+    throw this.#expected('u32');
+  }
+
   u53(): number {
-    const value = this.integer();
-    if (value >= 0 && value <= Number.MAX_SAFE_INTEGER && Number.isInteger(value)) return value;
-    throw this.wrong('u53');
+    const value = this.number();
+    if (value >= 0 && Number.isSafeInteger(value)) return value;
+    throw this.#expected('u53');
   }
 
   flag(): boolean {
-    const lead = this.byte();
-    if (lead === 0xc3) return true;
-    if (lead === 0xc2) return false;
-    throw this.wrong('flag');
+    const tag = this.#byte();
+    if (KINDS[tag] === 'flag') return tag === TRUE;
+    throw this.#expected('flag');
   }
 
-  /** A string of at most `max` UTF-16 units. */
+  /** Reads a string of at most `max` UTF-16 units. */
   text(max: number): string {
-    const lead = this.byte();
-    if (lead === 0xa0) return '';
-    const length =
-      lead >> 5 === 5 ? lead & 0x1f : lead >= 0xd9 && lead <= 0xdb ? this.unsigned(1 << (lead - 0xd9)) : -1;
-    // A UTF-16 unit takes three bytes at most.
-    if (length < 0 || length > 3 * max) throw this.wrong(`text up to ${max}`);
-    const start = this.skip(length);
-    const value = shortAscii(this.bytes, start, this.at) ?? this.bytes.toString('utf8', start, this.at);
-    if (value.length > max) throw this.wrong(`text up to ${max}`);
+    const length = this.length('text');
+    if (length === 0) return '';
+    // A UTF-16 unit takes at most three bytes.
+    const value = length < 0 || length > 3 * max ? undefined : this.#text(length);
+    if (value === undefined || value.length > max) throw this.#expected(`text up to ${max}`);
     return value;
   }
 
-  /** The length of a list, at most `max`; its items come next. */
+  /** Reads the header of an array of at most `max` items, and returns their number. */
   list(max: number): number {
-    const count = this.count();
-    if (count < 0 || count > max) throw this.wrong(`list up to ${max}`);
+    const count = this.length('array');
+    if (count < 0 || count > max) throw this.#expected(`list up to ${max}`);
     return count;
   }
 
-  /** Bytes, at most `max`. They share the memory of what is read. */
+  /** Reads a binary of at most `max` bytes. The result shares the memory of the input. */
   view(max: number): Buffer {
-    const lead = this.byte();
-    const length = lead >= 0xc4 && lead <= 0xc6 ? this.unsigned(1 << (lead - 0xc4)) : -1;
-    if (length < 0 || length > max) throw this.wrong(`bytes up to ${max}`);
-    const start = this.skip(length);
-    return this.bytes.subarray(start, this.at);
+    const length = this.length('bytes');
+    if (length < 0 || length > max) throw this.#expected(`bytes up to ${max}`);
+    return this.#view(length);
   }
 
-  /** As `view`, and they have to be the last item. */
+  /** As `view`, for the last item of the input. */
   rest(max: number): Buffer {
     const view = this.view(max);
     this.end();
     return view;
   }
 
-  /** Nothing may follow. */
-  end(): void {
-    if (this.at !== this.to) throw new FieldError(`unexpected bytes after ${this.what}`);
-    // No hold is kept on it.
-    this.bytes = NOTHING;
-  }
-
-  /** The length of an array; -1 when there is none. */
-  private count(): number {
-    const lead = this.byte();
-    if (lead >> 4 === 9) return lead & 0x0f;
-    return lead === 0xdc ? this.unsigned(2) : lead === 0xdd ? this.unsigned(4) : -1;
-  }
-
-  private integer(): number {
-    const lead = this.byte();
-    return lead < 0x80 ? lead : this.number(lead);
-  }
-
-  private byte(): number {
-    const value = this.bytes[this.at++];
-    if (value === undefined) throw new FieldError(`${this.what} is truncated`);
+  /** Implements `decode` in codec.ts. */
+  decode(bytes: Buffer): unknown {
+    this.open(bytes);
+    this.#items = 0;
+    const value = this.#safeValue(0, false);
+    if (this.#at < this.#end) this.#reject(`${this.#end - this.#at} unexpected bytes after the value`);
+    this.#bytes = NOTHING;
     return value;
   }
 
-  private skip(length: number): number {
-    const start = this.at;
-    if (length > this.to - start) throw new FieldError(`${this.what} is truncated`);
-    this.at = start + length;
-    return start;
-  }
-
-  private unsigned(width: number): number {
-    const start = this.skip(width);
-    let value = 0;
-    for (let i = start; i < this.at; i++) value = value * 0x100 + (this.bytes[i] ?? 0);
-    return value;
-  }
-
-  /** The number behind `lead`; -1 when there is none. */
-  private number(lead: number): number {
-    switch (lead) {
-      case 0xcc:
-        return this.byte();
-      case 0xcd:
-        return this.unsigned(2);
-      case 0xce:
-        return this.unsigned(4);
-      case 0xcb:
-        return this.bytes.readDoubleBE(this.skip(8));
-      case 0xca:
-        return this.bytes.readFloatBE(this.skip(4));
-      case 0xcf:
-        return this.unsigned(4) * 2 ** 32 + this.unsigned(4);
-      case 0xd0:
-        return this.bytes.readInt8(this.skip(1));
-      case 0xd1:
-        return this.bytes.readInt16BE(this.skip(2));
-      case 0xd2:
-        return this.bytes.readInt32BE(this.skip(4));
-      case 0xd3:
-        return this.bytes.readInt32BE(this.skip(4)) * 2 ** 32 + this.unsigned(4);
+  /** Reads any value that JavaScript can represent exactly, using BigInt, Date and Map where necessary. */
+  exactValue(depth = 0): unknown {
+    if (depth > EXACT_DEPTH_MAX) throw this.#expected(`at most ${EXACT_DEPTH_MAX} levels`);
+    const tag = this.#byte();
+    switch (KINDS[tag]) {
+      case 'number': {
+        const value = this.#number(tag);
+        if (!isRounded(tag, value)) return value;
+        return tag === INT_64 ? this.#bytes.readBigInt64BE(this.#at - 8) : this.#bytes.readBigUInt64BE(this.#at - 8);
+      }
+      case 'nil':
+        return null;
+      case 'flag':
+        return tag === TRUE;
+      case 'bytes':
+        return Buffer.from(this.#view(this.#length(tag)));
+      case 'text': {
+        const bytes = this.#view(this.#length(tag));
+        if (!isUtf8(bytes)) throw this.#expected('UTF-8');
+        return bytes.toString();
+      }
+      case 'array': {
+        const items: unknown[] = [];
+        for (let left = this.#length(tag); left > 0; left--) items.push(this.exactValue(depth + 1));
+        return items;
+      }
+      case 'map':
+        return this.#exactMap(this.#length(tag), depth + 1);
       default:
-        return -1;
+        return this.#timestamp(tag);
     }
   }
 
-  private wrong(holds: string): FieldError {
-    return new FieldError(`expected ${holds} before byte ${this.at} of ${this.what}`);
+  /** Returns a plain object if all keys are strings, and a Map otherwise. */
+  #exactMap(count: number, depth: number): object {
+    const entries = new Map<unknown, unknown>();
+    for (let i = 0; i < count; i++) entries.set(this.exactValue(depth), this.exactValue(depth));
+    if (entries.size < count) throw this.#expected('unique keys');
+    const isPlain = [...entries.keys()].every((key) => typeof key === 'string' && key !== '__proto__');
+    return isPlain ? (Object.fromEntries(entries) as object) : entries;
+  }
+
+  /** The timestamp is the only extension that MessagePack itself defines. A Date holds whole milliseconds. */
+  #timestamp(tag: number): Date {
+    const length = tag >= 0xd4 ? 1 << (tag - 0xd4) : tag >= 0xc7 ? this.#unsigned(1 << (tag - 0xc7)) : 0;
+    if (this.#byte() !== TIMESTAMP_TYPE || ![4, 8, 12].includes(length)) throw this.#expected('a timestamp');
+    const first = length === 4 ? 0 : this.#unsigned(4);
+    const nanoseconds = length === 8 ? first >>> 2 : first;
+    const seconds = length === 12 ? this.#number(INT_64) : (first & 3) * 2 ** 32 + this.#unsigned(4);
+    const ms = seconds * 1000 + nanoseconds / 1_000_000;
+    if (nanoseconds % 1_000_000 !== 0 || Math.abs(ms) > DATE_MS_MAX) throw this.#expected('a valid Date');
+    return new Date(ms);
+  }
+
+  /** Containers grow as their items are read, so a length that is only declared allocates nothing. */
+  #safeValue(depth: number, isKey: boolean): unknown {
+    if (++this.#items > LIMITS.items_max) this.#reject(`more than ${LIMITS.items_max} items`);
+    const start = this.#at;
+    if (start >= this.#end) this.#reject('truncated value');
+    const tag = this.#bytes[this.#at++] as number;
+    if (tag < 0x80 && !isKey) return tag;
+    const kind = KINDS[tag];
+    if ((WIDTHS[tag] as number) > this.#end - this.#at) this.#reject('truncated value');
+    if (isKey && kind !== 'text') this.#reject('a map key is not a string', start);
+    if (kind === 'number') {
+      const value = this.#number(tag);
+      return isRounded(tag, value) ? this.#reject('an integer beyond 2^53 - 1', start) : value;
+    }
+    if (kind === 'nil') return null;
+    if (kind === 'flag') return tag === TRUE;
+    if (kind === 'other') this.#reject(`unsupported type 0x${tag.toString(16)}`, start);
+    const length = this.#length(tag);
+    if (kind === 'array') return this.#safeArray(length, depth + 1);
+    if (kind === 'map') return this.#safeMap(length, depth + 1);
+    if (length > this.#end - this.#at) this.#reject(`a declared length of ${length} bytes exceeds the input`);
+    return kind === 'text' ? this.#text(length) : copyOf(this.#bytes, this.skip(length), this.#at);
+  }
+
+  #safeArray(count: number, depth: number): unknown[] {
+    this.#checkContainer(count, count, depth);
+    const items: unknown[] = [];
+    while (items.length < count) items.push(this.#safeValue(depth, false));
+    return items;
+  }
+
+  #safeMap(count: number, depth: number): object {
+    this.#checkContainer(count, 2 * count, depth);
+    const map: Record<string, unknown> = {};
+    for (let i = 0; i < count; i++) {
+      const key = this.#safeValue(depth, true) as string;
+      if (key === '__proto__') this.#reject('the key __proto__ is not allowed', this.#at - key.length);
+      map[key] = this.#safeValue(depth, false);
+    }
+    return map;
+  }
+
+  #checkContainer(count: number, bytes_min: number, depth: number): void {
+    if (bytes_min > this.#end - this.#at) this.#reject(`a declared length of ${count} items exceeds the input`);
+    if (depth > LIMITS.depth_max) this.#reject(`nested deeper than ${LIMITS.depth_max} levels`);
+  }
+
+  #byte(): number {
+    if (this.#at >= this.#end) throw this.#truncated();
+    return this.#bytes[this.#at++] as number;
+  }
+
+  #unsigned(width: number): number {
+    const at = this.skip(width);
+    const bytes = this.#bytes;
+    let value = bytes[at] as number;
+    for (let i = 1; i < width; i++) value = (value << 8) | (bytes[at + i] as number);
+    return value >>> 0;
+  }
+
+  #length(tag: number): number {
+    return tag < 0xc0 ? tag & (tag < 0xa0 ? 0x0f : 0x1f) : this.#unsigned(WIDTHS[tag] as number);
+  }
+
+  #number(tag: number): number {
+    return tag >= 0xcc && tag < UINT_64 ? this.#unsigned(1 << (tag - 0xcc)) : this.#rareNumber(tag);
+  }
+
+  /** Separate from `#number`, which must stay small enough to be inlined. */
+  #rareNumber(tag: number): number {
+    const width = WIDTHS[tag] as number;
+    if (KINDS[tag] !== 'number') return Number.NaN;
+    if (width === 0) return tag < 0x80 ? tag : tag - 0x100;
+    if (tag === 0xcb) return this.#bytes.readDoubleBE(this.skip(width));
+    if (tag === 0xca) return this.#bytes.readFloatBE(this.skip(width));
+    if (width < 8) return this.#bytes.readIntBE(this.skip(width), width);
+    const high = this.#unsigned(4);
+    return (tag === INT_64 ? high | 0 : high) * 2 ** 32 + this.#unsigned(4);
+  }
+
+  #text(length: number): string {
+    const start = this.skip(length);
+    return internAscii(this.#bytes, start, this.#at) ?? this.#bytes.toString('utf8', start, this.#at);
+  }
+
+  #view(length: number): Buffer {
+    return this.#bytes.subarray(this.skip(length), this.#at);
+  }
+
+  #truncated(): FieldError {
+    return new FieldError(`${this.#subject} is truncated`);
+  }
+
+  #expected(what: string): FieldError {
+    return new FieldError(`expected ${what} before byte ${this.#at} of ${this.#subject}`);
+  }
+
+  #reject(problem: string, at = this.#at): never {
+    this.#bytes = NOTHING;
+    throw new ConcordError('BAD_MESSAGE', `invalid MessagePack: ${problem}, at byte ${at}`);
   }
 }
 
-const NOTHING = Buffer.alloc(0);
-const remembered: string[] = new Array<string>(REMEMBERED).fill('');
+/** For the `catch` of a fast path that leaves malformed input to `decode`. Rethrows any other error. */
+export function ignoreFieldError(error: unknown): undefined {
+  if (!(error instanceof FieldError)) throw error;
+}
 
-/** The string in `bytes` when it is short and plain ASCII: the same one each time, so whoever looks it up finds its hash ready. */
-export function shortAscii(bytes: Buffer, start: number, end: number): string | undefined {
+function isRounded(tag: number, value: number): boolean {
+  return (tag === UINT_64 || tag === INT_64) && !Number.isSafeInteger(value);
+}
+
+const INTERNED_BYTES_MAX = 32;
+/** A hash table whose size is a power of 2. A collision replaces the older string. */
+const interned = new Array<string>(4096).fill('');
+
+/** Names repeat, and a reused string has its hash ready for lookups. Returns undefined for long or non-ASCII text. */
+function internAscii(bytes: Buffer, start: number, end: number): string | undefined {
   const length = end - start;
-  if (length > SHORT_TEXT) return undefined;
+  if (length > INTERNED_BYTES_MAX) return undefined;
   let hash = length;
-  let bits = 0;
   for (let i = start; i < end; i++) {
-    const unit = bytes[i] ?? 0;
-    bits |= unit;
+    const unit = bytes[i] as number;
+    if (unit >= 0x80) return undefined;
     hash = (31 * hash + unit) | 0;
   }
-  if (bits >= 0x80) return undefined;
-  const place = (hash ^ (hash >>> 12)) & (REMEMBERED - 1);
-  const known = remembered[place] ?? '';
+  const slot = (hash ^ (hash >>> 12)) & (interned.length - 1);
+  const known = interned[slot] as string;
   if (known.length === length && equals(known, bytes, start)) return known;
   const value = bytes.toString('latin1', start, end);
-  remembered[place] = value;
+  interned[slot] = value;
   return value;
 }
 

@@ -4,10 +4,10 @@
  * value is rejected if JSON would silently lose its contents. The protocol's own messages use the stricter codec.ts.
  */
 import { types } from 'node:util';
+import { isPlain } from './codec.js';
 import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
-import { encodeSimple } from './simple.js';
-import { ValueWriter } from './value-writer.js';
+import { createScratch, Writer } from './writer.js';
 
 /** What to store instead, by the name of a type that is rejected. */
 const ADVICE: Readonly<Record<string, string>> = {
@@ -26,8 +26,6 @@ let idleEncoder: ValueEncoder | undefined;
  * @throws ConcordError INVALID with the path of the part that cannot be stored; TOO_BIG for more than 65,536 items
  */
 export function encodeValue(value: unknown): Buffer {
-  const simple = encodeSimple(value);
-  if (simple !== undefined) return simple;
   const encoder = idleEncoder ?? new ValueEncoder();
   idleEncoder = undefined;
   const bytes = encoder.encode(value);
@@ -37,7 +35,8 @@ export function encodeValue(value: unknown): Buffer {
 
 /** Encodes one value at a time. It must not be reused after it has thrown. */
 class ValueEncoder {
-  readonly #writer = new ValueWriter();
+  readonly #scratch = createScratch();
+  #writer = new Writer(this.#scratch);
   /** The keys and indexes that lead to the current value. */
   readonly #path: (string | number)[] = [];
   /** The arrays and objects that contain the current value. */
@@ -47,6 +46,12 @@ class ValueEncoder {
   #hasRejected = false;
 
   encode(given: unknown): Buffer {
+    try {
+      const fast = new Writer(this.#scratch);
+      if (fast.tryValue(given)) return fast.copy();
+    } catch {
+      // An array has a getter that throws. The code below reports its path.
+    }
     this.#items = 0;
     try {
       const value = resolve(given, '');
@@ -58,7 +63,9 @@ class ValueEncoder {
       const advice = `its getter or toJSON threw${typeof message === 'string' ? `: ${message}` : ''}`;
       throw Object.assign(this.#error('the value', advice), { cause });
     }
-    return this.#writer.take();
+    const bytes = this.#writer.copy();
+    this.#writer = new Writer(this.#scratch);
+    return bytes;
   }
 
   #write(value: unknown): void {
@@ -69,7 +76,7 @@ class ValueEncoder {
     }
     if (typeof value === 'string') this.#writeString(value);
     else if (typeof value === 'number') this.#writer.number(value);
-    else if (typeof value === 'boolean') this.#writer.boolean(value);
+    else if (typeof value === 'boolean') this.#writer.flag(value);
     else if (typeof value === 'bigint') this.#reject('a BigInt', 'convert it to a string or a number');
     else if (typeof value !== 'object' || value === null) this.#writer.nil();
     else if (Array.isArray(value)) this.#writeArray(value);
@@ -80,7 +87,7 @@ class ValueEncoder {
   }
 
   #writeString(text: string): void {
-    if (!this.#writer.string(text))
+    if (!this.#writer.tryText(text))
       this.#reject('a string with an unpaired surrogate', 'UTF-8 cannot represent it; use toWellFormed()');
   }
 
@@ -93,7 +100,7 @@ class ValueEncoder {
   #writeArray(array: readonly unknown[]): void {
     const depth = this.#enter(array);
     const { length } = array;
-    this.#writer.arrayHead(length);
+    this.#writer.array(length);
     for (let i = 0; i < length; i++) {
       this.#path[depth] = i;
       this.#write(resolve(array[i], i));
@@ -111,7 +118,8 @@ class ValueEncoder {
   #writeObject(object: object): void {
     const depth = this.#enter(object);
     const keys = Object.keys(object);
-    const start = this.#writer.mapHead(keys.length);
+    const start = this.#writer.position;
+    this.#writer.map(keys.length);
     let count = 0;
     for (const key of keys) {
       this.#path[depth] = key;
@@ -175,13 +183,6 @@ function usesToJson(value: unknown): boolean {
 /** JSON leaves these out of an object, and writes null for them in an array. */
 function isOmitted(value: unknown): boolean {
   return value === undefined || typeof value === 'function' || typeof value === 'symbol';
-}
-
-/** Each realm (a vm context, a test under Jest) has its own Object.prototype. */
-function isPlain(value: object): boolean {
-  const prototype: unknown = Object.getPrototypeOf(value);
-  if (prototype === Object.prototype || prototype === null) return true;
-  return Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype as object, 'isPrototypeOf');
 }
 
 /** The type of an instance whose contents are not in its enumerable properties; undefined for any other instance. */

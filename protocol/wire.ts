@@ -1,24 +1,42 @@
-/** Messages to frames and back: the catalogue and the codec together, but for the few that are done by hand. */
+/**
+ * Converts messages to frames and back. The messages that carry commands, reads, replication and file chunks are
+ * written and read field by field, which is several times faster than `toArray` and `fromArray`. Tests check that both
+ * paths give the same bytes and fields.
+ */
 import { checkEncodable, decode, encodeBorrowed } from './codec.js';
 import { ConcordError } from './errors.js';
 import { any } from './fields.js';
 import type { FrameWriter } from './frame.js';
-import {
-  addAppend,
-  addAppendReply,
-  addBytes,
-  addCacheRead,
-  addChunkWrite,
-  addCommand,
-  addRead,
-  addReply,
-  readHot,
-} from './hot.js';
 import { LIMITS } from './limits.js';
-import { fromArray, MESSAGES, type Message, type MessageOf, toArray } from './messages.js';
+import { fromArray, MESSAGES, type Message, type MessageName, type MessageOf, toArray } from './messages.js';
+import { ignoreFieldError, Reader } from './reader.js';
+import { FILES, HASH, HASH_BYTES } from './services/files.js';
+import { ITEM_BYTES_MAX, Writer } from './writer.js';
 
-/** What a message takes at most beyond one whose numbers are 0. */
+/** An upper bound for the numbers, flags and headers of a message. */
 const HEAD_BYTES_MAX = 64;
+const NOTHING = Buffer.alloc(0);
+
+/** A message is an array of `items`, the first of which is `number`. */
+interface MessageHeader {
+  readonly items: number;
+  readonly number: number;
+}
+
+function headerOf(name: MessageName): MessageHeader {
+  return { items: 1 + Object.keys(MESSAGES[name].fields).length, number: MESSAGES[name].number };
+}
+
+const COMMAND = headerOf('command');
+const READ = headerOf('read');
+const REPLY = headerOf('reply');
+const CACHE_READ = headerOf('cache_read');
+const APPEND = headerOf('append');
+const APPEND_REPLY = headerOf('append_reply');
+const CHUNK_WRITE = headerOf('chunk_write');
+const ANSWER = headerOf('answer');
+
+const reader = new Reader('the message');
 
 /** Messages with a field that holds any value: only those are checked before they are encoded, the others are right by their types. */
 const OPEN_MESSAGES: ReadonlySet<string> = new Set(
@@ -31,36 +49,68 @@ const OPEN_MESSAGES: ReadonlySet<string> = new Set(
  * Adds a message to what is to be sent. @throws ConcordError INVALID when a field of any value holds what cannot be carried,
  * FRAME_TOO_BIG; nothing is added then
  */
-export function addMessage(writer: FrameWriter, message: Message): void {
+export function addMessage(frames: FrameWriter, message: Message): void {
+  if (message.kind === 'chunk_write') {
+    const { correlation, hash, data, spread } = message;
+    const head = beginHead(CHUNK_WRITE, hash.length).uint(correlation).bytes(hash).bytesHeader(data.length);
+    frames.addAround(head.view(), data, encodeBorrowed(spread));
+  } else if (message.kind === 'answer' && Buffer.isBuffer(message.value)) {
+    const head = beginHead(ANSWER, 0).uint(message.correlation).bytesHeader(message.value.length);
+    frames.addAround(head.view(), message.value, NOTHING);
+  } else {
+    const out = writeInPlace(frames, message);
+    if (out === undefined) frames.add(encodeMessage(message));
+    else frames.end(out.position);
+  }
+}
+
+/** Writes a frequent message directly into the buffer of `frames`. Returns undefined for any other message. */
+function writeInPlace(frames: FrameWriter, message: Message): Writer | undefined {
   switch (message.kind) {
     case 'command':
-      addCommand(writer, message);
-      break;
-    case 'read':
-      addRead(writer, message);
-      break;
-    case 'reply':
-      addReply(writer, message);
-      break;
-    case 'cache_read':
-      addCacheRead(writer, message);
-      break;
-    case 'append':
-      addAppend(writer, message);
-      break;
-    case 'append_reply':
-      addAppendReply(writer, message);
-      break;
-    case 'chunk_write':
-      addChunkWrite(writer, message);
-      break;
-    case 'answer':
-      if (Buffer.isBuffer(message.value)) addBytes(writer, message.correlation, message.value);
-      else writer.add(encodeMessage(message));
-      break;
+      return beginFrame(frames, COMMAND, message.envelope.length).uint(message.correlation).bytes(message.envelope);
+    case 'read': {
+      const { correlation, deadline_ms, group, name, fence, operation, body } = message;
+      const out = beginFrame(frames, READ, 3 * (group.length + name.length + fence.length) + body.length);
+      return out.uint(correlation).uint(deadline_ms).text(group).text(name).text(fence).uint(operation).bytes(body);
+    }
+    case 'reply': {
+      const { correlation, group, term, index, ok, result } = message;
+      const out = beginFrame(frames, REPLY, 3 * group.length + result.length);
+      return out.uint(correlation).text(group).uint(term).uint(index).flag(ok).bytes(result);
+    }
+    case 'cache_read': {
+      const { correlation, deadline_ms, key, flags } = message;
+      const out = beginFrame(frames, CACHE_READ, 3 * key.length);
+      return out.uint(correlation).uint(deadline_ms).text(key).uint(flags);
+    }
+    case 'append': {
+      const { group, term, previousIndex, previousTerm, commit, runs } = message;
+      let payload_max = 3 * group.length;
+      for (const run of runs) payload_max += ITEM_BYTES_MAX + run.length;
+      const out = beginFrame(frames, APPEND, payload_max);
+      out.text(group).uint(term).uint(previousIndex).uint(previousTerm).uint(commit).array(runs.length);
+      for (const run of runs) out.bytes(run);
+      return out;
+    }
+    case 'append_reply': {
+      const { group, term, rejected, match, hintIndex, hintTerm, repairing } = message;
+      const out = beginFrame(frames, APPEND_REPLY, 3 * group.length);
+      return out.text(group).uint(term).flag(rejected).uint(match).uint(hintIndex).uint(hintTerm).flag(repairing);
+    }
     default:
-      writer.add(encodeMessage(message));
+      return undefined;
   }
+}
+
+/** `payload_max` must cover all strings and binaries: a writer that outgrows the frame's buffer would leave it. */
+function beginFrame(frames: FrameWriter, { items, number }: MessageHeader, payload_max: number): Writer {
+  return new Writer(frames.begin(HEAD_BYTES_MAX + payload_max), frames.position).array(items).uint(number);
+}
+
+/** Begins the part of a message that precedes a large binary, which is not copied. */
+function beginHead({ items, number }: MessageHeader, payload_max: number): Writer {
+  return new Writer(Buffer.allocUnsafe(HEAD_BYTES_MAX + payload_max)).array(items).uint(number);
 }
 
 /** The bytes of a message, in memory that the next call of any encoder writes over: copy them at once. @throws ConcordError INVALID */
@@ -90,4 +140,128 @@ export function checkMessage(message: MessageOf<'admin'>): void {
  */
 export function decodeMessage(body: Buffer): Message {
   return readHot(body) ?? fromArray(decode(body));
+}
+
+/**
+ * The fast path of `decodeMessage`. Returns undefined for other messages and for malformed ones, whose errors the
+ * general path reports. A `read` waits for its confirmation, so its argument is copied.
+ */
+export function readHot(body: Buffer): Message | undefined {
+  try {
+    switch (body[1]) {
+      case COMMAND.number:
+        return readCommand(body);
+      case READ.number:
+        return readRead(body);
+      case REPLY.number:
+        return readReply(body);
+      case APPEND.number:
+        return readAppend(body);
+      case CHUNK_WRITE.number:
+        return readChunkWrite(body);
+      case ANSWER.number:
+        return readBinaryAnswer(body);
+      default:
+        return readPlain(body, 0, body.length);
+    }
+  } catch (error) {
+    return ignoreFieldError(error);
+  }
+}
+
+/** As `readHot`, for the messages without binaries, which can be read within a larger buffer without retaining it. */
+export function readPlain(bytes: Buffer, start: number, end: number): Message | undefined {
+  try {
+    if (bytes[start + 1] === CACHE_READ.number) return readCacheRead(bytes, start, end);
+    return bytes[start + 1] === APPEND_REPLY.number ? readAppendReply(bytes, start, end) : undefined;
+  } catch (error) {
+    return ignoreFieldError(error);
+  }
+}
+
+function beginRead({ items }: MessageHeader, bytes: Buffer, start = 0, end = bytes.length): void {
+  reader.begin(bytes, start, items, end);
+  reader.u32();
+}
+
+function readCommand(body: Buffer): MessageOf<'command'> {
+  beginRead(COMMAND, body);
+  const correlation = reader.u32();
+  return { kind: 'command', correlation, envelope: reader.rest(LIMITS.envelope_bytes_max) };
+}
+
+function readRead(body: Buffer): MessageOf<'read'> {
+  beginRead(READ, body);
+  const correlation = reader.u32();
+  const deadline_ms = reader.u32();
+  const group = reader.text(LIMITS.group_length_max);
+  const name = reader.text(LIMITS.name_length_max);
+  const fence = reader.text(LIMITS.fence_length_max);
+  const operation = reader.u32();
+  const argument = Buffer.from(reader.rest(LIMITS.body_bytes_max));
+  return { kind: 'read', correlation, deadline_ms, group, name, fence, operation, body: argument };
+}
+
+function readReply(body: Buffer): MessageOf<'reply'> {
+  beginRead(REPLY, body);
+  const correlation = reader.u32();
+  const group = reader.text(LIMITS.group_length_max);
+  const term = reader.u53();
+  const index = reader.u53();
+  const ok = reader.flag();
+  return { kind: 'reply', correlation, group, term, index, ok, result: reader.rest(LIMITS.frame_bytes_max) };
+}
+
+function readCacheRead(bytes: Buffer, start: number, end: number): MessageOf<'cache_read'> {
+  beginRead(CACHE_READ, bytes, start, end);
+  const correlation = reader.u32();
+  const deadline_ms = reader.u32();
+  const key = reader.text(LIMITS.name_length_max);
+  const flags = reader.u32();
+  reader.end();
+  return { kind: 'cache_read', correlation, deadline_ms, key, flags };
+}
+
+function readAppend(body: Buffer): MessageOf<'append'> {
+  beginRead(APPEND, body);
+  const group = reader.text(LIMITS.group_length_max);
+  const term = reader.u53();
+  const previousIndex = reader.u53();
+  const previousTerm = reader.u53();
+  const commit = reader.u53();
+  const runs: Buffer[] = [];
+  for (let left = reader.list(LIMITS.runs_per_append_max); left > 0; left--)
+    runs.push(reader.view(LIMITS.frame_bytes_max));
+  reader.end();
+  return { kind: 'append', group, term, previousIndex, previousTerm, commit, runs };
+}
+
+function readAppendReply(bytes: Buffer, start: number, end: number): MessageOf<'append_reply'> {
+  beginRead(APPEND_REPLY, bytes, start, end);
+  const group = reader.text(LIMITS.group_length_max);
+  const term = reader.u53();
+  const rejected = reader.flag();
+  const match = reader.u53();
+  const hintIndex = reader.u53();
+  const hintTerm = reader.u53();
+  const repairing = reader.flag();
+  reader.end();
+  return { kind: 'append_reply', group, term, rejected, match, hintIndex, hintTerm, repairing };
+}
+
+function readChunkWrite(body: Buffer): MessageOf<'chunk_write'> {
+  beginRead(CHUNK_WRITE, body);
+  const correlation = reader.u32();
+  const hash = HASH.check(Buffer.from(reader.view(HASH_BYTES)));
+  const data = reader.view(FILES.limits.chunk_bytes_max.value);
+  const spread = reader.flag();
+  reader.end();
+  return { kind: 'chunk_write', correlation, hash, data, spread };
+}
+
+function readBinaryAnswer(body: Buffer): MessageOf<'answer'> | undefined {
+  beginRead(ANSWER, body);
+  const correlation = reader.u32();
+  if (reader.peek() !== 'bytes') return undefined;
+  return { kind: 'answer', correlation, value: reader.rest(LIMITS.frame_bytes_max) };
 }

@@ -6,8 +6,6 @@ import msgpack from 'msgpack-lite';
 import { checkEncodable, decode, encode, encodeBorrowed } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { scan } from '../../protocol/scan.js';
-import { decodeSimple } from '../../protocol/simple.js';
 import { someValue } from './values.js';
 
 const simpleItem = fc.oneof(
@@ -70,17 +68,21 @@ describe('encode and decode', () => {
     fc.assert(fc.property(simpleValue, expectAsByLibrary));
   });
 
-  it('read simple values by hand as msgpack-lite does, and nothing that the guard refuses', () => {
+  it('decode values as msgpack-lite does, and corrupt ones either identically or not at all', () => {
     fc.assert(
-      fc.property(simpleValue, fc.nat(), fc.nat(255), (value, place, byte) => {
+      fc.property(fc.oneof(simpleValue, someValue), fc.nat(), fc.nat(255), (value, place, byte) => {
         const bytes = msgpack.encode(value);
-        expect(decodeSimple(bytes)).to.deep.equal(value);
+        expect(decode(bytes)).to.deep.equal(value);
         const at = place % bytes.length;
         const changed = Buffer.from(bytes).fill(byte, at, at + 1);
         for (const other of [changed, bytes.subarray(0, at), Buffer.concat([bytes, Buffer.of(byte)])]) {
-          const read = decodeSimple(other);
-          if (read === undefined) continue;
-          scan(other);
+          let read: unknown;
+          try {
+            read = decode(other);
+          } catch (error) {
+            expect((error as ConcordError).code).to.equal('BAD_MESSAGE');
+            continue;
+          }
           expect(read).to.deep.equal(msgpack.decode(other));
         }
       }),

@@ -4,10 +4,9 @@ import fc from 'fast-check';
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { FrameDecoder, FrameWriter } from '../../protocol/frame.js';
-import { readHot, readPlain } from '../../protocol/hot.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { fromArray, type Message } from '../../protocol/messages.js';
-import { addMessage, decodeMessage, encodeMessage } from '../../protocol/wire.js';
+import { addMessage, decodeMessage, encodeMessage, readHot, readPlain } from '../../protocol/wire.js';
 import { someMessage } from './values.js';
 
 const LENGTHS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));

@@ -5,14 +5,13 @@ import msgpack from 'msgpack-lite';
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { scan } from '../../protocol/scan.js';
 
 const bytes = (...items: (number | number[])[]): Buffer => Buffer.from(items.flat());
 const text = (value: string): number[] => [0xa0 + value.length, ...Buffer.from(value)];
 
 function refused(input: Buffer): string {
   try {
-    scan(input);
+    decode(input);
   } catch (error) {
     expect(error).to.be.instanceOf(ConcordError);
     expect((error as ConcordError).code).to.equal('BAD_MESSAGE');
@@ -31,7 +30,7 @@ function bomb(length: number): Buffer {
   return input;
 }
 
-describe('scan', () => {
+describe('the limits of decode', () => {
   it('refuses the bomb of nested headers that would take gigabytes to decode', () => {
     expect(refused(bomb(256 << 10))).to.match(/nested deeper/);
     expect(() => decode(bomb(256 << 10))).to.throw(ConcordError);
@@ -117,7 +116,7 @@ describe('scan', () => {
     const random = fc.uint8Array({ maxLength: 60 }).map((input) => Buffer.from(input));
     fc.assert(
       fc.property(random, (input) => {
-        if (refused(input) === 'accepted') expect(() => msgpack.decode(input)).to.not.throw();
+        if (refused(input) === 'accepted') expect(decode(input)).to.deep.equal(msgpack.decode(input));
       }),
       { numRuns: 3000 },
     );

@@ -5,19 +5,16 @@
 import { FieldError } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { copyOf, putCount, putInteger, putText } from '../../../protocol/put.js';
 import { Reader } from '../../../protocol/reader.js';
+import { createScratch, Writer } from '../../../protocol/writer.js';
 import { LOCK_LIMITS } from './limits.js';
 import type { Mode } from './modes.js';
 import type { Item, Lock } from './rows.js';
 
 const { name_length_max } = LIMITS;
 const { note_length_max, locks_per_request_max } = LOCK_LIMITS;
-/** Bytes of a grant besides its name: a list of three, a text, two integers. */
-const GRANT_BYTES_MAX = 24;
 
-/** Results are written here first, because their length is known only afterwards, and one allocation is cheaper than one that has to be cut. */
-const scratch = Buffer.allocUnsafeSlow(8 + locks_per_request_max * (GRANT_BYTES_MAX + 3 * name_length_max));
+const scratch = createScratch();
 const reader = new Reader('the argument');
 
 /** The argument of `lock.acquire`, or undefined when the body is anything else. */
@@ -40,24 +37,23 @@ export function readRelease(body: Buffer): ArgumentOf<'lock.release'> | undefine
 
 /** The MessagePack of [lock, mode, token]. */
 export function writeGrant(lock: Lock, mode: Mode): Buffer {
-  return copyOf(scratch, 0, putGrant(0, lock, mode));
+  return putGrant(new Writer(scratch), lock, mode).copy();
 }
 
 /** The MessagePack of the grants for these items, as a list. `modeHeld` returns the mode in which the lock of an item is held. */
 export function writeGrants(items: readonly Item[], modeHeld: (item: Item) => Mode): Buffer {
-  let at = putCount(scratch, 0, items.length);
-  for (const item of items) at = putGrant(at, item.lock, modeHeld(item));
-  return copyOf(scratch, 0, at);
+  const out = new Writer(scratch).array(items.length);
+  for (const item of items) putGrant(out, item.lock, modeHeld(item));
+  return out.copy();
 }
 
 /** The MessagePack of a list of a few integers of 0 to 2^53 - 1. */
 export function writeIntegers(integers: readonly number[]): Buffer {
-  let at = putCount(scratch, 0, integers.length);
-  for (const integer of integers) at = putInteger(scratch, at, integer);
-  return copyOf(scratch, 0, at);
+  const out = new Writer(scratch).array(integers.length);
+  for (const integer of integers) out.uint(integer);
+  return out.copy();
 }
 
-function putGrant(at: number, { name, token }: Lock, mode: Mode): number {
-  const behindName = putText(scratch, putCount(scratch, at, 3), name);
-  return putInteger(scratch, putInteger(scratch, behindName, mode), token);
+function putGrant(out: Writer, { name, token }: Lock, mode: Mode): Writer {
+  return out.array(3).text(name).uint(mode).uint(token);
 }

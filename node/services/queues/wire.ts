@@ -5,16 +5,14 @@
 import { FieldError } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { BYTES_HEAD_MAX, copyOf, putCount, putFlag, putInteger } from '../../../protocol/put.js';
 import { Reader } from '../../../protocol/reader.js';
 import { QUEUES } from '../../../protocol/services/queues.js';
+import { createScratch, Writer } from '../../../protocol/writer.js';
 
 const { body_bytes_max, name_length_max } = LIMITS;
 const { value: many } = QUEUES.limits.messages_per_command_max;
-/** A pair of the results: a list of two, an integer of 53 bits, and one of 32 bits or a flag. */
-const PAIR_BYTES_MAX = 15;
 
-const scratch = Buffer.allocUnsafeSlow(BYTES_HEAD_MAX + many * PAIR_BYTES_MAX);
+const scratch = createScratch();
 const reader = new Reader('the argument');
 
 /** The argument of `queue.produce`, or undefined when the body holds anything else. The messages share its memory. */
@@ -55,25 +53,23 @@ export function readAck(body: Buffer): ArgumentOf<'queue.ack'> | undefined {
 
 /** The MessagePack of a list of [id, duplicate]. */
 export function writeProduced(list: readonly (readonly [id: number, duplicate: boolean])[]): Buffer {
-  let at = putCount(scratch, 0, list.length);
-  for (const [id, duplicate] of list)
-    at = putFlag(scratch, putInteger(scratch, putCount(scratch, at, 2), id), duplicate);
-  return copyOf(scratch, 0, at);
+  const out = new Writer(scratch).array(list.length);
+  for (const [id, duplicate] of list) out.array(2).uint(id).flag(duplicate);
+  return out.copy();
 }
 
 /** The MessagePack of a list of ids. */
 export function writeIds(ids: readonly number[]): Buffer {
-  let at = putCount(scratch, 0, ids.length);
-  for (const id of ids) at = putInteger(scratch, at, id);
-  return copyOf(scratch, 0, at);
+  const out = new Writer(scratch).array(ids.length);
+  for (const id of ids) out.uint(id);
+  return out.copy();
 }
 
 /** The MessagePack of a list of [how, delivery]. */
 export function writeAcked(list: readonly (readonly [how: number, delivery: number])[]): Buffer {
-  let at = putCount(scratch, 0, list.length);
-  for (const [how, delivery] of list)
-    at = putInteger(scratch, putInteger(scratch, putCount(scratch, at, 2), how), delivery);
-  return copyOf(scratch, 0, at);
+  const out = new Writer(scratch).array(list.length);
+  for (const [how, delivery] of list) out.array(2).uint(how).uint(delivery);
+  return out.copy();
 }
 
 /** A list, each item of which is one of so many fields. */

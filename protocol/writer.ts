@@ -1,0 +1,233 @@
+/** The MessagePack writer. Each item has the same bytes that msgpack-lite gives it. */
+import { LIMITS } from './limits.js';
+
+/** The maximum size of an item without its text, bytes or elements: a tag and a float64. */
+export const ITEM_BYTES_MAX = 9;
+/** Up to this many bytes, a loop copies faster than a native call. */
+const LOOP_BYTES_MAX = 24;
+const FIXSTR_MAX = 31;
+const TIMESTAMP_TYPE = 0xff;
+
+/** Allocates a buffer that one writer after another can use. */
+export function createScratch(): Buffer {
+  return Buffer.allocUnsafeSlow(65_536);
+}
+
+/** The size of what `Writer.uint` writes. */
+export function uintSize(value: number): number {
+  return value < 0x80 ? 1 : value < 0x100 ? 2 : value < 0x1_0000 ? 3 : value <= 0xffff_ffff ? 5 : 9;
+}
+
+/** The size of what `Writer.bytes` writes. */
+export function bytesSize({ length }: Uint8Array): number {
+  return length + (length < 0xff ? 2 : length < 0x1_0000 ? 3 : 5);
+}
+
+/** Writes one value into the caller's buffer. If that buffer is too small, the writer continues in a larger copy. */
+export class Writer {
+  #buffer: Buffer;
+  #at: number;
+  #items = 0;
+
+  constructor(buffer: Buffer, at = 0) {
+    this.#buffer = buffer;
+    this.#at = at;
+  }
+
+  get position(): number {
+    return this.#at;
+  }
+
+  /** The written bytes, in the writer's buffer. */
+  view(): Buffer {
+    // Creating a view costs as much as writing a short value, so an exactly sized buffer is returned itself.
+    return this.#at === this.#buffer.length ? this.#buffer : this.#buffer.subarray(0, this.#at);
+  }
+
+  /** The written bytes, in memory of their own. */
+  copy(): Buffer {
+    return copyOf(this.#buffer, 0, this.#at);
+  }
+
+  nil(): this {
+    return this.#tag(0xc0);
+  }
+
+  flag(value: boolean): this {
+    return this.#tag(value ? 0xc3 : 0xc2);
+  }
+
+  /** Writes an integer of 0 to 2^53 - 1. From 2^32 on it is written as a float64, which holds it exactly. */
+  uint(value: number): this {
+    if (value < 0) throw new RangeError('expected an unsigned integer');
+    if (value < 0x80) return this.#tag(value);
+    if (value < 0x100) return this.#tag8(0xcc, value);
+    return value <= 0xffff_ffff ? this.#tag16or32(0xcd, value) : this.#float(value);
+  }
+
+  number(value: number): this {
+    if (value >>> 0 === value) return this.uint(value);
+    if ((value | 0) !== value) return this.#float(value);
+    if (value >= -0x20) return this.#tag(value);
+    if (value >= -0x80) return this.#tag8(0xd0, value);
+    return value >= -0x8000 ? this.#tag16(0xd1, value) : this.#tag(0xd2).#word(value);
+  }
+
+  /** Writes a string. An unpaired surrogate, which UTF-8 cannot represent, becomes U+FFFD. */
+  text(text: string): this {
+    return this.#tryShortAscii(text) ? this : this.#utf8(text, Buffer.byteLength(text));
+  }
+
+  /** As `text`, but returns false and writes nothing if the string contains an unpaired surrogate. */
+  tryText(text: string): boolean {
+    if (this.#tryShortAscii(text)) return true;
+    const length = Buffer.byteLength(text);
+    if (length !== text.length && /\p{Surrogate}/u.test(text)) return false;
+    this.#utf8(text, length);
+    return true;
+  }
+
+  bytes(bytes: Uint8Array): this {
+    const { length } = bytes;
+    const buffer = this.bytesHeader(length).#reserve(length);
+    const start = this.#at;
+    if (length > LOOP_BYTES_MAX) buffer.set(bytes, start);
+    else for (let i = 0; i < length; i++) buffer[start + i] = bytes[i] as number;
+    this.#at = start + length;
+    return this;
+  }
+
+  bytesHeader(length: number): this {
+    // msgpack-lite already uses the longer header for 255 bytes.
+    return length < 0xff ? this.#tag8(0xc4, length) : this.#tag16or32(0xc5, length);
+  }
+
+  /** Writes the header of an array. The caller must write `count` items next. */
+  array(count: number): this {
+    return count < 0x10 ? this.#tag(0x90 + count) : this.#tag16or32(0xdc, count);
+  }
+
+  /** Writes the header of a map. The caller must write `count` keys and values next. */
+  map(count: number): this {
+    return count < 0x10 ? this.#tag(0x80 + count) : this.#tag16or32(0xde, count);
+  }
+
+  /** Corrects the header at `start` of the map that was just written, which has `count` entries, not `declared`. */
+  shrinkMap(start: number, declared: number, count: number): void {
+    const entries = new Writer(this.#buffer, start).map(declared).#at;
+    const moved = new Writer(this.#buffer, start).map(count).#at;
+    if (moved === entries) return;
+    this.#buffer.copyWithin(moved, entries, this.#at);
+    this.#at -= entries - moved;
+  }
+
+  /** Writes the standard timestamp extension in its shortest form. `ms`: since 1970, negative for earlier dates. */
+  timestamp(ms: number): this {
+    const seconds = Math.floor(ms / 1000);
+    const nanoseconds = (ms - seconds * 1000) * 1_000_000;
+    const high = Math.floor(seconds / 2 ** 32);
+    if (high === 0 && nanoseconds === 0) this.#tag8(0xd6, TIMESTAMP_TYPE);
+    else if (high >= 0 && high < 4) this.#tag8(0xd7, TIMESTAMP_TYPE).#word(nanoseconds * 4 + high);
+    else this.#tag8(0xc7, 12).#tag(TIMESTAMP_TYPE).#word(nanoseconds).#word(high);
+    return this.#word(seconds);
+  }
+
+  /**
+   * Writes a value that consists of null, booleans, numbers, well-formed strings, Buffers and arrays, within the limits
+   * of depth and items. Returns false for any other value; the writer must then be discarded.
+   */
+  tryValue(value: unknown, depth = 0): boolean {
+    if (typeof value === 'number') this.number(value);
+    else if (typeof value === 'string') return this.tryText(value);
+    else if (typeof value === 'boolean') this.flag(value);
+    else if (value === null) this.nil();
+    else if (Array.isArray(value)) return this.#tryArray(value, depth);
+    else if (Buffer.isBuffer(value)) this.bytes(value);
+    else return false;
+    return true;
+  }
+
+  #tryArray(items: readonly unknown[], depth: number): boolean {
+    this.#items += items.length;
+    // The outermost array is an item too.
+    if (depth === LIMITS.depth_max || this.#items >= LIMITS.items_max) return false;
+    this.array(items.length);
+    for (let i = 0; i < items.length; i++) if (!this.tryValue(items[i], depth + 1)) return false;
+    return true;
+  }
+
+  #tryShortAscii(text: string): boolean {
+    const { length } = text;
+    if (length > FIXSTR_MAX) return false;
+    const buffer = this.#reserve(1 + length);
+    let at = this.#at;
+    buffer[at++] = 0xa0 + length;
+    for (let i = 0; i < length; i++) {
+      const code = text.charCodeAt(i);
+      if (code >= 0x80) return false;
+      buffer[at++] = code;
+    }
+    this.#at = at;
+    return true;
+  }
+
+  #utf8(text: string, length: number): this {
+    if (length <= FIXSTR_MAX) this.#tag(0xa0 + length);
+    else if (length < 0x100) this.#tag8(0xd9, length);
+    else this.#tag16or32(0xda, length);
+    this.#at += this.#reserve(length).write(text, this.#at, length, length === text.length ? 'latin1' : 'utf8');
+    return this;
+  }
+
+  #float(value: number): this {
+    this.#at = this.#tag(0xcb).#reserve(8).writeDoubleBE(value, this.#at);
+    return this;
+  }
+
+  #tag(tag: number): this {
+    this.#reserve(1)[this.#at++] = tag;
+    return this;
+  }
+
+  #tag8(tag: number, value: number): this {
+    const buffer = this.#reserve(2);
+    buffer[this.#at++] = tag;
+    buffer[this.#at++] = value;
+    return this;
+  }
+
+  #tag16(tag: number, value: number): this {
+    return this.#tag8(tag, value >> 8).#tag(value);
+  }
+
+  /** The tag of each 32-bit form follows that of the 16-bit form. */
+  #tag16or32(tag16: number, value: number): this {
+    return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#tag(tag16 + 1).#word(value);
+  }
+
+  /** Writes the low 32 bits of an integer. */
+  #word(value: number): this {
+    this.#at = this.#reserve(4).writeInt32BE(value | 0, this.#at);
+    return this;
+  }
+
+  #reserve(bytes: number): Buffer {
+    return this.#at + bytes > this.#buffer.length ? this.#grow(bytes) : this.#buffer;
+  }
+
+  #grow(bytes: number): Buffer {
+    const larger = Buffer.allocUnsafeSlow(this.#at + bytes + this.#buffer.length);
+    this.#buffer.copy(larger, 0, 0, this.#at);
+    this.#buffer = larger;
+    return larger;
+  }
+}
+
+/** The bytes from `start` to `end`, in memory of their own. */
+export function copyOf(bytes: Buffer, start: number, end: number): Buffer {
+  const copy = Buffer.allocUnsafe(end - start);
+  // `copy` first creates a view of the range, which doubles the size up to which a loop is faster.
+  if (end - start > 2 * LOOP_BYTES_MAX) bytes.copy(copy, 0, start, end);
+  else for (let i = start; i < end; i++) copy[i - start] = bytes[i] as number;
+  return copy;
+}
