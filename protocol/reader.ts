@@ -126,8 +126,9 @@ export class Reader {
     const length = this.length('text');
     if (length === 0) return '';
     // A UTF-16 unit takes at most three bytes.
-    const value = length < 0 || length > 3 * max ? undefined : this.#text(length);
-    if (value === undefined || value.length > max) throw this.#expected(`text up to ${max}`);
+    if (length < 0 || length > 3 * max) throw this.#expected(`text up to ${max}`);
+    const value = this.#text(length);
+    if (value.length > max) throw this.#expected(`text up to ${max}`);
     return value;
   }
 
@@ -329,20 +330,24 @@ function isRounded(tag: number, value: number): boolean {
 }
 
 const INTERNED_BYTES_MAX = 32;
-/** A hash table whose size is a power of 2. A collision replaces the older string. */
-const interned = new Array<string>(4096).fill('');
+/** Must be a power of 2. */
+const INTERNED_MAX = 4096;
+/** A hash table. A collision replaces the older string. */
+const interned = new Array<string>(INTERNED_MAX).fill('');
 
 /** Names repeat, and a reused string has its hash ready for lookups. Returns undefined for long or non-ASCII text. */
 function internAscii(bytes: Buffer, start: number, end: number): string | undefined {
   const length = end - start;
   if (length > INTERNED_BYTES_MAX) return undefined;
   let hash = length;
+  let bits = 0;
   for (let i = start; i < end; i++) {
     const unit = bytes[i] as number;
-    if (unit >= 0x80) return undefined;
+    bits |= unit;
     hash = (31 * hash + unit) | 0;
   }
-  const slot = (hash ^ (hash >>> 12)) & (interned.length - 1);
+  if (bits >= 0x80) return undefined;
+  const slot = (hash ^ (hash >>> 12)) & (INTERNED_MAX - 1);
   const known = interned[slot] as string;
   if (known.length === length && equals(known, bytes, start)) return known;
   const value = bytes.toString('latin1', start, end);

@@ -5,6 +5,8 @@ import { LIMITS } from './limits.js';
 export const ITEM_BYTES_MAX = 9;
 /** Up to this many bytes, a loop copies faster than a native call. */
 const LOOP_BYTES_MAX = 24;
+/** Space for the small items that follow a large one, after the buffer has grown. */
+const SPARE_BYTES = 256;
 const FIXSTR_MAX = 31;
 const TIMESTAMP_TYPE = 0xff;
 
@@ -28,6 +30,7 @@ export class Writer {
   #buffer: Buffer;
   #at: number;
   #items = 0;
+  #ownsBuffer = false;
 
   constructor(buffer: Buffer, at = 0) {
     this.#buffer = buffer;
@@ -46,6 +49,7 @@ export class Writer {
 
   /** The written bytes, in memory of their own. */
   copy(): Buffer {
+    if (this.#ownsBuffer && this.#buffer.length - this.#at <= SPARE_BYTES) return this.view();
     return copyOf(this.#buffer, 0, this.#at);
   }
 
@@ -216,9 +220,10 @@ export class Writer {
   }
 
   #grow(bytes: number): Buffer {
-    const larger = Buffer.allocUnsafeSlow(this.#at + bytes + this.#buffer.length);
+    const larger = Buffer.allocUnsafeSlow(Math.max(this.#at + bytes + SPARE_BYTES, 2 * this.#at));
     this.#buffer.copy(larger, 0, 0, this.#at);
     this.#buffer = larger;
+    this.#ownsBuffer = true;
     return larger;
   }
 }
