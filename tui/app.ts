@@ -10,15 +10,14 @@ import { reduceScreen } from './session/reducer.js';
 import { shownFrom } from './session/shown.js';
 import { emptyScreen } from './session/state.js';
 import { Store } from './session/store.js';
-import { clock } from './terminal/clock.js';
-import { hasColour, hasUnicode } from './terminal/environment.js';
+import { clock, hasColour, hasUnicode } from './terminal/environment.js';
 import { FrameOut } from './terminal/frame-out.js';
 import { codeOfSignal, type EndSignal, TerminalSession } from './terminal/session.js';
 import { scrollRange, scrollToText } from './view/console-rows.js';
 import { helpScrollMax } from './view/Help.js';
 import { lookOf } from './view/look.js';
 import { mountScreen } from './view/mount.js';
-import { outputLines } from './view/output-text.js';
+import { outputLines } from './view/output-rows.js';
 
 /** Ages move once a second, and ten times while a command runs. */
 const TICK_MS = 1000;

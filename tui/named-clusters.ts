@@ -11,7 +11,7 @@ import { hintAtUnquotedAddress } from '../protocol/setting-text.js';
 import { systemMessage } from '../protocol/system-message.js';
 import { TextError, textOf } from '../protocol/text.js';
 import { rootOf } from '../protocol/tls/chain.js';
-import { ownHome } from './cluster/own-user.js';
+import { ownHome } from './cluster/user-folder.js';
 import { nearest } from './grammar/nearest.js';
 import { readSecretFile } from './session/secret-file.js';
 

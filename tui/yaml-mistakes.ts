@@ -1,5 +1,5 @@
 /** What is wrong with a YAML document before anybody looks at what it says. */
-import { type Document, isAlias, isNode, visit, type YAMLError } from 'yaml';
+import { type Document, isAlias, isMap, isNode, visit, type YAMLError } from 'yaml';
 
 /** A mistake, and the offset of the character where it stands. */
 export interface YamlMistake {
@@ -32,4 +32,33 @@ function lostAliases(document: Document): YamlMistake[] {
     } else if (isNode(node) && node.anchor !== undefined) anchors.add(node.anchor);
   });
   return found;
+}
+
+/** Text copied from a web page or a chat, for which the parser would report an error at another position. */
+interface ForeignText {
+  readonly offset: number;
+  readonly message: string;
+}
+
+const FOREIGN = [
+  {
+    // Spaces that only look like one separate nothing.
+    pattern: /^[ -]*\u00A0|:\u00A0/m,
+    message: 'found a no-break space (U+00A0), probably copied from a web page: replace it with a normal space',
+  },
+  {
+    pattern: /^[ \t]*`(?=``)/m,
+    message: 'found a Markdown code fence, which is not YAML: remove this line and the closing fence',
+  },
+  { pattern: /^[ \t]*\/(?=\/)/m, message: '// does not start a comment in YAML: use #, or remove the line' },
+] as const;
+
+/** The first of it in `text`, if the document cannot be read as a map; else undefined. */
+export function foreignTextIn(text: string, { errors, contents }: Document): ForeignText | undefined {
+  if (errors.length === 0 && isMap(contents)) return undefined;
+  for (const { pattern, message } of FOREIGN) {
+    const found = pattern.exec(text);
+    if (found !== null) return { offset: found.index + found[0].length - 1, message };
+  }
+  return undefined;
 }

@@ -1,7 +1,7 @@
 /** `away`: a follower comes back after more has happened than any log keeps, while clients go on at their pace. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Installed, NodeState } from '../../protocol/client/index.js';
-import { heapFlags } from '../../tui/cluster/runtime.js';
+import { heapFlags } from '../../tui/cluster/node-process.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { Bodies } from './bodies.js';

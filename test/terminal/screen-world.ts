@@ -3,9 +3,9 @@ import type { Observation } from '../../protocol/client/types.js';
 import { CODES, type ErrorCode } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { LocalNode, ProcessState } from '../../tui/cluster/types.js';
-import type { Grammar } from '../../tui/editor/grammar-port.js';
 import { type Candidate, parse } from '../../tui/grammar/index.js';
-import { cliHint } from '../../tui/session/hints.js';
+import type { Grammar } from '../../tui/session/context.js';
+import { cliHint } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 
 const IDS = ['n1', 'n2', 'n3'];

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { compile } from '../../node/compiled.js';
-import { heapFlags } from '../../tui/cluster/runtime.js';
+import { heapFlags } from '../../tui/cluster/node-process.js';
 import { projectRoot } from '../mutations/source.js';
 
 describe('a program that is compiled already', () => {

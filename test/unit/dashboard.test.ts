@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { barRows } from '../../tui/dashboard/bars.js';
 import { Latencies, SECONDS } from '../../tui/dashboard/figures.js';
 import { type LogLine, readLogLine, tailLog } from '../../tui/dashboard/log-tail.js';
 import { LogView } from '../../tui/dashboard/log-view.js';
+import { barRows } from '../../tui/dashboard/picture.js';
 
 const line = (node: string, level: number, msg: string) =>
   JSON.stringify({ level, time: '2026-12-21T10:00:01.000Z', node, msg });

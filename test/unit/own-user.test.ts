@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { ownHome, ownUid } from '../../tui/cluster/own-user.js';
+import { ownHome, ownUid } from '../../tui/cluster/user-folder.js';
 
 describe('the user of this process', () => {
   it('is known by number and home', () => {

@@ -5,7 +5,7 @@ import { Command } from 'commander';
 import { drillCommand } from '../../tui/drill/options.js';
 import { addOptions } from '../../tui/options.js';
 import { completionScript, SHELLS } from '../../tui/shell/completion.js';
-import { WordCommand } from '../../tui/shell/word-command.js';
+import { WordCommand } from '../../tui/shell/program.js';
 
 describe('the completion of a shell', () => {
   const program = addOptions(new Command('concord'));

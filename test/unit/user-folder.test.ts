@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ConcordError } from '../../protocol/errors.js';
-import { moveData } from '../../tui/cluster/move-data.js';
+import { moveData } from '../../tui/cluster/locate.js';
 import { keptFolder } from '../../tui/cluster/user-folder.js';
 
 describe('the data folder of an installed Concord', () => {

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Context } from '../../tui/session/call.js';
 import { execute } from '../../tui/session/execute.js';
-import { underWay } from '../../tui/session/moves.js';
+import { underWay } from '../../tui/session/survey-rows.js';
 import {
   type Answers,
   type Asked,

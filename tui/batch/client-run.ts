@@ -1,11 +1,14 @@
 /** One client of a batch while it runs. */
 import type { Context } from '../session/call.js';
+import { weigh } from '../session/output.js';
+import type { Reply } from '../session/reply.js';
 import { type Attempt, attempt, type Clock } from './attempt.js';
 import type { Barriers } from './barriers.js';
 import type { BarrierStep, Client, Leaf, Repeat, RunStep, SleepStep, Step, VanishStep } from './batch.js';
 import { type Ended, replyOf } from './ended.js';
-import { NoValue } from './template.js';
-import { Variables } from './variables.js';
+import { fieldOf } from './fields.js';
+import { BATCH_LIMITS } from './limits.js';
+import { fillText, type Lookup, NoValue, template } from './template.js';
 
 /** What a client runs in. */
 export interface Surroundings {
@@ -165,3 +168,34 @@ export class ClientRun {
 
 /** Nothing was expected, and nothing is to be said. */
 const QUIET = { expected: null, difference: null, why: null, tries: 1 } as const;
+
+/** The variables of a client. */
+class Variables {
+  readonly #given: ReadonlyMap<string, unknown>;
+  readonly #captured = new Map<string, unknown>();
+
+  constructor(given: ReadonlyMap<string, unknown>) {
+    this.#given = given;
+  }
+
+  /** Looks a variable up; `i` is the count of the innermost repeat. */
+  lookup(i: number | null): Lookup {
+    return (name) => {
+      if (name === 'i' && i !== null) return i;
+      return this.#captured.has(name) ? this.#captured.get(name) : this.#given.get(name);
+    };
+  }
+
+  /** Takes what a step captures of its reply. Returns what is wrong, or null. */
+  capture(step: RunStep, reply: Reply, lookup: Lookup): string | null {
+    for (const [name, path] of step.capture) {
+      const field = String(fillText(template(path), lookup));
+      const value = field === 'result' ? reply.result : fieldOf(reply, field);
+      if (value === undefined) return `cannot capture ${name}: the reply has no field ${field}`;
+      this.#captured.set(name, value);
+    }
+    const bytes = [...this.#captured.values()].reduce((sum: number, value) => sum + weigh(value), 0);
+    if (step.capture.length === 0 || bytes <= BATCH_LIMITS.captured_bytes_max) return null;
+    return `the captured values total ${bytes} bytes; the maximum per client is ${BATCH_LIMITS.captured_bytes_max}`;
+  }
+}

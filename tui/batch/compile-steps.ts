@@ -1,9 +1,9 @@
 /** The steps of one client, compiled in the order in which they run: so it is known which variables each of them has. */
 import { nearest } from '../grammar/nearest.js';
 import type { Client, Repeat, RunStep, Step } from './batch.js';
-import { type CommandProblem, checkCommand } from './check-command.js';
 import type { Expectation } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
+import { type CommandProblem, checkCommand } from './lines-batch.js';
 import { GIVEN_NAMES, type Quantities } from './quantities.js';
 import type { RawClient, RawRunStep, RawStep } from './schema.js';
 import type { Mistakes, Path, Source } from './source.js';

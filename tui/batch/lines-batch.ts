@@ -1,8 +1,11 @@
 /** A batch of plain text: one command a line, comments behind `#`; each is run as `concord < file` would. */
 import { basename, extname } from 'node:path';
+import { ConcordError } from '../../protocol/errors.js';
+import { needsYes } from '../grammar/confirm.js';
 import { isBlank } from '../grammar/lex.js';
+import { parse } from '../grammar/parse.js';
+import type { WordName } from '../grammar/words.js';
 import { type Batch, DRILL_TERMS, type RunStep } from './batch.js';
-import { checkCommand } from './check-command.js';
 import { BATCH_LIMITS } from './limits.js';
 import type { Mistakes } from './source.js';
 import { literally } from './template.js';
@@ -34,4 +37,28 @@ export function linesBatch(text: string, file: string, mistakes: Mistakes): Batc
 /** Said of a batch with too many steps. */
 export function tooManySteps(): string {
   return `a batch can have at most ${BATCH_LIMITS.steps_max} steps: use \`repeat\` for repeated commands`;
+}
+
+/** What is wrong with a line: the code it would fail with, and the character, counted from 0, if it is one. */
+export interface CommandProblem {
+  readonly code: string;
+  readonly message: string;
+  readonly position: number | null;
+}
+
+/** The word that a line runs, or what is wrong with it. */
+export function checkCommand(line: string): { readonly word: WordName } | CommandProblem {
+  try {
+    const command = parse(line);
+    if (!needsYes(command)) return { word: command.word };
+    return {
+      code: 'CONFIRM',
+      message: `this ${command.word} command is destructive: add --yes to confirm it`,
+      position: null,
+    };
+  } catch (error) {
+    if (!(error instanceof ConcordError)) throw error;
+    const { position } = error.details;
+    return { code: error.code, message: error.message, position: typeof position === 'number' ? position : null };
+  }
 }

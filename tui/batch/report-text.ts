@@ -4,7 +4,7 @@ import { redactSecrets } from '../../protocol/secret-text.js';
 import { escapeHidden, write } from '../grammar/write.js';
 import { renderText } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';
-import { isOnlyCopy } from '../session/values.js';
+import { isOnlyCopy } from '../session/sentences.js';
 import { seconds } from './attempt.js';
 import type { Batch } from './batch.js';
 import { diffLines, LENGTH_MAX } from './diff.js';

@@ -1,4 +1,5 @@
 /** `concord bench`: a cluster, what is done to it, and what was found. */
+import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ShellOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
@@ -15,7 +16,6 @@ import { benchIdle } from './idle.js';
 import { runLoad } from './load.js';
 import { type BenchKind, type BenchOptions, benchOptions } from './options.js';
 import { reportText } from './report.js';
-import { withSlowDisks } from './slow-disk.js';
 import { openTarget, type Target } from './target.js';
 import { benchWork } from './work.js';
 import type { LoadKind } from './workload.js';
@@ -132,4 +132,21 @@ async function load(
       else ear.found(news.figures);
     }),
   );
+}
+
+/** Has every sync of every node take at least so long while `work` goes on. @throws ConcordError FAULTS_OFF */
+async function withSlowDisks<T>(cluster: Cluster, ms: number | null, work: () => Promise<T>): Promise<T> {
+  if (ms === null) return work();
+  try {
+    await slow(cluster, ms);
+    return await work();
+  } finally {
+    // A node that cannot be reached any more keeps its fault, which `faults` shows; the figures do not depend on it.
+    await slow(cluster, 0).catch(() => {});
+  }
+}
+
+async function slow(cluster: Cluster, ms: number): Promise<void> {
+  const nodes = cluster.members.filter((member) => member.connected);
+  await Promise.all(nodes.map(({ id }) => cluster.admin('slow', { ms, disk: true }, { node: id })));
 }

@@ -5,8 +5,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Keeper } from '../cluster/types.js';
-import { errorsOf, type FailoverFigures, rounded } from './figures.js';
-import { noiseBefore } from './noise.js';
+import { errorsOf, type FailoverFigures, noiseBefore, rounded } from './figures.js';
 import { settled, type Target } from './target.js';
 
 /** Longer than any failover takes that ends: the client goes on trying for so long, ms. */

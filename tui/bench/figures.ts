@@ -1,5 +1,5 @@
 /** What a bench found, as numbers for programs: objects whose keys are always there, null or empty where something cannot be told. */
-import { BUDGET_US, type Budget } from './budget.js';
+import { loadavg } from 'node:os';
 import type { Durable } from './compare/servers.js';
 import { total } from './marks.js';
 import type { Sample } from './measure.js';
@@ -224,4 +224,36 @@ function cpuByProcess({ spent, leader }: Sample, figure: (time: CpuTime) => numb
     leader: ofLeader === undefined ? null : figure(ofLeader),
     followers: byNode(others, figure),
   };
+}
+
+/** Processor time, us a command. */
+interface Budget {
+  readonly client: number;
+  readonly leader: number;
+  readonly follower: number;
+}
+
+/**
+ * 70,000 commands a second are meant to fit two cores with the load on them: 28 us for each, over four processes. The leader gets
+ * most, for it alone reads commands, replies, and feeds the others; 2 us stay for everybody else.
+ */
+export const BUDGET_US: Budget = { client: 6, leader: 10, follower: 5 };
+
+/** Samples the machine's load average now. The returned function adds a second sample. */
+export function noiseBefore(): () => Noise {
+  const load = () => rounded(loadavg()[0] ?? 0, 2);
+  const load_before = load();
+  return () => ({ load_before, load_after: load() });
+}
+
+/** Failed commands by code: `2 TIMEOUT, 1 QUEUE_FULL`. */
+export function codesOf(codes: Readonly<Record<string, number>>): string {
+  return Object.entries(codes)
+    .map(([code, count]) => `${count} ${code}`)
+    .join(', ');
+}
+
+/** Three digits are as many as a bench can tell. */
+export function short(value: number): number {
+  return value >= 100 ? Math.round(value) : Number(value.toPrecision(3));
 }

@@ -1,10 +1,9 @@
 /** `bench file`: one large file and many small ones, put on all nodes and read back. */
 import { randomBytes } from 'node:crypto';
 import type { Cluster } from '../../protocol/client/types.js';
-import { type FileFigures, rounded } from './figures.js';
+import { type FileFigures, noiseBefore, rounded } from './figures.js';
 import { Histogram } from './histogram.js';
 import { rssOf } from './measure.js';
-import { noiseBefore } from './noise.js';
 import { Pipeline } from './pipeline.js';
 import type { Target } from './target.js';
 

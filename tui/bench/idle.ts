@@ -1,10 +1,9 @@
 /** `bench idle`: what a cluster costs that nobody uses. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../protocol/errors.js';
-import { byNode, type IdleFigures, rounded } from './figures.js';
+import { byNode, type IdleFigures, noiseBefore, rounded } from './figures.js';
 import { closeMark, electionsBetween, openMark, spentBetween, total } from './marks.js';
 import { rssOf } from './measure.js';
-import { noiseBefore } from './noise.js';
 import type { Target } from './target.js';
 
 /** Watches for so many seconds, after so many of rest: V8 goes on compiling for up to two minutes after the start of a node. An aborted signal ends it early. @throws ConcordError CANCELLED when nothing was seen yet */

@@ -4,11 +4,10 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { spoken } from '../cluster/talk.js';
 import type { OtherServer } from './compare/servers.js';
-import { loadFigures } from './figures.js';
-import type { FromLoad, LoadOrder, ToLoad } from './load-talk.js';
+import { loadFigures, noiseBefore } from './figures.js';
+import type { FromLoad, LoadOrder, ToLoad } from './load.js';
 import { workloadOf } from './loads.js';
 import { measure, type Watched } from './measure.js';
-import { noiseBefore } from './noise.js';
 import type { LoadKind, Workload } from './workload.js';
 
 const interruption = new AbortController();

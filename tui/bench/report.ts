@@ -2,7 +2,6 @@
 import { ownValue } from '../../protocol/records.js';
 import { size } from '../spelling.js';
 import { type TableRow, table } from '../words/table.js';
-import { BUDGET_US } from './budget.js';
 import { comparisonText } from './compare/text.js';
 import type {
   CompareFigures,
@@ -14,7 +13,7 @@ import type {
   LoadFigures,
   StepFigures,
 } from './figures.js';
-import { codesOf, short } from './spelling.js';
+import { BUDGET_US, codesOf, short } from './figures.js';
 
 const MEGABYTE = 2 ** 20;
 

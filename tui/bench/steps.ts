@@ -1,9 +1,8 @@
 /** Benches that measure one thing after the other, each told as soon as it is done. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../protocol/errors.js';
-import { rounded, type StepFigures } from './figures.js';
+import { noiseBefore, rounded, type StepFigures } from './figures.js';
 import { Histogram } from './histogram.js';
-import { noiseBefore } from './noise.js';
 import { Pipeline } from './pipeline.js';
 
 /** Load before what counts: code gets compiled, buffers and windows grow. */

@@ -9,14 +9,12 @@ import { makeFolder } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { systemMessage } from '../../protocol/system-message.js';
 import { attachAt, heard } from './keeper-link.js';
-import { endNode, leftoversIn } from './leftovers.js';
-import { readLines } from './lines.js';
-import { configFile, dataFolder, toldFolder } from './locate.js';
+import { configFile, dataFolder, moveData, toldFolder } from './locate.js';
 import { holderOf, keeperOf, keeperWords } from './lock.js';
 import { lastError, openLog } from './log-file.js';
-import { moveData } from './move-data.js';
-import { endLeftover, isRunning } from './processes.js';
+import { endLeftover, endNode, isRunning, leftoversIn } from './processes.js';
 import type { SpokenError } from './talk.js';
+import { readLines } from './talk.js';
 import { makeTempFolder } from './temp-folders.js';
 import type { AttachedKeeper, FaultsTaken } from './types.js';
 

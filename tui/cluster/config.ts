@@ -9,9 +9,8 @@ import { REPLICAS_MAX, ZONE, ZONE_RULE } from '../../protocol/replication.js';
 import { findStrayPathText, hintAtUnquotedAddress } from '../../protocol/setting-text.js';
 import { systemMessage } from '../../protocol/system-message.js';
 import { TextError, textOf } from '../../protocol/text.js';
-import { foreignTextIn } from '../foreign-text.js';
 import { NAME, NAME_RULE } from '../names.js';
-import { yamlMistakes } from '../yaml-mistakes.js';
+import { foreignTextIn, yamlMistakes } from '../yaml-mistakes.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
 /** Version of the format that is read here. */

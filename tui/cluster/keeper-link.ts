@@ -1,8 +1,7 @@
 /** A terminal's end of the talk with the keeper. */
 import { connect, type Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { readLines, writeLine } from './lines.js';
-import { type FromKeeper, type FromTerminal, type SpokenError, TALK_VERSION } from './talk.js';
+import { type FromKeeper, type FromTerminal, readLines, type SpokenError, TALK_VERSION, writeLine } from './talk.js';
 import type { AttachedKeeper, LocalNode, NodeVerb } from './types.js';
 
 /** Longer than any order takes that ends: the keeper itself gives up a start after 60 s. */

@@ -1,9 +1,12 @@
 /** Where a cluster's configuration and data are, found without the cost of a YAML parser at every start of a terminal. */
-import { existsSync, readFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { existsSync, readFileSync, renameSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { ownHome } from './own-user.js';
-import { keptFolder } from './user-folder.js';
+import { makeFolder, syncFolder } from '../../protocol/durable-folder.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { CLUSTER_FILE } from './known-nodes.js';
+import { holderOf } from './lock.js';
+import { keptFolder, ownHome } from './user-folder.js';
 
 /** The configuration that is used when none is named. */
 const DEFAULT_CONFIG = 'configs/local.yaml';
@@ -46,4 +49,26 @@ function plainDataFolder(file: string): string | null {
   const lines = text.match(/^["']?data["']?\s*:.*$/gm) ?? [];
   const path = /^data: +([A-Za-z0-9_.-]*\/[A-Za-z0-9_./-]*)\s*(?: #.*)?$/.exec(lines[0] ?? '')?.[1];
   return lines.length === 1 && path !== undefined ? resolve(dirname(file), path) : null;
+}
+
+/** Moves the cluster in `old`, if there is one, to `folder`. @throws ConcordError START_FAILED, telling where the data are */
+export async function moveData(old: string, folder: string): Promise<void> {
+  if (old === folder || !existsSync(join(old, CLUSTER_FILE))) return;
+  const holder = await holderOf(old);
+  if (holder !== null) throw refusal(old, `is in use: stop process ${holder.pid}, then try again`);
+  try {
+    makeFolder(dirname(folder));
+    renameSync(old, folder);
+    syncFolder(dirname(folder));
+  } catch (error) {
+    // Another terminal was faster.
+    if (!existsSync(old)) return;
+    const why = error instanceof Error ? error.message : error;
+    throw refusal(old, `could not be moved (${why}): move it yourself, and pass the new directory with --data`);
+  }
+}
+
+function refusal(old: string, what: string): ConcordError {
+  const message = `The cluster data in ${old} would be deleted when Concord is next installed, so it must be moved. The directory ${what}.`;
+  return new ConcordError('START_FAILED', message, { details: { folder: old } });
 }

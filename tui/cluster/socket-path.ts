@@ -4,7 +4,7 @@ import { lstatSync, mkdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { ownUid } from './own-user.js';
+import { ownUid } from './user-folder.js';
 
 /** The kernel's bound on the path of a local socket is 104 bytes or more with the closing zero; longer ones are cut silently. */
 const PATH_BYTES_MAX = 103;

@@ -2,6 +2,8 @@
  * What terminals and their keeper say to each other, one JSON object a line. A terminal starts with `hello`; the keeper answers
  * `welcome`, or `refused` and closes. Then orders (`order`, `add`, `forget`), each answered by `done` or `failed`, and the states of all nodes at each change.
  */
+import type { Socket } from 'node:net';
+import type { Readable } from 'node:stream';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
 import { type Field, FieldError, flag, type Held, text, u32 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -81,4 +83,37 @@ export function fromTerminal(value: unknown): FromTerminal {
 function record<F extends Record<string, Field<unknown>>>(fields: F, value: Record<string, unknown>) {
   const entries = Object.entries(fields).map(([name, field]) => [name, field.check(value[name])]);
   return Object.fromEntries(entries) as { [K in keyof F]: Held<F[K]> };
+}
+
+import split2 from 'split2';
+
+/** A longer line is refused, and its connection closed. */
+const LINE_LENGTH_MAX = 65_536;
+
+/** Calls back with the value of each line. A line that is too long or no JSON ends in `broken`, once; then nothing follows. */
+export function readLines(stream: Readable, received: (value: unknown) => void, broken: (why: string) => void): void {
+  const lines = split2({ maxLength: LINE_LENGTH_MAX });
+  const refuse = (why: string) => {
+    stream.unpipe(lines);
+    lines.destroy();
+    broken(why);
+  };
+  lines.on('error', () => refuse(`a line longer than ${LINE_LENGTH_MAX} characters`));
+  lines.on('data', (line: string) => {
+    if (line === '') return;
+    let value: unknown;
+    try {
+      value = JSON.parse(line);
+    } catch {
+      refuse('a line that is not valid JSON');
+      return;
+    }
+    received(value);
+  });
+  stream.pipe(lines);
+}
+
+/** Sends a message as one line. */
+export function writeLine(socket: Socket, message: object): void {
+  if (socket.writable) socket.write(`${JSON.stringify(message)}\n`);
 }

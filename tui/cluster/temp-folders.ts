@@ -3,9 +3,9 @@ import { existsSync, lstatSync, mkdtempSync, readdirSync, realpathSync, rmSync }
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { endNode, leftoversIn } from './leftovers.js';
 import { hasDeadKeeper } from './lock.js';
-import { ownUid } from './own-user.js';
+import { endNode, leftoversIn } from './processes.js';
+import { ownUid } from './user-folder.js';
 
 const PREFIX = 'concord-temp-';
 const GRACE_MS = 2000;

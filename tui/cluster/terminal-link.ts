@@ -1,8 +1,15 @@
 /** One terminal as its keeper sees it: the connection, from hello to the end. */
 import type { Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { readLines, writeLine } from './lines.js';
-import { type FromKeeper, type FromTerminal, fromTerminal, spoken, TALK_VERSION } from './talk.js';
+import {
+  type FromKeeper,
+  type FromTerminal,
+  fromTerminal,
+  readLines,
+  spoken,
+  TALK_VERSION,
+  writeLine,
+} from './talk.js';
 import type { LocalNode, NodeVerb } from './types.js';
 
 const HELLO_MS_MAX = 5000;

@@ -1,4 +1,5 @@
-/** Where the data of an installed Concord lie: in the user's own data folder, which npm does not know. */
+/** The current user, and the directory outside npm's reach in which an installed Concord stores that user's data. */
+import { homedir } from 'node:os';
 import { basename, isAbsolute, join, sep } from 'node:path';
 
 /** What tells a user's data folder. */
@@ -23,4 +24,18 @@ function userDataFolder({ platform, home, environment }: User): string {
   const named = environment['XDG_DATA_HOME'];
   if (named !== undefined && isAbsolute(named)) return named;
   return platform === 'darwin' ? join(home, 'Library', 'Application Support') : join(home, '.local', 'share');
+}
+
+/** The owner of the files that this process creates. `os.userInfo` fails in a container whose user has no name. */
+export function ownUid(): number | undefined {
+  return process.geteuid?.();
+}
+
+/** The home directory. `os.homedir` fails in a container whose user has none; Docker uses `/` then. */
+export function ownHome(): string {
+  try {
+    return homedir();
+  } catch {
+    return '/';
+  }
 }

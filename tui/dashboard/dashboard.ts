@@ -11,10 +11,10 @@ import { verdictOf } from '../session/verdict.js';
 import { count, size } from '../spelling.js';
 import { lookOf } from '../view/look.js';
 import { nodeWords } from '../view/node-words.js';
-import type { Bar } from './bars.js';
 import { CommitRates, Latencies } from './figures.js';
 import { tailLog } from './log-tail.js';
 import { LogView } from './log-view.js';
+import type { Bar } from './picture.js';
 import { Canvas, type Picture, type Table } from './picture.js';
 
 /** What the dashboard watches. */

@@ -1,10 +1,10 @@
 /** The dashboard as blessed draws it: charts, tables and logs for the size that there is. */
 import blessed from 'blessed';
 import contrib from 'blessed-contrib';
+import { count } from '../spelling.js';
 import { cutTo, fitTo } from '../terminal/cells.js';
-import { stopForeground } from '../terminal/foreground.js';
+import { stopForeground } from '../terminal/environment.js';
 import { sanitize } from '../terminal/sanitize.js';
-import { type Bar, barRows } from './bars.js';
 import type { Series } from './figures.js';
 
 /** A table: heads with their widths, and rows. */
@@ -215,4 +215,19 @@ function tableText({ columns, rows }: Table, width: number, colours: Colours): s
     return lineOf(cells).replace(id, `\u001b[${code}m${id}\u001b[39m`);
   });
   return [head, ...lines].join('\n');
+}
+
+/** What a bar stands for, and how much of it there is. */
+export type Bar = readonly [name: string, value: number];
+
+/** The greatest fills its row. One that is not 0 can be seen. */
+export function barRows(bars: readonly Bar[], width: number, block: string): string[] {
+  const names = Math.max(...bars.map(([name]) => name.length));
+  const counts = Math.max(...bars.map(([, value]) => count(value).length));
+  const room = Math.max(1, width - names - counts - 2);
+  const most = Math.max(1, ...bars.map(([, value]) => value));
+  return bars.map(([name, value]) => {
+    const bar = block.repeat(Math.ceil((room * value) / most));
+    return `${name.padEnd(names)} ${bar.padEnd(room)} ${count(value).padStart(counts)}`;
+  });
 }

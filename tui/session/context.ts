@@ -1,11 +1,18 @@
 /** What the screen is handed: the cluster it watches, the language it speaks and the way out. */
 import type { Observation, SessionInfo } from '../../protocol/client/types.js';
 import type { LocalNode } from '../cluster/types.js';
-import type { Grammar } from '../editor/grammar-port.js';
-import type { Names } from '../grammar/index.js';
+import type { Completion, Names } from '../grammar/index.js';
 import type { Recording } from './recording.js';
 import type { Reply } from './reply.js';
 import type { Question } from './state.js';
+
+/** The language of the terminal as its prompt sees it. Pure functions. */
+export interface Grammar {
+  /** What can stand at `cursor`, a UTF-16 index into `line`. For an empty line: every word. */
+  complete(line: string, cursor: number, names: Names): Completion;
+  /** The signature of the word being typed, such as `dequeue [--wait 0]`; '' when there is none. */
+  hint(line: string): string;
+}
 
 /** The choices that last from one command to the next. */
 export interface SharedView {

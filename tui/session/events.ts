@@ -1,17 +1,16 @@
 /** What happened, in sentences: the lines of the feed, derived from two states of the screen that follow each other. */
 import { ownValue } from '../../protocol/records.js';
-import { listOf } from '../names.js';
+import { inOrder, listOf } from '../names.js';
 import { size, some, spell } from '../spelling.js';
-import { faultWords } from './faults.js';
-import { leadsText } from './feed.js';
+import { damageText, faultWords, waitText } from './faults.js';
 import { groupsOf } from './groups.js';
 import { reasonOf } from './integrity.js';
 import { locksOf, YOU } from './locks.js';
 import { outageEvents } from './outage-words.js';
 import { deaths } from './queues.js';
-import { damageText, waitText } from './repairs.js';
 import { faultsOf, isLeaving, isPartitioned, nodesInOrder } from './selectors.js';
-import { event, type NewEvent, type NodeView, type ScreenState } from './state.js';
+import { event, type FeedEvent, type NewEvent, type NodeView, SCREEN_LIMITS, type ScreenState } from './state.js';
+import type { Stamp } from './store.js';
 
 /** All that changed between two states. */
 export function eventsBetween(before: ScreenState, after: ScreenState): NewEvent[] {
@@ -170,4 +169,39 @@ function copies(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[]
       cause,
     },
   ];
+}
+
+/** What has the same cause belongs together for so long, ms. */
+const TOGETHER_MS = 3000;
+
+/** The feed with another event, or with the one that has the same cause told anew. `id`: its number, should it get one. */
+export function withEvent(feed: readonly FeedEvent[], event: NewEvent, id: number, stamp: Stamp): readonly FeedEvent[] {
+  const { cause, leads, lasting = false } = event;
+  const known =
+    cause === ''
+      ? undefined
+      : feed.findLast((one) => one.cause === cause && (lasting || stamp.wall - one.wall < TOGETHER_MS));
+  if (known === undefined)
+    return [...feed, { ...event, id, at: stamp.at, wall: stamp.wall }].slice(-SCREEN_LIMITS.feed_events_max);
+  const all = leads && { ...known.leads, ...leads };
+  const next = {
+    ...event,
+    ...(all && { leads: all, text: leadsText(all) }),
+    id: known.id,
+    at: known.at,
+    wall: known.wall,
+  };
+  return feed.map((one) => (one === known ? next : one));
+}
+
+/** Who has come to lead which group: `n2 took over s31`, `n1 took over 11 groups, n2 took over 3 groups`. */
+function leadsText(leads: Readonly<Record<string, string>>): string {
+  const groups = Object.keys(leads);
+  const leaders = [...new Set(Object.values(leads))].sort(inOrder);
+  return leaders
+    .map((leader) => {
+      const own = groups.filter((group) => leads[group] === leader);
+      return `${leader} took over ${own.length === 1 ? own[0] : some(own.length, 'group')}`;
+    })
+    .join(', ');
 }

@@ -1,5 +1,5 @@
-/** Faults in words: what is in force on a node, for health, cards, the feed and warnings. */
-import type { Fault } from '../../protocol/node-state.js';
+/** Describes a node's injected faults and its repair of corrupt data, for health, cards, events and warnings. */
+import type { Fault, RepairState } from '../../protocol/node-state.js';
 
 /** What is in force on a node, one phrase for each kind: `partitioned from n2 n3`, `drops 10% of traffic to n2`. */
 export function faultWords(faults: readonly Fault[]): string[] {
@@ -41,4 +41,16 @@ const RELEASED_PHRASES = [
 /** Converts recorded fault text to the current wording, so that a replay does not report the difference as a new fault. */
 export function upgradeFaultText(recorded: string): string {
   return RELEASED_PHRASES.reduce((text, [released, current]) => text.replace(released, current), recorded);
+}
+
+/** What that means, and what was found: `has corrupt data and cannot vote until it has resynced: log missing`. */
+export function damageText({ damaged }: RepairState): string {
+  const what = damaged.map(({ part, aside }) => (aside === '' ? `${part} missing` : `${part} quarantined as ${aside}`));
+  const means = 'has corrupt data and cannot vote until it has resynced';
+  return what.length === 0 ? means : `${means}: ${what.join(', ')}`;
+}
+
+/** What keeps it from beginning: `waiting for n2`; '' when nothing does. */
+export function waitText({ unheard }: RepairState): string {
+  return unheard.length === 0 ? '' : `waiting for ${unheard.join(' ')}`;
 }

@@ -1,7 +1,17 @@
 /** Describes stopped replicas and replicas that differ, with the remedy for each. Pure. */
 import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
 import { listOf } from '../names.js';
-import type { Problem } from './problem.js';
+
+/** Something that is not as it should be. */
+export interface Problem {
+  readonly what: string;
+  /** Why nodes cannot connect, as they report it. Only `doctor` shows it. */
+  readonly cause?: string;
+  /** What to do about it. */
+  readonly mend: string;
+  /** Something stands still because of it. */
+  readonly stops?: true;
+}
 
 /** The replicas of one Raft group that have reported their state. */
 export type Replicas = readonly { readonly id: string; readonly state: GroupState }[];

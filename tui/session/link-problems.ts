@@ -4,7 +4,7 @@
  */
 import type { LinkFailure } from '../../protocol/node-state.js';
 import { listOf, someOf } from '../names.js';
-import type { Problem } from './problem.js';
+import type { Problem } from './integrity.js';
 import { absentFor, isUp, type Survey, type Surveyed } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
 

@@ -4,8 +4,8 @@ import { listOf } from '../names.js';
 import { some, spell } from '../spelling.js';
 import { groupsOf } from './groups.js';
 import { safetyOf } from './safety.js';
-import type { Outage } from './samples.js';
 import { isLive, isPartitioned, nodesInOrder } from './selectors.js';
+import type { Outage } from './state.js';
 import { event, type NewEvent, type NodeView, type ScreenState } from './state.js';
 
 /** What became of outages between two states, if there is anything to tell. */

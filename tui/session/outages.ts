@@ -2,10 +2,9 @@
 import { ownValue } from '../../protocol/records.js';
 import { inOrder } from '../names.js';
 import { groupOf, isCutOff } from './groups.js';
-import { behindBy } from './progress.js';
-import type { Away, Outage, Outages } from './samples.js';
 import { absenceOf } from './selectors.js';
-import type { NodeView, ScreenState } from './state.js';
+import type { Away, NodeView, Outage, Outages, ScreenState } from './state.js';
+import { behindBy } from './work.js';
 
 /** For so long after one is whole leaders are spread over all nodes again, ms: its outage is over then. */
 const SPREADING_MS = 10_000;

@@ -1,7 +1,6 @@
 /** The output of the screen: the lines that were run, wait to be run, and what they came to. */
 import type { Reply } from './reply.js';
 import { type OutputEntry, SCREEN_LIMITS, type ScreenState } from './state.js';
-import { weigh } from './weigh.js';
 
 /** What can happen to the output. */
 export type OutputAction =
@@ -101,4 +100,21 @@ function lightened(output: readonly OutputEntry[]): readonly OutputEntry[] {
 
 function mapped(state: ScreenState, id: number, change: (entry: OutputEntry) => OutputEntry): ScreenState {
   return { ...state, output: state.output.map((entry) => (entry.id === id ? change(entry) : entry)) };
+}
+
+/** What a number, a flag or the head of anything larger counts for, bytes. */
+const ITEM_BYTES = 16;
+
+/** The weight of a value that holds no cycles, bytes: two for a letter, one for a byte, sixteen for each item. */
+export function weigh(value: unknown): number {
+  let weight = 0;
+  const waiting: unknown[] = [value];
+  while (waiting.length > 0) {
+    const next = waiting.pop();
+    weight += ITEM_BYTES;
+    if (typeof next === 'string') weight += 2 * next.length;
+    else if (next instanceof Uint8Array) weight += next.length;
+    else if (typeof next === 'object' && next !== null) for (const each of Object.values(next)) waiting.push(each);
+  }
+  return weight;
 }

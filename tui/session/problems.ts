@@ -1,11 +1,10 @@
 /** Everything that is not as it should be, as a survey found it: what `health` and `status` say. */
 import { someOf } from '../names.js';
 import { spell } from '../spelling.js';
-import { faultWords } from './faults.js';
+import { damageText, faultWords, waitText } from './faults.js';
+import type { Problem } from './integrity.js';
 import { integrityProblems } from './integrity.js';
 import { absenceProblem, linkProblems, quorumAdvice, uncheckedGroups, uncheckedProblems } from './link-problems.js';
-import type { Problem } from './problem.js';
-import { damageText, waitText } from './repairs.js';
 import { type Fragile, riskOf } from './risk.js';
 import { standingOf } from './standing.js';
 import { isUp, replicasIn, type Survey, type Surveyed } from './survey.js';

@@ -6,9 +6,8 @@ import { ownValue } from '../../protocol/records.js';
 import { groupOf } from './groups.js';
 import { isLive, nodesInOrder, shardsOf } from './selectors.js';
 import { event, type NewEvent, type QueueSample, type ScreenState } from './state.js';
+import { SAMPLE_MS } from './work.js';
 
-/** The shortest time over which a rate is taken, ms. */
-const SAMPLE_MS = 900;
 /** A queue that nobody tells of is remembered for so long, ms: another node may lead its shard soon. */
 const KEPT_MS = 10_000;
 

@@ -5,16 +5,14 @@ import { ownValue } from '../../protocol/records.js';
 import type { LocalNode } from '../cluster/types.js';
 import { type EditorCommand, reduceEditor } from '../editor/editor.js';
 import { observed, processesChanged } from './cluster.js';
-import { eventsBetween, faultText } from './events.js';
-import { withEvent } from './feed.js';
+import { eventsBetween, faultText, withEvent } from './events.js';
 import { groupsOf } from './groups.js';
 import { outagesAfter } from './outages.js';
 import { type OutputAction, reduceOutput } from './output.js';
-import { progressed } from './progress.js';
 import { sampled } from './queues.js';
 import { type NewEvent, type OpenQuestion, type PanelName, SCREEN_LIMITS, type ScreenState } from './state.js';
 import type { Stamp } from './store.js';
-import { worked } from './work.js';
+import { progressed, worked } from './work.js';
 
 /** What the screen is told: by the nodes, by their keeper, by commands and by time. A recording is made of this. */
 export type Told =

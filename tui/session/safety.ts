@@ -1,9 +1,9 @@
 /** How safe the cluster is as a whole, and what is said of that. Pure functions of the state. */
+import { majorityOf } from '../../protocol/replication.js';
 import { type GroupSummary, groupsOf } from './groups.js';
 import { nameGroups, riskOf } from './risk.js';
-import type { Absence } from './samples.js';
 import { absenceOf, counts, nodesInOrder } from './selectors.js';
-import type { ScreenState } from './state.js';
+import type { Absence, ScreenState } from './state.js';
 
 /** How safe the cluster is: as its worst group. */
 export interface Safety {
@@ -32,7 +32,7 @@ const COMING: ReadonlySet<Absence | null> = new Set<Absence>(['connecting', 'sta
 
 /** How much may still fail before something stops: `any one node`, `any 2 nodes`. */
 export function spare(safety: Safety): string {
-  const count = safety.alive - Math.floor(safety.voters / 2) - 1;
+  const count = safety.alive - majorityOf(safety.voters);
   return count === 1 ? 'any one node' : `any ${count} nodes`;
 }
 

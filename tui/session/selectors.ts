@@ -4,8 +4,7 @@ import { placeOfQueue } from '../../protocol/groups.js';
 import type { Fault, GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { inOrder } from '../names.js';
-import type { Absence } from './samples.js';
-import type { NodeView, ScreenState } from './state.js';
+import type { Absence, NodeView, ScreenState } from './state.js';
 import { AUTO } from './view.js';
 
 /** A node is taken for silent when others have gone on for so long and nothing came from it, ms. */

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeState } from '../../protocol/node-state.js';
+import { majorityOf } from '../../protocol/replication.js';
 import type { Call } from './call.js';
 import { absentFor, isUp, replicasIn, type Survey, silentIn, survey, surveyNow } from './survey.js';
 import { groupRows } from './survey-rows.js';
@@ -50,7 +51,9 @@ function isSettled(found: Survey, group: string): boolean {
 
 function hasMajorityUp(found: Survey, group: string): boolean {
   const voters = groupRows(found, [group])[0]?.replicas ?? [];
-  return found.members.filter((member) => isUp(member) && voters.includes(member.id)).length > voters.length / 2;
+  return (
+    found.members.filter((member) => isUp(member) && voters.includes(member.id)).length >= majorityOf(voters.length)
+  );
 }
 
 /**

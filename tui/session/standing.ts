@@ -1,4 +1,7 @@
 /** How a group stands: which of its voters count, and whose failure would stop it. Pure arithmetic of majorities. */
+import { COORDINATION } from '../../protocol/groups.js';
+import type { NodeState } from '../../protocol/node-state.js';
+import { majorityOf } from '../../protocol/replication.js';
 
 /** A voter as far as it is known. */
 export interface Voter {
@@ -27,7 +30,7 @@ export interface Standing {
  * of votes to get one.
  */
 export function standingOf(voters: readonly Voter[], leader: string): Standing {
-  const majority = Math.floor(voters.length / 2) + 1;
+  const majority = majorityOf(voters.length);
   const alive = voters.filter((voter) => voter.alive);
   const works = (failed: string) => {
     const left = alive.filter(({ id }) => id !== failed);
@@ -43,4 +46,17 @@ export function standingOf(voters: readonly Voter[], leader: string): Standing {
     critical,
     repairing: voters.filter(({ repairing }) => repairing).map(({ id }) => id),
   };
+}
+
+/**
+ * True if the reporting member exchanges heartbeats with node `id`: evidence that the node works, for a client that
+ * cannot reach it. An open connection is not enough, because it can outlast a hung process.
+ */
+export function vouchesFor(
+  { members, responsive }: Partial<Pick<NodeState, 'members' | 'responsive'>>,
+  groups: NodeState['groups'],
+  id: string,
+): boolean {
+  if (responsive === undefined || !members?.some((member) => member.id === id && member.connected)) return false;
+  return responsive.includes(id) || groups[COORDINATION]?.leader === id;
 }

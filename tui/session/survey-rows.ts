@@ -2,9 +2,8 @@
 
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
-import { clusterMapIn } from './cluster-map.js';
-import { underWay } from './moves.js';
-import { absentFor, isUp, leaderIdIn, leaderIn, replicasIn, type Survey } from './survey.js';
+import { majorityOf } from '../../protocol/replication.js';
+import { absentFor, clusterMapIn, isUp, leaderIdIn, leaderIn, replicasIn, type Survey } from './survey.js';
 
 /** One row of `nodes`. */
 export interface NodeRow {
@@ -105,5 +104,28 @@ export function groupRows(found: Survey, groups: readonly string[]): GroupRow[] 
 /** {up, needed, of}: members that are up, that a majority needs, and that there are. */
 export function quorumOf({ members }: Survey): { up: number; needed: number; of: number } {
   const of = members.length;
-  return { up: members.filter(isUp).length, needed: Math.floor(of / 2) + 1, of };
+  return { up: members.filter(isUp).length, needed: majorityOf(of), of };
+}
+
+/** `n4 catching up (83%), n2 leaving`, `n3 resyncing`; '' for nothing. `leader`: as its leader tells, if there is one. */
+export function underWay(
+  replicas: readonly { readonly id: string; readonly state: GroupState }[],
+  leader: GroupState | undefined,
+): string {
+  const refilled = replicas.filter(({ state }) => state.repairing).map(({ id }) => `${id} resyncing`);
+  const installing = replicas.filter(({ state }) => state.installing).map(({ id }) => `${id} receiving a snapshot`);
+  const stopped = replicas.filter(({ state }) => state.stopped !== undefined).map(({ id }) => `${id} is stopped`);
+  return [...(leader === undefined ? [] : changes(leader)), ...installing, ...refilled, ...stopped].join(', ');
+}
+
+function changes({ aim, voters, match, commit }: GroupState): string[] {
+  if (aim === null) return [];
+  const coming = aim.filter((id) => !voters.includes(id));
+  const going = voters.filter((id) => !aim.includes(id));
+  // The step between both sets, or one that concerns learners only.
+  if (coming.length + going.length === 0) return ['membership changing'];
+  // It may have entries already that are not committed yet.
+  const caughtUp = (id: string) =>
+    commit === 0 ? 100 : Math.floor((100 * Math.min(ownValue(match, id) ?? 0, commit)) / commit);
+  return [...coming.map((id) => `${id} catching up (${caughtUp(id)}%)`), ...going.map((id) => `${id} leaving`)];
 }

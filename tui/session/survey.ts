@@ -2,11 +2,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { COORDINATION } from '../../protocol/groups.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
+import type { ZoneOf } from '../../protocol/replication.js';
 import type { LocalNode } from '../cluster/types.js';
 import { inOrder } from '../names.js';
 import type { Call } from './call.js';
-import { vouchesFor } from './vouching.js';
+import { vouchesFor } from './standing.js';
 
 /** A node that says nothing for so long is called down, ms: to tell its state takes it a few. */
 const SILENCE_MS_MAX = 2000;
@@ -204,4 +206,14 @@ export function leaderIdIn(found: Survey, group: string): string | null {
 /** Members without a connection to `id`, as it says itself. */
 export function absentFor(id: string, { members }: NodeState): string[] {
   return members.filter((member) => member.id !== id && !member.connected).map((member) => member.id);
+}
+
+/** Uses the node that has applied most of `c`. `replicas` is null if no node reports it. */
+export function clusterMapIn({ members }: Survey): { readonly replicas: number | null; readonly zoneOf: ZoneOf } {
+  const applied = (state: NodeState) => state.groups[COORDINATION]?.applied ?? 0;
+  const [newest] = members
+    .flatMap(({ state }) => (state?.replicas === undefined ? [] : [state]))
+    .sort((a, b) => applied(b) - applied(a));
+  const zones = new Map(newest?.members.map(({ id, zone }) => [id, zone]));
+  return { replicas: newest?.replicas ?? null, zoneOf: (id) => zones.get(id) ?? '' };
 }

@@ -8,10 +8,41 @@ import { attachKeeper, findKeeper } from '../cluster/attach.js';
 import { HeldKeeper } from '../cluster/held-keeper.js';
 import type { FaultsTaken, Keeper, LocalNode } from '../cluster/types.js';
 import type { Context } from './call.js';
-import { Lazy } from './lazy.js';
 import { type Login, loggedIn } from './login.js';
 import { OwnLocks } from './own-locks.js';
 import { View } from './view.js';
+
+/** Opened once for all who ask; after a failure the next one to ask tries again. */
+export class Lazy<T> {
+  readonly #open: () => Promise<T>;
+  #opening: Promise<T> | null = null;
+  #value: T | undefined;
+
+  constructor(open: () => Promise<T>) {
+    this.#open = open;
+  }
+
+  /** What was opened; undefined while it is not. */
+  get value(): T | undefined {
+    return this.#value;
+  }
+
+  /** Opens it, or waits until it is open. Rejects as `open` does. */
+  get(): Promise<T> {
+    this.#opening ??= this.#start();
+    return this.#opening;
+  }
+
+  async #start(): Promise<T> {
+    try {
+      this.#value = await this.#open();
+      return this.#value;
+    } catch (error) {
+      this.#opening = null;
+      throw error;
+    }
+  }
+}
 
 /** Which cluster a terminal connects to, and how it behaves there. */
 export interface TerminalOptions {

@@ -9,8 +9,7 @@ import {
   REPLICAS_DEFAULT,
   type ZoneOf,
 } from '../../protocol/replication.js';
-import { clusterMapIn } from './cluster-map.js';
-import { isUp, replicasIn, type Survey } from './survey.js';
+import { clusterMapIn, isUp, replicasIn, type Survey } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
 
 /** Each count is the worst case: every durable command still works after that many failures, whichever they are. */

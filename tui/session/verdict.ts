@@ -5,11 +5,10 @@ import { ownValue } from '../../protocol/records.js';
 import { listOf, someOf } from '../names.js';
 import { groupsOf, isCutOff } from './groups.js';
 import { isStopped } from './integrity.js';
-import { mendOf } from './mending.js';
 import { namesIn, riskIn, type Safety, safetyOf, spare } from './safety.js';
 import { absenceOf, counts, faultsOf, isLive, nodesInOrder } from './selectors.js';
+import { vouchesFor } from './standing.js';
 import type { NodeView, ScreenState } from './state.js';
-import { vouchesFor } from './vouching.js';
 
 /** What is said of the cluster. */
 export interface Verdict {
@@ -166,4 +165,18 @@ function isAllAtRisk(state: ScreenState, { groups }: Safety): boolean {
 /** One command at a time: the first that helps. */
 function mendOfAll(state: ScreenState, nodes: readonly NodeView[]): string {
   return nodes.map((node) => mendOf(state, node)).find((command) => command !== '') ?? '';
+}
+
+/** `start n1`, `resume n1`, `heal`; '' where nothing that can be typed here helps. */
+export function mendOf(state: ScreenState, node: NodeView): string {
+  switch (node.process?.state) {
+    case 'stopped':
+    case 'killed':
+    case 'failed':
+      return `start ${node.id}`;
+    case 'paused':
+      return `resume ${node.id}`;
+    default:
+      return faultsOf(state, node).length > 0 ? 'heal' : '';
+  }
 }

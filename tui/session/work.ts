@@ -1,8 +1,7 @@
-/** How much each node does: commands and reads answered a second, whatever group they were for. Pure. */
+/** Samples, once a second, each node's request rate (commands and reads) and replication progress. Pure. */
 import { ownValue } from '../../protocol/records.js';
-import type { WorkSample } from './samples.js';
 import { isLive, nodesInOrder } from './selectors.js';
-import type { ScreenState } from './state.js';
+import type { NodeView, Progress, ScreenState, WorkSample } from './state.js';
 
 /** The shortest time over which a rate is taken, ms. */
 export const SAMPLE_MS = 900;
@@ -30,4 +29,21 @@ export function totalRates(state: ScreenState): number[] {
   const all = Object.values(state.work).map(({ rates }) => rates);
   const length = Math.max(0, ...all.map((rates) => rates.length));
   return Array.from({ length }, (_, nth) => all.reduce((sum, rates) => sum + (rates.at(nth - length) ?? 0), 0));
+}
+
+/** The next sample, once a second at most. */
+export function progressed(state: ScreenState, at: number): Progress {
+  const { progress } = state;
+  if (at - progress.at < SAMPLE_MS) return progress;
+  const newest: Record<string, number> = {};
+  for (const { groups } of Object.values(state.nodes))
+    for (const id in groups) newest[id] = Math.max(newest[id] ?? 0, groups[id]?.commit ?? 0);
+  return { at, newest, earlier: progress.newest };
+}
+
+/** Entries that the node lacks of those committed a second ago, in all its groups. Newer ones may be in flight. */
+export function behindBy({ progress: { earlier } }: ScreenState, { groups }: NodeView): number {
+  let missing = 0;
+  for (const id in groups) missing += Math.max(0, (earlier[id] ?? 0) - (groups[id]?.commit ?? 0));
+  return missing;
 }

@@ -4,8 +4,7 @@ import type { ShellOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { onInterrupt, terminalOf } from '../plain/line-mode.js';
 import { standardError } from '../plain/standard-streams.js';
-import { clock } from '../terminal/clock.js';
-import { hasUnicode } from '../terminal/environment.js';
+import { clock, hasUnicode } from '../terminal/environment.js';
 import { complained } from './answered.js';
 
 /** Shows the dashboard until it is left. Resolves with the exit code. */

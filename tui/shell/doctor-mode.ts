@@ -14,12 +14,12 @@ import { EXIT } from '../plain/exit-code.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { Call } from '../session/call.js';
-import { cliHint } from '../session/hints.js';
+import { cliHint } from '../session/execute.js';
 import { reachabilityNotes } from '../session/link-problems.js';
 import { surveyAuthorities } from '../session/roots.js';
 import { settledSurvey } from '../session/settled-survey.js';
 import type { Survey } from '../session/survey.js';
-import { metricsOf } from '../words/metrics.js';
+import { metricsOf } from '../words/metric-table.js';
 import { answered } from './answered.js';
 
 /** Of fewer syncs a slow one says nothing. */

@@ -1,4 +1,4 @@
-/** What the environment says about the terminal: its letters and its colours. */
+/** The environment of the screen and the dashboard: terminal capabilities, the clock and job control. */
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -17,4 +17,23 @@ export function hasUnicode(env: Environment): boolean {
 /** True unless colours are unwanted (NO_COLOR, set to anything) or the terminal has none. */
 export function hasColour(env: Environment): boolean {
   return !env['NO_COLOR'] && env['TERM'] !== 'dumb';
+}
+
+/** The clock of this machine, as the screen and the dashboard know it. */
+export const clock = {
+  now: () => performance.now(),
+  wall: () => Date.now(),
+  after(delay_ms: number, task: () => void) {
+    const timer = setTimeout(task, delay_ms);
+    return { cancel: () => clearTimeout(timer) };
+  },
+};
+
+/**
+ * Stops the whole foreground process group, as ^Z does outside raw mode. Otherwise npm, between the shell and this
+ * process, would keep running and the shell would wait for it. Returns when the group is resumed, or immediately if no
+ * shell could resume it, because the system then ignores the signal. No SIGTSTP listener may be installed.
+ */
+export function stopForeground(): void {
+  process.kill(0, 'SIGTSTP');
 }

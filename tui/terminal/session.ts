@@ -5,7 +5,7 @@
 
 import { constants } from 'node:os';
 import { withoutEchoes } from '../../protocol/signal-echoes.js';
-import { stopForeground } from './foreground.js';
+import { stopForeground } from './environment.js';
 import type { FrameClock } from './frame-out.js';
 import type { KeyEvent } from './key-event.js';
 import { KeyReader } from './keys.js';

@@ -7,8 +7,7 @@ import type { Layout } from './layout.js';
 import type { Look } from './look.js';
 import { divider, panel } from './panel.js';
 import { PANELS } from './panel-table.js';
-import { dim, type ScreenRow, span } from './row.js';
-import { joinSegments, type Segment } from './segments.js';
+import { dim, joinSegments, type ScreenRow, type Segment, span } from './row.js';
 
 /** Exactly `layout.console` rows. In the bare form there is no frame. */
 export function Console(props: { state: ScreenState; layout: Layout; hint: string; look: Look }) {

@@ -6,9 +6,7 @@ import { totalRates } from '../session/work.js';
 import { momentOfDay, rate, some } from '../spelling.js';
 import { Lines } from './Lines.js';
 import type { Look, Tone } from './look.js';
-import { dim, rowWidth, type ScreenRow, span, spread } from './row.js';
-import { joinSegments, type Segment } from './segments.js';
-import { sparkline } from './sparkline.js';
+import { dim, joinSegments, rowWidth, type ScreenRow, type Segment, span, sparkline, spread } from './row.js';
 
 export function Header({ state, look }: { state: ScreenState; look: Look }) {
   const width = state.size.columns;

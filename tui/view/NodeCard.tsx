@@ -4,8 +4,7 @@ import { Lines } from './Lines.js';
 import type { Look, Tone } from './look.js';
 import type { NodeWords } from './node-words.js';
 import { PANEL_MARGIN, panel } from './panel.js';
-import { dim, faded, type ScreenRow, span, spread } from './row.js';
-import { sparkline } from './sparkline.js';
+import { dim, faded, type ScreenRow, span, sparkline, spread } from './row.js';
 
 /** A card of exactly `width` cells and CARD_ROWS rows. `top`: the most that any node has done in a second lately. */
 export function NodeCard({ node, top, width, look }: { node: NodeWords; top: number; width: number; look: Look }) {

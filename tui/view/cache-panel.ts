@@ -2,8 +2,8 @@
 import type { CacheLine } from '../../protocol/node-state.js';
 import { type KeyView, keysOf } from '../session/cache-keys.js';
 import { nodesInOrder } from '../session/selectors.js';
-import { type Column, columnRows, nameWidth } from './columns.js';
 import type { LivePanel } from './live-panel.js';
+import { type Column, columnRows, nameWidth } from './live-panel.js';
 import type { Look } from './look.js';
 import { dim, type ScreenRow, type Span, span } from './row.js';
 

@@ -2,8 +2,8 @@
 import { listOf } from '../names.js';
 import { type FileRow, filesOf } from '../session/files.js';
 import { size } from '../spelling.js';
-import { columnRows, nameWidth } from './columns.js';
 import type { LivePanel } from './live-panel.js';
+import { columnRows, nameWidth } from './live-panel.js';
 import { dim, type ScreenRow, span } from './row.js';
 
 export const FILES: LivePanel = {

@@ -1,8 +1,8 @@
 /** The locks that somebody waits for or got last: who has them, for how long, and who comes next. */
 import { type LockRow, locksOf, YOU } from '../session/locks.js';
 import { spellSlow } from '../spelling.js';
-import { type Column, columnRows, nameWidth } from './columns.js';
 import type { LivePanel } from './live-panel.js';
+import { type Column, columnRows, nameWidth } from './live-panel.js';
 import { dim, type ScreenRow, type Span, span } from './row.js';
 
 export const LOCKS: LivePanel = {

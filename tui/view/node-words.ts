@@ -4,11 +4,8 @@ import { COORDINATION } from '../../protocol/groups.js';
 import type { CacheState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { listOf } from '../names.js';
-import { faultWords } from '../session/faults.js';
+import { faultWords, waitText } from '../session/faults.js';
 import { groupOf, isCutOff } from '../session/groups.js';
-import { mendOf } from '../session/mending.js';
-import { behindBy } from '../session/progress.js';
-import { waitText } from '../session/repairs.js';
 import { safetyOf } from '../session/safety.js';
 import {
   type Condition,
@@ -22,6 +19,8 @@ import {
   staleFor,
 } from '../session/selectors.js';
 import type { NodeView, ReplicaView, ScreenState } from '../session/state.js';
+import { mendOf } from '../session/verdict.js';
+import { behindBy } from '../session/work.js';
 import { some, spell, spellSlow } from '../spelling.js';
 import type { Glyphs, Look, Tone } from './look.js';
 

@@ -1,15 +1,14 @@
 /** The output of the screen as rows: each line that was typed, its answer, and which node answered how fast. */
+import { write } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
-import { hasRows, isBare, isGivenUp, pictureOf, sentenceOf } from '../session/sentences.js';
+import { hasRows, isBare, isGivenUp, isOnlyCopy, pictureOf, sentenceOf } from '../session/sentences.js';
 import type { OutputEntry } from '../session/state.js';
 import { traceLines } from '../session/trace-lines.js';
-import { isOnlyCopy } from '../session/values.js';
-import { latency, spell } from '../spelling.js';
-import { cutTo, wrapTo } from '../terminal/cells.js';
+import { latency, size, spell } from '../spelling.js';
+import { cutTo, linesIn, wrapTo } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
-import { isLongValue, longValueRows, sizeOfValue, wholeValueRows } from './long-value.js';
 import type { Look, Tone } from './look.js';
-import { dim, fitRow, piecesOf, rowWidth, type ScreenRow, type Span, span, spread } from './row.js';
+import { dim, fitRow, piecesOf, rowText, rowWidth, type ScreenRow, type Span, span, spread } from './row.js';
 import { isReadable, isTable, TABLE_ROWS_MAX, tableRows } from './table.js';
 import { isPlainObject, recordRow, valueRow, wholeValueRow } from './value.js';
 
@@ -255,4 +254,50 @@ function errorRows(reply: Reply, width: number, look: Look): ScreenRow[] {
     ...withProof(head, [dim(proofText(reply))], width, look),
     ...hint.map((line): ScreenRow => [dim(`    ${line}`)]),
   ];
+}
+
+/** Entries that are printed at the end. */
+const FAREWELL_ENTRIES_MAX = 20;
+/** Lines that are printed at the end. */
+const FAREWELL_LINES_MAX = 200;
+
+/** The last entries as lines without codes, in `width` cells. */
+export function outputLines(entries: readonly OutputEntry[], width: number, look: Look, now: number): string[] {
+  const begun = entries.filter((entry) => entry.form !== 'queued').slice(-FAREWELL_ENTRIES_MAX);
+  return begun
+    .flatMap((entry) => outputRows([entry.form === 'running' ? unanswered(entry) : entry], width, look, now))
+    .slice(-FAREWELL_LINES_MAX)
+    .map((row) => rowText(row, look));
+}
+
+function unanswered({ id, line }: Extract<OutputEntry, { form: 'running' }>): OutputEntry {
+  return { form: 'note', id, text: `${line}: no response before exit`, tone: 'warn' };
+}
+
+/** Rows that a value may take and still be taken in at a glance. */
+const SHORT_ROWS_MAX = 10;
+
+/** True for a value that has to be read by scrolling. */
+function isLongValue(value: unknown, width: number): boolean {
+  const row = wholeValueRow(value);
+  return row === null || rowWidth(row) > width * SHORT_ROWS_MAX;
+}
+
+/** How much there is of a value. */
+function sizeOfValue(value: unknown): string {
+  if (value instanceof Uint8Array) return size(value.length);
+  return size(Buffer.byteLength(typeof value === 'string' ? value : write(value)));
+}
+
+/** All of the value, as it can be typed. */
+function wholeValueRows(value: unknown, width: number): ScreenRow[] {
+  // Piece by piece: of a longer text only the beginning is made safe.
+  const text = (write(value).match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');
+  return linesIn(text, Math.max(1, width)).map((line): ScreenRow => [span(line)]);
+}
+
+/** The same, and behind its end how to get to its beginning. */
+function longValueRows(value: unknown, width: number): ScreenRow[] {
+  const rows = wholeValueRows(value, width);
+  return [...rows, [dim(`${sizeOfValue(value)} in ${rows.length} rows: PgUp scrolls to the start`)]];
 }

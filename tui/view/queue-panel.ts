@@ -1,8 +1,8 @@
 /** The queues where most happens: what is in them, how fast they fill and empty, and who works on them. */
 import { type QueueRow, queuesOf } from '../session/queues.js';
 import { brief, rate } from '../spelling.js';
-import { type Column, columnRows, nameWidth } from './columns.js';
 import type { LivePanel } from './live-panel.js';
+import { type Column, columnRows, nameWidth } from './live-panel.js';
 import { dim, type ScreenRow, type Span, span } from './row.js';
 
 export const QUEUES: LivePanel = {

@@ -3,8 +3,8 @@ import type { SlowState } from '../../protocol/node-state.js';
 import { slowestOf, waitedFor } from '../session/slowest.js';
 import type { ScreenState } from '../session/state.js';
 import { latency } from '../spelling.js';
-import { columnRows, nameWidth } from './columns.js';
 import type { LivePanel } from './live-panel.js';
+import { columnRows, nameWidth } from './live-panel.js';
 import { dim, type ScreenRow, span } from './row.js';
 
 export const SLOWEST: LivePanel = {

@@ -2,8 +2,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { COUNT_MAX } from '../grammar/limits.js';
 import { escapeHidden } from '../grammar/write.js';
-import { type Answer, answerOf, type Call, requireNode } from '../session/call.js';
-import { groupNamed, groupShown } from '../session/focus.js';
+import { type Answer, answerOf, type Call, groupNamed, groupShown, requireNode } from '../session/call.js';
 import { reachabilityNotes } from '../session/link-problems.js';
 import { problemsOf } from '../session/problems.js';
 import { listSessions } from '../session/sessions.js';
@@ -13,8 +12,7 @@ import { groupRows, type NodeRow, nodeRows, quorumOf } from '../session/survey-r
 import { type Tolerance, toleranceOf } from '../session/tolerance.js';
 import { some } from '../spelling.js';
 import { add, remove } from './members.js';
-import { metricTable } from './metric-table.js';
-import { metricsOf } from './metrics.js';
+import { metricsOf, metricTable } from './metric-table.js';
 import { row } from './row.js';
 import { type StatusResult, statusPage, zonesIfAny } from './status-page.js';
 import { record, rowsText, type TableRow, table } from './table.js';

@@ -1,4 +1,6 @@
 /** The words about files: any node takes one, and every node gives it back. */
+import { existsSync } from 'node:fs';
+import { extname } from 'node:path';
 import type { Readable } from 'node:stream';
 import type {
   FileProgress,
@@ -13,7 +15,6 @@ import { write } from '../grammar/write.js';
 import { inOrder, listOf } from '../names.js';
 import { type Answer, type Call, receipted } from '../session/call.js';
 import { size } from '../spelling.js';
-import { withReadAdvice, withWriteAdvice } from './key-advice.js';
 import { destinationOf, save } from './local-file.js';
 import { Meter } from './meter.js';
 import { row } from './row.js';
@@ -447,4 +448,21 @@ function versionIn(version: number | undefined): { version?: number } {
 
 function ifVersionIn(ifVersion: number | undefined): { ifVersion?: number } {
   return ifVersion === undefined ? {} : { ifVersion };
+}
+
+/** In Redis and etcdctl, `get` and `put` act on keys. If the file does not exist, the error names the key command. */
+function withReadAdvice(error: unknown, path: string): unknown {
+  if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') return error;
+  return withAdvice(error, `\`get\` downloads a file; to get the value of a key, use \`read ${write(path)}\``);
+}
+
+/** Adds advice to the error of `put <local> <path>` if `local` does not exist and has no file name extension. */
+function withWriteAdvice(error: unknown, local: string): unknown {
+  if (!(error instanceof ConcordError) || error.code !== 'LOCAL_FILE') return error;
+  if (local === '-' || extname(local) !== '' || existsSync(local)) return error;
+  return withAdvice(error, `\`put\` uploads a file; to set a key, use \`write ${write(local)} <value>\``);
+}
+
+function withAdvice({ code, message, definite, details }: ConcordError, advice: string): ConcordError {
+  return new ConcordError(code, `${message.replace(/\.$/, '')}. ${advice}`, { definite, details });
 }

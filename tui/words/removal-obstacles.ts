@@ -1,9 +1,8 @@
 /** Finds the reason why the removal of a member cannot finish. Pure. */
 import { COORDINATION } from '../../protocol/groups.js';
-import { fileQuorumOf, isFileQuorum, REPLICAS_DEFAULT } from '../../protocol/replication.js';
+import { fileQuorumOf, isFileQuorum, majorityOf, REPLICAS_DEFAULT } from '../../protocol/replication.js';
 import { listOf, someOf } from '../names.js';
-import { clusterMapIn } from '../session/cluster-map.js';
-import { isUp, type Survey } from '../session/survey.js';
+import { clusterMapIn, isUp, type Survey } from '../session/survey.js';
 import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';
 
 export interface RemovalObstacle {
@@ -78,7 +77,7 @@ function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: R
   const size = Math.min(group === COORDINATION ? COORDINATION_VOTERS_MIN : voters.length, all.length);
   // A voter can stay while it is down, but a new voter must catch up first.
   const candidates = all.filter((id) => voters.includes(id) || writable.includes(id));
-  return candidates.length >= size && up.length > size / 2;
+  return candidates.length >= size && up.length >= majorityOf(size);
 }
 
 /** False if enough of the remaining members can fetch any file, so that the files need not be listed. */
@@ -129,7 +128,7 @@ function nextStepFor({ all, up }: Remaining): string {
 }
 
 function hasMajority(voters: readonly string[], up: readonly string[]): boolean {
-  return voters.filter((id) => up.includes(id)).length > voters.length / 2;
+  return voters.filter((id) => up.includes(id)).length >= majorityOf(voters.length);
 }
 
 function idsOf(rows: readonly GroupRow[], matches: (voters: readonly string[]) => boolean): string[] {

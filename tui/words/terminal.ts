@@ -1,7 +1,6 @@
 /** The words about the terminal itself. */
 import { Readable } from 'node:stream';
-import { requireNode } from '../session/call.js';
-import { groupNamed, groupShown } from '../session/focus.js';
+import { groupNamed, groupShown, requireNode } from '../session/call.js';
 import { AUTO } from '../session/view.js';
 import { size } from '../spelling.js';
 import { destinationOf } from './local-file.js';

@@ -2,8 +2,8 @@
 import { ConcordError } from '../../../protocol/errors.js';
 import type { NodeState } from '../../../protocol/node-state.js';
 import type { CompareFigures } from '../figures.js';
+import type { LoadOrder } from '../load.js';
 import { runLoad } from '../load.js';
-import type { LoadOrder } from '../load-talk.js';
 import type { BenchOptions } from '../options.js';
 import type { Target } from '../target.js';
 import { holdServers, versionOf } from './held-servers.js';

@@ -3,9 +3,19 @@ import { execFile, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../../protocol/errors.js';
 import { heard } from '../../cluster/keeper-link.js';
+import type { SpokenError } from '../../cluster/talk.js';
 import type { Running } from './processes.js';
 import type { OtherServer, ServerKind } from './servers.js';
-import type { FromServers, ToServers } from './servers-talk.js';
+
+/** The only order. */
+export interface ToServers {
+  readonly start: readonly OtherServer[];
+}
+
+/** The answer. */
+export type FromServers =
+  | { readonly type: 'running'; readonly servers: Readonly<Partial<Record<OtherServer, Running>>> }
+  | { readonly type: 'failed'; readonly error: SpokenError };
 
 const PROGRAM = fileURLToPath(new URL('./servers-main.js', import.meta.url));
 

@@ -1,7 +1,6 @@
 /** Writes to Redis, in RESP: https://redis.io/docs/latest/develop/reference/protocol-spec/ */
 import type { Socket } from 'node:net';
-import { Unanswered } from './ordered.js';
-import { connected, lost, refusal, type Writer } from './writer.js';
+import { connected, lost, refusal, Unanswered, type Writer } from './writer.js';
 
 const NAME = 'Redis';
 const LINE_END = '\r\n';

@@ -3,9 +3,9 @@
  * and their folder goes in whatever way the bench ends: the channel between the two closes even when the bench is killed.
  */
 import { spoken } from '../../cluster/talk.js';
+import type { FromServers, ToServers } from './held-servers.js';
 import { ServerProcesses } from './processes.js';
 import { OTHER_SERVERS } from './servers.js';
-import type { FromServers, ToServers } from './servers-talk.js';
 
 const processes = new ServerProcesses();
 

@@ -1,7 +1,7 @@
 /** What a comparison found as tables for people, in 80 columns. */
 import { table } from '../../words/table.js';
 import type { CompareFigures } from '../figures.js';
-import { codesOf, short } from '../spelling.js';
+import { codesOf, short } from '../figures.js';
 import type { Durable } from './servers.js';
 
 const SAFE: Readonly<Record<Durable, string>> = {

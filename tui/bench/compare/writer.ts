@@ -66,3 +66,31 @@ export async function leaderOf(
   }
   throw lost(name, addresses.join(', '), `no leader was elected within ${ELECTION_MS_MAX / 1000} s`);
 }
+
+interface Waiting {
+  readonly resolve: () => void;
+  readonly reject: (error: ConcordError) => void;
+}
+
+/** Pending requests of a server that responds in order (Redis, ZooKeeper). They fail when the connection closes. */
+export class Unanswered {
+  readonly #waiting: Waiting[] = [];
+
+  constructor(socket: Socket, name: string, address: string) {
+    socket.on('close', () => {
+      for (const { reject } of this.#waiting.splice(0)) reject(lost(name, address));
+    });
+  }
+
+  /** Resolves with the answer to the request that is sent now. */
+  add(): Promise<void> {
+    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
+  }
+
+  /** The next answer has come; `refused`: it is no acknowledgement. */
+  next(refused: ConcordError | null): void {
+    const waiting = this.#waiting.shift();
+    if (refused === null) waiting?.resolve();
+    else waiting?.reject(refused);
+  }
+}

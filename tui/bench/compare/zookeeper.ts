@@ -5,9 +5,8 @@
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { parseAddress } from '../../../protocol/address.js';
-import { Unanswered } from './ordered.js';
 import { ZOOKEEPER_SESSION_MS } from './servers.js';
-import { connected, leaderOf, lost, refusal, type Writer, writeTogether } from './writer.js';
+import { connected, leaderOf, lost, refusal, Unanswered, type Writer, writeTogether } from './writer.js';
 
 const NAME = 'ZooKeeper';
 const CREATE = 1;
