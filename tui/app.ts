@@ -1,5 +1,6 @@
 /** The screen of `concord`, put together: terminal, store, keys, picture. No JSX here, so that the environment is set first. */
 import './env.js';
+import { deferred, withTimeout } from './control-flow.js';
 import { NO_NAMES } from './grammar/complete.js';
 import { Input } from './input.js';
 import { watchLog } from './log-watch.js';
@@ -39,7 +40,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   if (over) store.dispatch({ kind: 'stand', at: recording.opens ?? recording.to });
   const shown = shownFrom(store.get, recording, over);
   const out = new FrameOut(process.stdout, clock);
-  const end = ending<number>();
+  const end = deferred<number>();
   const answered = (id: number) => {
     if (scrollToText(store.get(), id, look) === 0) return;
     // A text to be read gets all the room there is.
@@ -95,7 +96,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
     const left = context.leave().then(() => {
       if (stopped.length > 0) process.stdout.write(`${stoppedText(stopped)}\n`);
     });
-    await within(left, LEAVE_MS_MAX);
+    await withTimeout(left, LEAVE_MS_MAX, () => {});
   }
 }
 
@@ -149,23 +150,4 @@ function tick(store: ScreenStore, context: ScreenContext): () => void {
     timer.cancel();
     unsubscribe();
   };
-}
-
-/** Waits for a promise, but not for ever. */
-async function within(promise: Promise<void>, ms_max: number): Promise<void> {
-  const late = ending<void>();
-  const timer = clock.after(ms_max, () => late.resolve());
-  await Promise.race([promise, late.promise]);
-  timer.cancel();
-}
-
-/** A promise that is settled from outside. */
-function ending<T>() {
-  let resolve: (value: T) => void = () => {};
-  let reject: (error: unknown) => void = () => {};
-  const promise = new Promise<T>((yes, no) => {
-    resolve = yes;
-    reject = no;
-  });
-  return { promise, resolve, reject };
 }

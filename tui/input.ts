@@ -13,9 +13,6 @@ import type { OpenQuestion, PanelName, ScreenState } from './session/state.js';
 import { size } from './spelling.js';
 import type { KeyEvent } from './terminal/key-event.js';
 
-/** Letters of an answer that is typed out. */
-const ANSWER_LENGTH_MAX = 256;
-
 /** What the keys can reach besides the state. */
 export interface InputPorts {
   readonly context: ScreenContext;
@@ -112,9 +109,7 @@ export class Input {
     cancel: () => this.cancel(),
     leave: () => this.leave(),
     suspend: () => this.ports.suspend(),
-    'question.accept': () => this.acceptAnswer(),
     'question.cancel': () => this.settle(false),
-    'question.shorten': () => this.setAnswer((typed) => Array.from(typed).slice(0, -1).join('')),
   };
 
   private edit(command: EditorCommand): void {
@@ -245,26 +240,14 @@ export class Input {
 
   private askPaste(lines: readonly string[]): void {
     const text = `Run ${lines.length} pasted lines?`;
-    const question: OpenQuestion = { purpose: 'paste', text, answer: 'y', line: '', typed: '', lines };
+    const question: OpenQuestion = { purpose: 'paste', text, line: '', lines };
     this.ports.store.dispatch({ kind: 'question', question });
   }
 
-  /** A question for a plain yes is answered by one key. */
+  /** A question is answered with a single key. */
   private typeAnswer(text: string): void {
-    if (this.state.question?.answer !== 'y') this.setAnswer((typed) => (typed + text).slice(0, ANSWER_LENGTH_MAX));
-    else if (text.toLowerCase() === 'y') this.settle(true);
+    if (text.toLowerCase() === 'y') this.settle(true);
     else if (text.toLowerCase() === 'n') this.settle(false);
-  }
-
-  private setAnswer(change: (typed: string) => string): void {
-    const { question } = this.state;
-    if (question)
-      this.ports.store.dispatch({ kind: 'question', question: { ...question, typed: change(question.typed) } });
-  }
-
-  private acceptAnswer(): void {
-    const { question } = this.state;
-    if (question) this.settle(question.typed.trim() === question.answer);
   }
 
   private settle(yes: boolean): void {

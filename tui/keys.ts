@@ -24,9 +24,7 @@ export type ScreenDeed =
   | 'cancel'
   | 'leave'
   | 'suspend'
-  | 'question.accept'
-  | 'question.cancel'
-  | 'question.shorten';
+  | 'question.cancel';
 
 /** What a key can ask for. */
 export type KeyAction = PlainEdit | ScreenDeed;
@@ -109,9 +107,7 @@ export const KEYS: readonly KeyRow[] = [
   row('search', 'search.cancel', 'ctrl+c ctrl+g', ''),
   row('search', 'search.shorten', 'backspace', ''),
 
-  row('question', 'question.accept', 'enter', ''),
-  row('question', 'question.cancel', 'escape ctrl+c ctrl+g ctrl+d', ''),
-  row('question', 'question.shorten', 'backspace', ''),
+  row('question', 'question.cancel', 'enter escape ctrl+c ctrl+g ctrl+d', ''),
 
   row('help', 'help.close', 'escape f1 ? q enter ctrl+c ctrl+d', ''),
   row('help', 'output.up', 'pageup up', ''),

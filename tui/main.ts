@@ -3,6 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { CommanderError } from 'commander';
+import { tryOr } from './control-flow.js';
 import type { ShellOptions } from './options.js';
 import { EXIT } from './plain/exit-code.js';
 import { runGiven, runInput } from './plain/line-mode.js';
@@ -37,12 +38,8 @@ function version(): string {
 
 /** True when an argument was no UTF-8: Node has put U+FFFD in its place, but Linux still knows the bytes. */
 function isMisread(words: readonly string[]): boolean {
-  if (!words.some((word) => word.includes('\uFFFD'))) return false;
-  try {
-    return !isUtf8(readFileSync('/proc/self/cmdline'));
-  } catch {
-    return false;
-  }
+  const hasReplacement = words.some((word) => word.includes('\uFFFD'));
+  return hasReplacement && tryOr(() => !isUtf8(readFileSync('/proc/self/cmdline')), false);
 }
 
 async function main(): Promise<number> {

@@ -1,5 +1,5 @@
 /** The options of `concord` itself, which may stand before or after a word. */
-import { type Command, InvalidArgumentError, Option } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
 import type { FaultsTaken } from './cluster/types.js';
@@ -65,11 +65,10 @@ export const DEFAULTS: ShellOptions = {
 /** Adds the options to a command. They have no defaults here: an option that is not given is not set. */
 export function addOptions(command: Command): Command {
   return command
-    .addOption(
-      new Option(
-        '--connect <host:port,...>',
-        'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, the node installed on this machine, or the local cluster)',
-      ).argParser(addresses),
+    .option(
+      '--connect <host:port,...>',
+      'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, the node installed on this machine, or the local cluster)',
+      addresses,
     )
     .option('--secret-file <file>', 'read the login secret from this file (default: CONCORD_SECRET)')
     .option('--cluster <name>', 'connect only if the cluster has this name')
@@ -88,12 +87,7 @@ export function addOptions(command: Command): Command {
     .option('--ascii', 'draw the screen with ASCII characters only')
     .option('--no-follow', 'fail with NOT_LEADER or NO_LEADER instead of following redirects and waiting for elections')
     .option('--stop-on-error', 'exit after the first command that fails')
-    .addOption(
-      new Option(
-        '--timeout <duration>',
-        'set the timeout for each command, such as 200ms or 2m (default: 5s)',
-      ).argParser(duration),
-    );
+    .option('--timeout <duration>', 'set the timeout for each command, such as 200ms or 2m (default: 5s)', duration);
 }
 
 /** The faults that nodes are to take; undefined when the options ask for none. */

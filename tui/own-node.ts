@@ -13,6 +13,7 @@ import { unquote } from '../protocol/setting-text.js';
 import { NODE_FILE, SETTINGS, variableOf } from '../protocol/settings.js';
 import { textOf } from '../protocol/text.js';
 import type { CertificatePaths } from '../protocol/tls/certificate-files.js';
+import { tryOr } from './control-flow.js';
 import type { Login } from './session/login.js';
 
 type Variables = Readonly<Record<string, string | undefined>>;
@@ -102,11 +103,8 @@ export function clusterAddresses({ address, seeds, data, files }: OwnNode): stri
 
 /** The addresses in the node's identity file (node/storage/identity.ts); none if it is lost or damaged. */
 function storedAddresses(data: string): unknown[] {
-  try {
-    return data === '' ? [] : Object.values(JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8')).addresses);
-  } catch {
-    return [];
-  }
+  if (data === '') return [];
+  return tryOr(() => Object.values(JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8')).addresses), []);
 }
 
 /** The addresses in a YAML map, or in the text `n1=host:port,n2=host:port`. */

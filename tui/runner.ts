@@ -98,7 +98,7 @@ export class Runner {
       return;
     }
     this.asked = line;
-    const question = { purpose: 'leave', text, answer: 'y', line: '', typed: '', lines: [] } as const;
+    const question = { purpose: 'leave', text, line: '', lines: [] } as const;
     this.store.dispatch({ kind: 'question', question });
   }
 
@@ -115,7 +115,7 @@ export class Runner {
     if (question) {
       this.asked = waiting;
       this.store.dispatch({ kind: 'output', change: { do: 'asked', id: waiting.id } });
-      this.store.dispatch({ kind: 'question', question: { ...question, purpose: 'run', typed: '', lines: [] } });
+      this.store.dispatch({ kind: 'question', question: { ...question, purpose: 'run', lines: [] } });
       return;
     }
     void this.run(waiting);

@@ -30,6 +30,10 @@ export function count(number: number): string {
     .replace(/\B(?=(\d{3})+$)/g, ',');
 }
 
+export function countOrDash(number: number | null): string {
+  return number === null ? '-' : count(number);
+}
+
 /** A count in at most five characters: `212`, `1,042`, `12.4k`, `1.2M`. */
 export function brief(number: number): string {
   if (number < 10_000) return count(number);
@@ -74,4 +78,9 @@ function two(number: number): string {
 /** True when there is nothing to say of a value: a dash stands for it in a table. */
 export function isVoid(value: unknown): boolean {
   return value === null || value === undefined || value === '' || (Array.isArray(value) && value.length === 0);
+}
+
+/** Shortens `text` to at most `length` UTF-16 units, and marks the cut with an ellipsis. */
+export function truncate(text: string, length: number): string {
+  return text.length > length ? `${text.slice(0, length - 1)}…` : text;
 }

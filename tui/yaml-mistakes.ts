@@ -1,10 +1,13 @@
 /** What is wrong with a YAML document before anybody looks at what it says. */
 import { type Document, isAlias, isMap, isNode, visit, type YAMLError } from 'yaml';
 
-/** A mistake, and the offset of the character where it stands. */
-export interface YamlMistake {
+/** A message about the character at `offset` of a file. */
+export interface SourceMessage {
   readonly offset: number;
   readonly message: string;
+}
+
+export interface YamlMistake extends SourceMessage {
   /** The parser's name for it; null for one that the parser does not see. */
   readonly code: YAMLError['code'] | null;
 }
@@ -35,11 +38,6 @@ function lostAliases(document: Document): YamlMistake[] {
 }
 
 /** Text copied from a web page or a chat, for which the parser would report an error at another position. */
-interface ForeignText {
-  readonly offset: number;
-  readonly message: string;
-}
-
 const FOREIGN = [
   {
     // Spaces that only look like one separate nothing.
@@ -53,12 +51,23 @@ const FOREIGN = [
   { pattern: /^[ \t]*\/(?=\/)/m, message: '// does not start a comment in YAML: use #, or remove the line' },
 ] as const;
 
-/** The first of it in `text`, if the document cannot be read as a map; else undefined. */
-export function foreignTextIn(text: string, { errors, contents }: Document): ForeignText | undefined {
+/** The first foreign text in `text`, if the document cannot be read as a map; else undefined. */
+export function foreignTextIn(text: string, { errors, contents }: Document): SourceMessage | undefined {
   if (errors.length === 0 && isMap(contents)) return undefined;
   for (const { pattern, message } of FOREIGN) {
     const found = pattern.exec(text);
     if (found !== null) return { offset: found.index + found[0].length - 1, message };
   }
   return undefined;
+}
+
+/** Null unless the file has a `version` other than `expected`. Check it first: other versions have other fields. */
+export function findVersionMismatch(value: unknown, expected: number): { found: string; advice: string } | null {
+  const version = value instanceof Object && 'version' in value ? value.version : undefined;
+  if (version === undefined || version === expected) return null;
+  const advice =
+    version === String(expected)
+      ? 'write the version number without quotes'
+      : `this release reads version ${expected}: use the release that the file was written for, or convert the file`;
+  return { found: JSON.stringify(version), advice };
 }

@@ -172,7 +172,7 @@ const context: ScreenContext = {
   session: () => session,
   confirm(line) {
     if (!line.startsWith('kill')) return null;
-    return { text: `${line}: it ends at once and writes nothing more`, answer: 'y', line };
+    return { text: `${line}: it ends at once and writes nothing more`, line };
   },
   stops: () => [],
   leaves: (line) => ['exit', 'quit', '-1'].includes(line.trim()),

@@ -316,7 +316,7 @@ describe('the screen', () => {
   });
 
   it('shows a question in place of the prompt', async () => {
-    const question = { text: 'kill n1: no goodbye', answer: 'n1', line: 'kill n1 --yes', typed: 'n', lines: [] };
+    const question = { text: 'kill n1: no goodbye', line: 'kill n1 --yes', lines: [] };
     const shown = session(picture({ columns: 80, rows: 24 })).ask({ ...question, purpose: 'run' });
     expectGolden('question-80x24', await shown.text());
   });

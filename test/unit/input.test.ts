@@ -115,8 +115,7 @@ class Typist {
 }
 
 function questionAbout(line: string) {
-  if (line.startsWith('kill')) return { text: 'sure?', answer: 'y', line: `${line} --yes` };
-  return line.startsWith('purge') ? { text: 'sure?', answer: 'jobs', line: `${line} --yes` } : null;
+  return line.startsWith('kill') ? { text: 'sure?', line: `${line} --yes` } : null;
 }
 
 describe('keys on the screen', () => {
@@ -322,13 +321,6 @@ describe('questions', () => {
       const typist = await new Typist().type(`kill n1${ENTER}`, no);
       expect([typist.ran, typist.output]).to.deep.equal([[], ['dropped kill n1']]);
     }
-  });
-
-  it('want a name typed where that is asked, exactly', async () => {
-    const typist = await new Typist().type(`purge jobs${ENTER}`, 'y', ENTER);
-    expect(typist.ran).to.deep.equal([]);
-    await typist.type(`purge jobs${ENTER}`, 'jobx', BACKSPACE, 's', ENTER);
-    expect(typist.ran).to.deep.equal(['purge jobs --yes']);
   });
 
   it('come one after the other', async () => {

@@ -113,3 +113,7 @@ export interface Repeat {
 export function leavesOf(steps: readonly Step[]): Leaf[] {
   return steps.flatMap((step) => (step.kind === 'do' ? leavesOf(step.steps) : [step]));
 }
+
+export function countSteps({ clients }: Batch): number {
+  return clients.flatMap((client) => leavesOf([...client.steps, ...client.finally])).length;
+}

@@ -4,7 +4,7 @@ import { weigh } from '../session/output.js';
 import type { Reply } from '../session/reply.js';
 import { type Attempt, attempt, type Clock } from './attempt.js';
 import type { Barriers } from './barriers.js';
-import type { BarrierStep, Client, Leaf, Repeat, RunStep, SleepStep, Step, VanishStep } from './batch.js';
+import type { Client, Leaf, Repeat, RunStep, Step } from './batch.js';
 import { type Ended, replyOf } from './ended.js';
 import { fieldOf } from './fields.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -77,12 +77,8 @@ export class ClientRun {
         return this.#repeat(step.repeat, turn, (inner) => this.#list(step.steps, inner));
       case 'run':
         return this.#repeat(step.repeat, turn, (inner) => this.#run(step, inner));
-      case 'barrier':
-        return this.#barrier(step, turn);
-      case 'sleep':
-        return this.#sleep(step, turn);
-      case 'vanish':
-        return Promise.resolve(this.#vanish(step, turn));
+      default:
+        return this.#directive(step, turn);
     }
   }
 
@@ -115,33 +111,26 @@ export class ClientRun {
     return this.#end(step, turn, { outcome, reply, expected, difference, why, tries }, clock.now() - started);
   }
 
-  async #barrier(step: BarrierStep, turn: Turn): Promise<boolean> {
+  /** Runs a step that sends no command. */
+  async #directive(step: Exclude<Leaf, RunStep>, turn: Turn): Promise<boolean> {
     if (turn.signal.aborted) return false;
     const { barriers, clock } = this.#around;
     const started = clock.now();
-    const why = await barriers.arrive(step.name, this.#client.name);
-    const ms = clock.now() - started;
-    const outcome = why === null ? 'held' : turn.signal.aborted ? 'stopped' : 'missed';
-    return this.#end(step, turn, { ...QUIET, outcome, reply: replyOf(`barrier ${step.name}`, ms), why }, ms);
-  }
-
-  async #sleep(step: SleepStep, turn: Turn): Promise<boolean> {
-    if (turn.signal.aborted) return false;
-    const { clock } = this.#around;
-    const started = clock.now();
-    await clock.sleep(step.ms, turn.signal);
-    const ms = clock.now() - started;
-    const outcome = turn.signal.aborted ? 'stopped' : 'held';
-    return this.#end(step, turn, { ...QUIET, outcome, reply: replyOf(`sleep ${step.ms}ms`, ms) }, ms);
-  }
-
-  #vanish(step: VanishStep, turn: Turn): boolean {
-    if (turn.signal.aborted) return false;
-    const { clock } = this.#around;
-    const started = clock.now();
+    const end = (command: string, isDone: boolean, why: string | null = null) => {
+      const ms = clock.now() - started;
+      const outcome = isDone ? 'held' : turn.signal.aborted ? 'stopped' : 'missed';
+      return this.#end(step, turn, { ...QUIET, outcome, reply: replyOf(command, ms), why }, ms);
+    };
+    if (step.kind === 'barrier') {
+      const why = await barriers.arrive(step.name, this.#client.name);
+      return end(`barrier ${step.name}`, why === null, why);
+    }
+    if (step.kind === 'sleep') {
+      await clock.sleep(step.ms, turn.signal);
+      return end(`sleep ${step.ms}ms`, !turn.signal.aborted);
+    }
     this.#around.vanish(step.client);
-    const ms = clock.now() - started;
-    return this.#end(step, turn, { ...QUIET, outcome: 'held', reply: replyOf(`vanish ${step.client}`, ms) }, ms);
+    return end(`vanish ${step.client}`, true);
   }
 
   /** Notes a run of a step, and reports the step if this was its last. Returns whether the client goes on. */

@@ -1,5 +1,4 @@
 /** The steps of one client, compiled in the order in which they run: so it is known which variables each of them has. */
-import { nearest } from '../grammar/nearest.js';
 import type { Client, Repeat, RunStep, Step } from './batch.js';
 import type { Expectation } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -7,6 +6,7 @@ import { type CommandProblem, checkCommand } from './lines-batch.js';
 import { GIVEN_NAMES, type Quantities } from './quantities.js';
 import type { RawClient, RawRunStep, RawStep } from './schema.js';
 import type { Mistakes, Path, Source } from './source.js';
+import { didYouMean } from './source.js';
 import { BadTemplate, fillCommand, literally, type Template, template, variablesOf } from './template.js';
 
 /** What a client's steps are compiled in. */
@@ -125,10 +125,8 @@ class Compiler {
   #client(name: string | undefined, path: Path): string | null {
     const { names, source, mistakes } = this.#around;
     if (name !== undefined && !names.includes(name)) {
-      const suggestion = nearest(name, names);
-      const advice =
-        suggestion === undefined ? `the clients are ${names.slice(0, 8).join(', ')}` : `did you mean ${suggestion}?`;
-      mistakes.add(source.of(path), `unknown client ${name}; ${advice}`);
+      const advice = didYouMean(name, names) || `; the clients are ${names.slice(0, 8).join(', ')}`;
+      mistakes.add(source.of(path), `unknown client ${name}${advice}`);
     }
     return name ?? null;
   }
@@ -187,13 +185,10 @@ class Compiler {
     const unknown = variablesOf(read).filter(({ name }) => !known.has(name));
     for (const { name, at } of unknown) {
       if (lacksSteps && name !== 'i') continue;
-      const suggestion = name === 'i' ? undefined : nearest(name, [...known]);
       const advice =
         name === 'i'
           ? '; it is defined only inside a step with `repeat`'
-          : suggestion === undefined
-            ? ''
-            : `; did you mean \${${suggestion}}?`;
+          : didYouMean(name, [...known], (one) => `\${${one}}`);
       mistakes.add(
         source.within(path, at),
         `variable \${${name}} is not defined in \`vars\` or captured by an earlier step${advice}`,

@@ -2,7 +2,6 @@
 import { dirname, resolve } from 'node:path';
 import { isAddress } from '../../protocol/address.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { nearest } from '../grammar/nearest.js';
 import {
   type BarrierStep,
   type Batch,
@@ -13,12 +12,13 @@ import {
   type Step,
   type Target,
 } from './batch.js';
-import { compileSteps, type Surroundings } from './compile-steps.js';
+import { compileSteps } from './compile-steps.js';
 import { BATCH_LIMITS } from './limits.js';
 import { ONLY_CLIENT, tooManySteps } from './lines-batch.js';
 import { GIVEN_NAMES, Quantities } from './quantities.js';
 import type { RawBatch, RawClient } from './schema.js';
 import type { Mistakes, Path, Source } from './source.js';
+import { didYouMean } from './source.js';
 
 /** Where the batch comes from, and what is told besides. */
 export interface Origin {
@@ -63,8 +63,7 @@ function variablesOf(raw: RawBatch, { file, source, set, mistakes }: Origin): Re
     mistakes.add(source.ofKey(['vars']), `a batch can have at most ${BATCH_LIMITS.variables_max} variables`);
   for (const [name, value] of set) {
     if (!variables.has(name)) {
-      const suggestion = nearest(name, [...variables.keys()]);
-      const advice = suggestion === undefined ? '' : `; did you mean ${suggestion}?`;
+      const advice = didYouMean(name, [...variables.keys()]);
       mistakes.add(source.ofKey(['vars']), `--set ${name}: this variable is not defined in \`vars\`${advice}`);
     }
     variables.set(name, value);
@@ -106,15 +105,7 @@ function clientsOf(raw: RawBatch, reader: Quantities, origin: Origin): Client[] 
     if (twice !== undefined) mistakes.add(source.of([...one.path, 'name']), `duplicate client name ${twice}`);
   });
   return written.flatMap((one) => {
-    const around: Surroundings = {
-      reader,
-      names,
-      clientOf: one.names[0] ?? '',
-      source,
-      mistakes,
-      lacksSteps: origin.lacksSteps,
-    };
-    const compiled = compileSteps(one.raw, one.path, around);
+    const compiled = compileSteps(one.raw, one.path, { ...origin, reader, names, clientOf: one.names[0] ?? '' });
     const ttl_ms = ttlOf(one, reader, origin);
     return one.names.map((name, i) => ({
       name,
@@ -188,11 +179,8 @@ function checkBarriers(clients: readonly Client[], mistakes: Mistakes): void {
   const names = [...visitors.keys()];
   for (const [name, { barrier, clients: come }] of visitors) {
     if (come.size > 1) continue;
-    const suggestion = nearest(
-      name,
-      names.filter((other) => other !== name),
-    );
-    const advice = suggestion === undefined ? '' : `; did you mean ${suggestion}?`;
+    const others = names.filter((other) => other !== name);
+    const advice = didYouMean(name, others);
     mistakes.add(barrier.place, `barrier ${name} is used by only one client, but needs at least two${advice}`);
   }
 }

@@ -1,5 +1,6 @@
 /** Two values as readable JSON, and the lines in which they differ. */
 import { escapeHidden } from '../grammar/write.js';
+import { truncate } from '../spelling.js';
 import { type Difference, Phrase } from './expectation.js';
 
 /** A line of a difference: of the expected value, of the one that came, or of both. */
@@ -47,9 +48,9 @@ function withHex(value: unknown): unknown {
   if (value === null || typeof value !== 'object') return value;
   if (Array.isArray(value)) return value.map(withHex);
   const entries = Object.entries(value);
-  const [first] = entries;
-  if (entries.length === 1 && first?.[0] === '$bytes' && typeof first[1] === 'string')
-    return `hex:${Buffer.from(first[1], 'base64').toString('hex')}`;
+  const [[tag, content] = []] = entries;
+  if (entries.length === 1 && tag === '$bytes' && typeof content === 'string')
+    return `hex:${Buffer.from(content, 'base64').toString('hex')}`;
   return Object.fromEntries(entries.map(([key, inside]) => [key, withHex(inside)]));
 }
 
@@ -107,6 +108,4 @@ function aroundChanges(lines: readonly DiffLine[]): DiffLine[] {
   });
 }
 
-function cut(text: string): string {
-  return text.length > LENGTH_MAX ? `${text.slice(0, LENGTH_MAX - 1)}…` : text;
-}
+const cut = (text: string) => truncate(text, LENGTH_MAX);

@@ -1,5 +1,6 @@
 /** How a step ended, and what a batch came to: what the reports are made of. */
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
+import { succeeded } from '../session/execute.js';
 import type { Reply } from '../session/reply.js';
 import type { Leaf } from './batch.js';
 import type { Difference, Expectation } from './expectation.js';
@@ -49,7 +50,5 @@ export function codeOf({ outcome, reply, why }: Ended): number {
 
 /** The reply of a step that runs no command: what it did, and how it went. */
 export function replyOf(command: string, ms: number): Reply {
-  const rounded = Math.round(ms * 1000) / 1000;
-  const more = { node: null, group: null, term: null, index: null, ms: rounded };
-  return { command, ok: true, result: null, error: null, ...more };
+  return succeeded(command, { result: null, ms }, null);
 }

@@ -1,5 +1,5 @@
 /** The subcommand `concord run` and its options. */
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
 import { valueNotes } from '../grammar/value.js';
 import { addOptions } from '../options.js';
 import { standardError } from '../plain/standard-streams.js';
@@ -22,9 +22,7 @@ export function runCommand(): Command {
   const command = new Command('run')
     .description('run the commands in batch files and check their replies')
     .argument('<file...>', 'batch files: YAML, JSON, or plain text with one command per line')
-    .addOption(
-      new Option('--set <name=value>', 'override a variable of the batch file (repeatable)').argParser(setting),
-    )
+    .option('--set <name=value>', 'override a variable of the batch file (repeatable)', setting)
     .option('--check', 'validate the files without running them, and report the line and column of each error')
     .addHelpText('after', `\n${HELP}`);
   return addOptions(command);

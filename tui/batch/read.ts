@@ -7,15 +7,14 @@ import { ConcordError } from '../../protocol/errors.js';
 import { systemMessage } from '../../protocol/system-message.js';
 import { TextError, textOf } from '../../protocol/text.js';
 import { isBlank } from '../grammar/lex.js';
-import { nearest } from '../grammar/nearest.js';
-import { foreignTextIn, type YamlMistake, yamlMistakes } from '../yaml-mistakes.js';
+import { findVersionMismatch, foreignTextIn, type YamlMistake, yamlMistakes } from '../yaml-mistakes.js';
 import type { Batch } from './batch.js';
 import { compile } from './compile.js';
 import { BATCH_LIMITS } from './limits.js';
 import { linesBatch } from './lines-batch.js';
 import { patched } from './patch.js';
 import { BATCH_VERSION, batchSchema } from './schema.js';
-import { Mistakes, Source } from './source.js';
+import { didYouMean, Mistakes, Source } from './source.js';
 import { readNumbers } from './yaml-numbers.js';
 
 /** What is told besides the file. */
@@ -104,13 +103,9 @@ function structured(text: string, file: string, set: ReadonlyMap<string, unknown
     return null;
   }
   // A file of another version is told so before the rest is judged by rules that are not its own.
-  const version = value instanceof Object && 'version' in value ? value.version : undefined;
-  if (version !== undefined && version !== BATCH_VERSION) {
-    const advice =
-      version === String(BATCH_VERSION)
-        ? 'write the version number without quotes'
-        : `this release reads version ${BATCH_VERSION}: use the release that the file was written for, or convert the file`;
-    mistakes.add(source.of(['version']), `unsupported batch file version ${JSON.stringify(version)}; ${advice}`);
+  const mismatch = findVersionMismatch(value, BATCH_VERSION);
+  if (mismatch !== null) {
+    mistakes.add(source.of(['version']), `unsupported batch file version ${mismatch.found}; ${mismatch.advice}`);
     return null;
   }
   const name = basename(file, extname(file));
@@ -155,35 +150,17 @@ function addIssue(issue: z.core.$ZodIssue, source: Source, mistakes: Mistakes): 
 function meant(key: string, path: readonly PropertyKey[]): string {
   if (path.slice(0, -1).includes('expect')) {
     // Of two letters, such as id, nothing can be guessed.
-    const suggestion = key.length < 3 ? undefined : nearest(key, CONDITION_KEYS);
-    return suggestion === undefined ? '; to expect an object, write equals: { ... }' : `; did you mean ${suggestion}?`;
+    const advice = key.length < 3 ? '' : didYouMean(key, CONDITION_KEYS);
+    return advice || '; to expect an object, write equals: { ... }';
   }
   if (key === 'timeout') return ': add --timeout 5s to the command instead';
   if (STEP_KEYS.includes(key)) return ': it is valid only in another part of the file';
-  const suggestion = nearest(key, STEP_KEYS);
-  return suggestion === undefined ? '' : `; did you mean ${suggestion}?`;
+  return didYouMean(key, STEP_KEYS);
 }
 
 const CONDITION_KEYS = ['error', 'empty', 'field', 'equals', 'not', 'match', 'in', 'above', 'below', 'all'];
 const STEP_KEYS = [
-  ...[
-    'version',
-    'name',
-    'description',
-    'connect',
-    'temp',
-    'faults',
-    'drill',
-    'outage',
-    'durability',
-    'size',
-    'vars',
-    'clients',
-    'steps',
-    'finally',
-    'count',
-    'ttl',
-    'nodes',
-  ],
+  ...Object.keys(batchSchema.shape),
+  ...['outage', 'durability', 'size', 'count', 'ttl', 'nodes'],
   ...['run', 'do', 'barrier', 'sleep', 'vanish', 'expect', 'capture', 'within', 'as', 'repeat', 'pace'],
 ];

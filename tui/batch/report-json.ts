@@ -1,6 +1,6 @@
 /** What a batch tells programs: one object a step, its keys always there, and a last one with the totals. */
 import { redactSecretsIn } from '../../protocol/secret-text.js';
-import { toJson } from '../grammar/write.js';
+import { jsonFields } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';
 import type { Batch } from './batch.js';
 import type { Ended, Totals } from './ended.js';
@@ -17,32 +17,12 @@ export function stepJson(ended: Ended, { file }: Batch): string {
 /** The last object: the batch itself as a command, with its totals, or null when nothing was run. */
 export function endJson(reply: Reply, totals: Totals | null): string {
   const result = totals ?? reply.result;
-  const facts = {
-    step: null,
-    client: null,
-    place: null,
-    outcome: null,
-    expected: null,
-    why: null,
-    runs: null,
-    tries: null,
-  };
+  const stepKeys = ['step', 'client', 'place', 'outcome', 'expected', 'why', 'runs', 'tries'];
+  const facts = Object.fromEntries(stepKeys.map((key) => [key, null]));
   return JSON.stringify({ ...keys({ ...reply, result }, reply.ok && (totals?.code ?? 0) === 0), ...facts, end: true });
 }
 
 /** The result is not redacted: it is data for a program, and the only way for a batch to obtain a secret from `user`. */
 function keys(reply: Reply, ok: boolean): object {
-  const { command, result, error, node, group, term, index, ms, found } = reply;
-  const all = {
-    command: redactSecretsIn(command),
-    ok,
-    result: toJson(result),
-    error: toJson(error),
-    node,
-    group,
-    term,
-    index,
-    ms,
-  };
-  return found === undefined ? all : { ...all, found };
+  return { ...jsonFields(reply), command: redactSecretsIn(reply.command), ok };
 }

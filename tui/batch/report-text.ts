@@ -5,6 +5,7 @@ import { escapeHidden, write } from '../grammar/write.js';
 import { renderText } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';
 import { isOnlyCopy } from '../session/sentences.js';
+import { truncate } from '../spelling.js';
 import { seconds } from './attempt.js';
 import type { Batch } from './batch.js';
 import { diffLines, LENGTH_MAX } from './diff.js';
@@ -46,7 +47,7 @@ export function stepText(ended: Ended, batch: Batch, style: Style): string {
   const mark = style.glyphs ? glyph : word;
   const room = Math.max(20, style.columns - mark.length - TIME_WIDTH - 3 - who.length - times.length);
   const whole = redactSecrets(told === '' || isRepeated ? what : `${what}  → ${told}`);
-  const line = takenOut(reply) === null ? cut(whole, room) : whole;
+  const line = takenOut(reply) === null ? truncate(whole, room) : whole;
   const first = `${paint(mark, tone, style)} ${paint(seconds(ms).padStart(TIME_WIDTH), 'dim', style)}  ${who}${line}${times}`;
   return outcome === 'missed' ? [first, ...missText(ended, batch, style)].join('\n') : first;
 }
@@ -65,22 +66,15 @@ export function endText(batch: Batch, totals: Totals, style: Style): string {
   const left = stopped + skipped;
   const who = clients === 1 ? '' : ` in ${clients} clients`;
   const tail = `${counted(runs, 'command')}, ${seconds(ms)}`;
-  if (missed === 0 && left === 0)
-    return paint(
-      `${batch.name}: ${steps === 1 ? '1 step' : `all ${steps} steps`}${who} passed; ${tail}`,
-      'good',
-      style,
-    );
+  const all = steps === 1 ? '1 step' : `all ${steps} steps`;
+  if (missed === 0 && left === 0) return paint(`${batch.name}: ${all}${who} passed; ${tail}`, 'good', style);
   const parts = [
     `${held} of ${counted(steps, 'step')}${who} passed`,
     missed === 0 ? '' : `${missed} failed`,
     left === 0 ? '' : `${left} not run`,
   ];
-  return paint(
-    `${batch.name}: ${parts.filter((part) => part !== '').join(', ')}; ${tail}`,
-    missed === 0 ? 'warn' : 'bad',
-    style,
-  );
+  const summary = parts.filter((part) => part !== '').join(', ');
+  return paint(`${batch.name}: ${summary}; ${tail}`, missed === 0 ? 'warn' : 'bad', style);
 }
 
 /** The mistakes of a file, one a line, as compilers tell them. */
@@ -133,10 +127,6 @@ function answer(reply: Reply): string {
   // A barrier or a pause runs no command, and has nothing to say.
   const text = reply.parsed === undefined ? '' : renderText(reply, reply.parsed.word);
   return text.includes('\n') ? '' : text;
-}
-
-function cut(text: string, length: number): string {
-  return text.length > length ? `${text.slice(0, length - 1)}…` : text;
 }
 
 function paint(text: string, tone: keyof typeof COLOURS, { colour }: Style): string {

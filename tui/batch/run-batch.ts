@@ -4,7 +4,7 @@ import { EXIT } from '../plain/exit-code.js';
 import type { Context } from '../session/call.js';
 import type { Clock } from './attempt.js';
 import { Barriers } from './barriers.js';
-import { type Batch, leavesOf } from './batch.js';
+import { type Batch, countSteps } from './batch.js';
 import { ClientRun } from './client-run.js';
 import { codeOf, type Ended, type Totals } from './ended.js';
 
@@ -55,7 +55,7 @@ export async function runBatch(batch: Batch, runner: Runner): Promise<Totals> {
   );
   interrupt.removeEventListener('abort', end);
   const { held, missed, stopped, runs, code } = counts;
-  const steps = batch.clients.flatMap((client) => leavesOf([...client.steps, ...client.finally])).length;
+  const steps = countSteps(batch);
   return {
     clients: batch.clients.length,
     steps,

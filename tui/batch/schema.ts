@@ -5,6 +5,7 @@ import { nearest } from '../grammar/nearest.js';
 import { isPattern, patternOf } from './expectation.js';
 import { fieldProblem } from './fields.js';
 import { BATCH_LIMITS } from './limits.js';
+import { didYouMean } from './source.js';
 import { NAME } from './template.js';
 
 /** Version of the format that is read here. */
@@ -32,11 +33,8 @@ const count = quantity(`expected an integer, or a \${variable}`);
 
 const code = z.string({ error: CODE_RULE }).superRefine((given, context) => {
   if (isErrorCode(given)) return;
-  const suggestion = nearest(
-    given.toLowerCase(),
-    Object.keys(CODES).map((one) => one.toLowerCase()),
-  );
-  const advice = suggestion === undefined ? '' : `; did you mean ${suggestion.toUpperCase()}?`;
+  const codes = Object.keys(CODES).map((one) => one.toLowerCase());
+  const advice = didYouMean(given.toLowerCase(), codes, (one) => one.toUpperCase());
   context.addIssue({ code: 'custom', message: `unknown error code ${given}${advice}` });
 });
 const field = z
@@ -157,6 +155,7 @@ const step: z.ZodType<RawStep> = z.unknown().transform((given, context) => {
 
 const steps = z.array(step, { error: 'expected a list of steps' }).min(1, { error: 'expected at least one step' });
 
+const nodeCount = z.int({ error: TEMP_RULE }).min(1, { error: TEMP_RULE }).max(NODES_MAX, { error: TEMP_RULE });
 const client = z.strictObject({
   name: clientName,
   count: count.optional(),
@@ -175,19 +174,7 @@ export const batchSchema = z.strictObject({
     .optional(),
   description: z.string({ error: 'expected a string' }).optional(),
   connect: z.union([text(ADDRESS_RULE), z.array(text(ADDRESS_RULE)).min(1)], { error: ADDRESS_RULE }).optional(),
-  temp: z
-    .union(
-      [
-        z.boolean(),
-        z.strictObject({
-          nodes: z.int({ error: TEMP_RULE }).min(1, { error: TEMP_RULE }).max(NODES_MAX, { error: TEMP_RULE }),
-        }),
-      ],
-      {
-        error: TEMP_RULE,
-      },
-    )
-    .optional(),
+  temp: z.union([z.boolean(), z.strictObject({ nodes: nodeCount })], { error: TEMP_RULE }).optional(),
   faults: z.literal('hold-writes', { error: FAULTS_RULE }).optional(),
   drill: z
     .strictObject(

@@ -1,4 +1,5 @@
 /** Text with `${name}` in it: read once, filled with values as often as it is run. */
+import { tryOr } from '../control-flow.js';
 import { lex } from '../grammar/lex.js';
 import { readValue } from '../grammar/value.js';
 import { toJson, write } from '../grammar/write.js';
@@ -18,11 +19,8 @@ export type Lookup = (name: string) => unknown;
 
 /** A variable that has no value yet: its capture was skipped. */
 export class NoValue extends Error {
-  readonly variable: string;
-
   constructor(variable: string) {
     super(`variable \${${variable}} has no value`);
-    this.variable = variable;
   }
 }
 
@@ -178,10 +176,6 @@ function shown(value: unknown, { quoted, depth }: Scan, alone: boolean): string 
 /** True when `text` typed as it is, in either form of a command, is this text again. */
 function isBare(text: string): boolean {
   if (!/^[^\s,()[\]{}"#@-][^\s,()]*$/.test(text)) return false;
-  try {
-    return typedValue(text) === text;
-  } catch {
-    // Digits that are no number a value can be.
-    return false;
-  }
+  // `typedValue` throws for digits that are not a representable number.
+  return tryOr(() => typedValue(text) === text, false);
 }

@@ -2,12 +2,7 @@
 import { type Document, isPair, isScalar, type Node, type Pair, visit } from 'yaml';
 import { isWhole, valueNumber } from '../grammar/number.js';
 import { valueNotes } from '../grammar/value.js';
-
-/** Something said of a number, and the offset of the character where it stands. */
-export interface NumberNote {
-  readonly offset: number;
-  readonly message: string;
-}
+import type { SourceMessage } from '../yaml-mistakes.js';
 
 /** What stands behind these is a value, whatever it is. */
 const VALUES: ReadonlySet<string> = new Set(['equals', 'not', 'in']);
@@ -16,9 +11,9 @@ const VALUES: ReadonlySet<string> = new Set(['equals', 'not', 'in']);
 export function readNumbers(
   document: Document,
   isJson: boolean,
-): { readonly notes: readonly NumberNote[]; readonly mistakes: readonly NumberNote[] } {
-  const notes: NumberNote[] = [];
-  const mistakes: NumberNote[] = [];
+): { readonly notes: readonly SourceMessage[]; readonly mistakes: readonly SourceMessage[] } {
+  const notes: SourceMessage[] = [];
+  const mistakes: SourceMessage[] = [];
   visit(document, {
     Scalar(key, scalar, path) {
       const { source, value, range } = scalar;

@@ -34,7 +34,7 @@ export class BenchQueues {
 
   /** Enqueues so many messages. */
   fill(count: number): Promise<void> {
-    return allOf(new Pipeline({ calls: this.enqueues, depth: SIDE_DEPTH, calls_max: count }));
+    return new Pipeline({ calls: this.enqueues, depth: SIDE_DEPTH, calls_max: count }).finish();
   }
 
   /** So many enqueues failed: each queue may lack as many messages. */
@@ -92,17 +92,11 @@ class BenchQueue {
   async empty(): Promise<void> {
     const size = await this.check();
     const calls = this.#handles.map((handle) => () => handle.dequeue());
-    await allOf(new Pipeline({ calls, depth: SIDE_DEPTH, calls_max: size }));
+    await new Pipeline({ calls, depth: SIDE_DEPTH, calls_max: size }).finish();
     this.held -= size;
   }
 
   async #size(): Promise<number> {
     return (await this.#handles[0]?.size()) ?? 0;
   }
-}
-
-/** Waits for the end; the first failure is the caller's. */
-async function allOf(pipeline: Pipeline): Promise<void> {
-  await pipeline.ended;
-  if (pipeline.failure !== null) throw pipeline.failure;
 }

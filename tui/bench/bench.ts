@@ -1,6 +1,5 @@
 /** `concord bench`: a cluster, what is done to it, and what was found. */
 import type { Cluster } from '../../protocol/client/types.js';
-import { ConcordError } from '../../protocol/errors.js';
 import type { ShellOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import type { Output } from '../plain/output.js';
@@ -10,7 +9,7 @@ import { loggedIn } from '../session/login.js';
 import { benchCache } from './cache.js';
 import { benchCompare } from './compare/compare.js';
 import { benchFailover } from './failover.js';
-import type { Figures } from './figures.js';
+import type { Ear, Figures } from './figures.js';
 import { benchFiles } from './files.js';
 import { benchIdle } from './idle.js';
 import { runLoad } from './load.js';
@@ -19,17 +18,12 @@ import { reportText } from './report.js';
 import { openTarget, type Target } from './target.js';
 import { benchWork } from './work.js';
 import type { LoadKind } from './workload.js';
+import { interruptedError } from './workload.js';
 
 /** Where results go, and what is said meanwhile. */
 export interface BenchOutput {
   readonly out: Output;
   readonly notes: Output;
-}
-
-/** Hears of figures as they are found, and of what is being done. */
-interface Ear {
-  found(figures: Figures): void;
-  note(text: string): void;
 }
 
 /**
@@ -79,7 +73,7 @@ async function carryOut(
   ear.note('waiting for the cluster');
   const target = await openTarget(options, wanted.slowDisk > 0 ? 'on' : 'off');
   try {
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
+    if (signal.aborted) throw interruptedError();
     switch (kind) {
       case 'queue':
       case 'read':

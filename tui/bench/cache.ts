@@ -1,13 +1,15 @@
 /** `bench cache`: hits of a node's cache and of one in the program, writes, and misses. */
 import { connect as openSocket, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { parseAddress } from '../../protocol/address.js';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { FrameDecoder, HEAD_BYTES } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES, type Message, PROTOCOL_VERSION } from '../../protocol/messages.js';
+import { MESSAGES, type Message } from '../../protocol/messages.js';
 import { encodeMessage } from '../../protocol/wire.js';
+import { HELLO } from '../cluster/port-owner.js';
 import type { StepFigures } from './figures.js';
 import { Histogram } from './histogram.js';
 import { type Measured, measureSteps, piped, WARM_UP_MS } from './steps.js';
@@ -43,6 +45,7 @@ export async function benchCache(
   };
   const entries = KEYS.map((key) => [key, value] as const);
   const own = () => here.cache().setMany(entries, { node: n1 });
+  const quorumWrites = calls((key) => here.cache().set(key, value, { durability: 'quorum' }));
   const steps: readonly (() => Promise<Measured>)[] = [
     async () => {
       await own();
@@ -55,35 +58,16 @@ export async function benchCache(
       const writes = calls((key) => here.cache().set(key, value, { node: n1 }));
       return piped('writes, memory', CONNECTIONS, writes, ms);
     },
-    () =>
-      piped(
-        'writes, quorum',
-        CONNECTIONS,
-        calls((key) => here.cache().set(key, value, { durability: 'quorum' })),
-        ms,
-      ),
+    () => piped('writes, quorum', CONNECTIONS, quorumWrites, ms),
     () => misses(here, there, { n1, n2, value, ms }),
-    () =>
-      piped(
-        'enqueues, beside them',
-        1,
-        calls(() => here.queue('bench').enqueue(value)),
-        ms,
-      ),
+    () => piped('enqueues, beside them', 1, [() => here.queue('bench').enqueue(value)], ms),
   ];
   try {
     await measureSteps({ bench: 'cache', size }, steps, signal, tell);
   } finally {
-    await here
-      .cache()
-      .deleteMany(KEYS)
-      .catch(() => {});
-    while (
-      (await here
-        .queue('bench')
-        .dequeue()
-        .catch(() => undefined)) !== undefined
-    );
+    const [cache, queue] = [here.cache(), here.queue('bench')];
+    await cache.deleteMany(KEYS).catch(() => {});
+    while ((await queue.dequeue().catch(() => undefined)) !== undefined);
     await Promise.all(clients.map((client) => client.close()));
   }
 }
@@ -121,7 +105,6 @@ async function hits(address: string, ms: number): Promise<Measured> {
 
 /** A connection that has been welcomed; `onReply` hears of each answer to a read. */
 function greeted(address: string): Promise<{ socket: Socket; onReply: (heard: () => void) => void }> {
-  const at = address.lastIndexOf(':');
   const decoder = new FrameDecoder(LIMITS.frame_bytes_max);
   let took = (_number: number | undefined) => {};
   // The number of a message follows the head of its array.
@@ -131,8 +114,7 @@ function greeted(address: string): Promise<{ socket: Socket; onReply: (heard: ()
     return true;
   };
   const socket = openSocket({
-    host: address.slice(0, at).replace(/^\[|\]$/g, ''),
-    port: Number(address.slice(at + 1)),
+    ...parseAddress(address),
     // Without a stream and a new buffer for each answer: what the load takes is time that a node on the same machine does not get.
     onread: {
       buffer: ARRIVED,
@@ -143,22 +125,13 @@ function greeted(address: string): Promise<{ socket: Socket; onReply: (heard: ()
     },
   });
   socket.setNoDelay(true);
-  const hello = {
-    protocol: PROTOCOL_VERSION,
-    cluster: '',
-    role: 'client',
-    id: 'bench',
-    incarnation: '',
-    bootstrapped: false,
-  } as const;
-  const rest = { address: '', features: [], auth: Buffer.alloc(0), recorded: '', as_of: 0, to: '' };
   return new Promise((resolve, reject) => {
     let heard = () => {};
     const onReply = (listener: () => void) => {
       heard = listener;
     };
     socket.on('error', reject);
-    socket.on('connect', () => socket.write(framed({ kind: 'hello', ...hello, ...rest })));
+    socket.on('connect', () => socket.write(framed({ ...HELLO, id: 'bench' })));
     took = (number) => {
       if (number === MESSAGES.reply.number) heard();
       if (number === MESSAGES.welcome.number) resolve({ socket, onReply });

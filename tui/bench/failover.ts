@@ -5,8 +5,10 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Keeper } from '../cluster/types.js';
-import { errorsOf, type FailoverFigures, noiseBefore, rounded } from './figures.js';
+import { pollUntil } from '../control-flow.js';
+import { errorsOf, type FailoverFigures, median, noiseBefore, rounded } from './figures.js';
 import { settled, type Target } from './target.js';
+import { interruptedError } from './workload.js';
 
 /** Longer than any failover takes that ends: the client goes on trying for so long, ms. */
 const GAP_MS_MAX = 30_000;
@@ -42,7 +44,7 @@ export async function benchFailover(
     }
     if (gaps_ms.length > 0)
       tell(failoverFigures(fault, gaps_ms, failures, { ...noise(), interrupted: signal.aborted }));
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
+    if (signal.aborted) throw interruptedError();
   }
 }
 
@@ -53,18 +55,14 @@ export function failoverFigures(
   failures: ReadonlyMap<string, number>,
   rest: Pick<FailoverFigures, 'load_before' | 'load_after' | 'interrupted'>,
 ): FailoverFigures {
-  const sorted = [...gaps_ms].sort((a, b) => a - b);
-  const middle = sorted.length >> 1;
-  const upper = sorted[middle] ?? null;
-  const lower = sorted.length % 2 === 0 ? (sorted[middle - 1] ?? null) : upper;
   return {
     bench: 'failover',
     fault,
     trials: gaps_ms.length,
     interrupted: rest.interrupted,
-    median_ms: lower === null || upper === null ? null : rounded((lower + upper) / 2, 1),
-    min_ms: sorted[0] ?? null,
-    max_ms: sorted.at(-1) ?? null,
+    median_ms: rounded(median(gaps_ms), 1),
+    min_ms: Math.min(...gaps_ms),
+    max_ms: Math.max(...gaps_ms),
     gaps_ms,
     ...errorsOf(failures),
     load_before: rest.load_before,
@@ -103,12 +101,8 @@ async function gapOf(
 }
 
 async function reached(what: string, condition: () => boolean): Promise<void> {
-  const end = performance.now() + GAP_MS_MAX;
-  while (!condition()) {
-    if (performance.now() > end)
-      throw new ConcordError('TIMEOUT', `${what} was not acknowledged within ${GAP_MS_MAX / 1000} s`);
-    await sleep(LOOK_MS);
-  }
+  if (!(await pollUntil(condition, GAP_MS_MAX, LOOK_MS)))
+    throw new ConcordError('TIMEOUT', `${what} was not acknowledged within ${GAP_MS_MAX / 1000} s`);
 }
 
 /** Commands one after the other, as fast as they are answered, until they are ended. */

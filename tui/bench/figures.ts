@@ -1,9 +1,9 @@
 /** What a bench found, as numbers for programs: objects whose keys are always there, null or empty where something cannot be told. */
 import { loadavg } from 'node:os';
 import type { Durable } from './compare/servers.js';
-import { total } from './marks.js';
 import type { Sample } from './measure.js';
 import type { CpuTime } from './proc.js';
+import { total } from './proc.js';
 
 /** Processor time by process, us a command; which is also ms for a thousand commands. null where it cannot be told. */
 export interface CpuByProcess {
@@ -26,27 +26,37 @@ export interface Errors {
   readonly error_codes: Readonly<Record<string, number>>;
 }
 
-/** What a load came to at one depth. */
-export interface LoadFigures extends Noise, Errors {
-  readonly bench: string;
+/** The results that a load on Concord and a load on another server have in common. */
+interface Throughput extends Noise, Errors {
   readonly in_flight: number;
   /** Clients that took part: a depth has no more than it has commands. */
   readonly clients: number;
-  /** Bytes of a message. */
+  /** Bytes of a message or value. */
   readonly size: number;
+  /** Duration of the measurement. */
+  readonly seconds: number;
+  readonly per_second: number;
+  readonly p50_ms: number;
+  readonly p99_ms: number;
+  /** Share of one core that the load process used. Near 1, the load process is the bottleneck. */
+  readonly client_core_share: number;
+  /** Cores that everything else on this machine used. */
+  readonly other_cores: number | null;
+  /** Only Concord reports elections. A comparison sums those of all runs. */
+  readonly elections: number;
+}
+
+/** What a load came to at one depth. */
+export interface LoadFigures extends Throughput {
+  readonly bench: string;
   /** Locks that all share; 0: each command has its own. */
   readonly names: number;
   /** Queues that shared the enqueues. */
   readonly queues: number;
   /** What a sync took at least, by order of the bench; null for the disk as it is. */
   readonly slow_disk_ms: number | null;
-  /** For how long it was measured. */
-  readonly seconds: number;
   readonly interrupted: boolean;
   readonly commands: number;
-  readonly per_second: number;
-  readonly p50_ms: number;
-  readonly p99_ms: number;
   readonly p999_ms: number;
   readonly max_ms: number;
   /** From the release of a lock to the next holder; null where there is no such thing. */
@@ -57,13 +67,8 @@ export interface LoadFigures extends Noise, Errors {
   readonly cpu_user_us: CpuByProcess;
   readonly cpu_system_us: CpuByProcess;
   readonly budget_us: Budget;
-  /** Part of one core that the load process used: near 1 it is the load that is measured, not the cluster. */
-  readonly client_core_share: number;
-  /** Cores that everything else on this machine used. */
-  readonly other_cores: number | null;
   readonly syncs_per_s: Readonly<Record<string, number>>;
   readonly rss_anon_bytes: Readonly<Record<string, number>>;
-  readonly elections: number;
 }
 
 /** Gaps without a leader. */
@@ -129,7 +134,7 @@ export interface FileFigures extends Noise {
 }
 
 /** What one of several servers came to at one depth: medians of its runs. */
-export interface CompareFigures extends Noise, Errors {
+export interface CompareFigures extends Throughput {
   readonly bench: 'compare';
   readonly server: string;
   readonly version: string;
@@ -138,23 +143,8 @@ export interface CompareFigures extends Noise, Errors {
   readonly nodes: number;
   /** Where a write is when it is answered. */
   readonly durable: Durable;
-  readonly in_flight: number;
-  /** Connections that took part. */
-  readonly clients: number;
-  /** Bytes of a value. */
-  readonly size: number;
-  readonly seconds: number;
-  readonly per_second: number;
-  /** The same in each run. */
+  /** The throughput of each run. */
   readonly per_second_of: readonly number[];
-  readonly p50_ms: number;
-  readonly p99_ms: number;
-  /** Part of one core that the load process used: near 1 it is the load that is measured, not the server. */
-  readonly client_core_share: number;
-  /** Cores that everything else on this machine used. */
-  readonly other_cores: number | null;
-  /** In all runs together. Only Concord is asked for them. */
-  readonly elections: number;
 }
 
 /** Any of them. */
@@ -256,4 +246,17 @@ export function codesOf(codes: Readonly<Record<string, number>>): string {
 /** Three digits are as many as a bench can tell. */
 export function short(value: number): number {
   return value >= 100 ? Math.round(value) : Number(value.toPrecision(3));
+}
+
+/** Of at least one value. Of an even number of them, the mean of the two in the middle. */
+export function median(values: readonly number[]): number {
+  const sorted = [...values].sort((a, b) => a - b);
+  const upper = sorted[sorted.length >> 1] ?? 0;
+  return sorted.length % 2 === 1 ? upper : (upper + (sorted[(sorted.length >> 1) - 1] ?? 0)) / 2;
+}
+
+/** Hears of figures as they are found, and of what is being done. */
+export interface Ear {
+  found(figures: Figures): void;
+  note(text: string): void;
 }

@@ -3,8 +3,8 @@ import { randomBytes } from 'node:crypto';
 import type { Cluster } from '../../protocol/client/types.js';
 import { type FileFigures, noiseBefore, rounded } from './figures.js';
 import { Histogram } from './histogram.js';
-import { rssOf } from './measure.js';
 import { Pipeline } from './pipeline.js';
+import { readProcesses, rssAnonOf } from './proc.js';
 import type { Target } from './target.js';
 
 const FOLDER = 'bench/';
@@ -40,7 +40,7 @@ export async function benchFiles(
     for (const step of steps) {
       const noise = noiseBefore();
       const figures = await step();
-      const rss_anon_bytes = Object.fromEntries(rssOf(pids));
+      const rss_anon_bytes = Object.fromEntries(readProcesses(pids, rssAnonOf));
       tell({ bench: 'file', ...figures, rss_anon_bytes, ...noise() });
     }
   } finally {
@@ -51,7 +51,7 @@ export async function benchFiles(
 async function large(what: string, size: number, run: () => Promise<void>): Promise<Measured> {
   const began = performance.now();
   await run();
-  return figuresOf(what, { files: 1, size, in_flight: 1, ms: performance.now() - began, p50_ms: null });
+  return figuresOf({ what, files: 1, size, in_flight: 1 }, performance.now() - began, null);
 }
 
 async function small(cluster: Cluster, files: number, signal: AbortSignal): Promise<Measured> {
@@ -61,35 +61,21 @@ async function small(cluster: Cluster, files: number, signal: AbortSignal): Prom
   const began = performance.now();
   const pipeline = new Pipeline({ calls: [put], depth: Math.min(TOGETHER, files), calls_max: files });
   pipeline.record(latencies);
-  await pipeline.ended;
-  if (pipeline.failure !== null) throw pipeline.failure;
+  await pipeline.finish();
   const ms = performance.now() - began;
-  return figuresOf('put on all nodes', {
-    files,
-    size: SMALL_BYTES,
-    in_flight: TOGETHER,
-    ms,
-    p50_ms: latencies.quantile(0.5),
-  });
+  const shape = { what: 'put on all nodes', files, size: SMALL_BYTES, in_flight: TOGETHER };
+  return figuresOf(shape, ms, rounded(latencies.quantile(0.5), 3));
 }
 
-function figuresOf(
-  what: string,
-  {
-    files,
-    size,
-    in_flight,
-    ms,
-    p50_ms,
-  }: Pick<Measured, 'files' | 'size' | 'in_flight' | 'p50_ms'> & { readonly ms: number },
-): Measured {
+function figuresOf(shape: Pick<Measured, 'what' | 'files' | 'size' | 'in_flight'>, ms: number, p50_ms: number | null) {
+  const { files, size } = shape;
   const seconds = ms / 1000;
   return {
-    ...{ what, files, size, in_flight },
+    ...shape,
     seconds: rounded(seconds, 3),
     files_per_second: rounded(files / seconds, 2),
     mb_per_second: rounded((files * size) / seconds / 1e6, 1),
-    p50_ms: p50_ms === null ? null : rounded(p50_ms, 3),
+    p50_ms,
   };
 }
 

@@ -1,10 +1,10 @@
 /** `bench idle`: what a cluster costs that nobody uses. */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { ConcordError } from '../../protocol/errors.js';
+import { delay } from '../control-flow.js';
 import { byNode, type IdleFigures, noiseBefore, rounded } from './figures.js';
-import { closeMark, electionsBetween, openMark, spentBetween, total } from './marks.js';
-import { rssOf } from './measure.js';
+import { closeMark, electionsBetween, openMark, spentBetween } from './marks.js';
+import { readProcesses, rssAnonOf, total } from './proc.js';
 import type { Target } from './target.js';
+import { interruptedError } from './workload.js';
 
 /** Watches for so many seconds, after so many of rest: V8 goes on compiling for up to two minutes after the start of a node. An aborted signal ends it early. @throws ConcordError CANCELLED when nothing was seen yet */
 export async function benchIdle(
@@ -12,11 +12,11 @@ export async function benchIdle(
   { rest, seconds }: { readonly rest: number; readonly seconds: number },
   signal: AbortSignal,
 ): Promise<IdleFigures> {
-  await pause(rest * 1000, signal);
-  if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
+  await delay(rest * 1000, signal);
+  if (signal.aborted) throw interruptedError();
   const noise = noiseBefore();
   const from = await openMark(cluster, pids);
-  await pause(seconds * 1000, signal);
+  await delay(seconds * 1000, signal);
   const to = await closeMark(cluster, pids);
   const { ms, nodes, syncs, others_us } = spentBetween(from, to);
   const percent = (us: number) => rounded(us / ms / 10, 2);
@@ -30,12 +30,8 @@ export async function benchIdle(
     cpu_percent_of: byNode(nodes, (time) => percent(total(time))),
     other_cores: others_us === null ? null : rounded(others_us / ms / 1000, 2),
     syncs_per_s: byNode(syncs, (count) => rounded((count / ms) * 1000, 2)),
-    rss_anon_bytes: byNode(rssOf(pids), (bytes) => bytes),
+    rss_anon_bytes: byNode(readProcesses(pids, rssAnonOf), (bytes) => bytes),
     elections: electionsBetween(from, to),
     ...noise(),
   };
-}
-
-async function pause(ms: number, signal: AbortSignal): Promise<void> {
-  await sleep(ms, undefined, { signal }).catch(() => {});
 }

@@ -1,7 +1,6 @@
 /** The load process of a bench, started by it, never by hand. */
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { ConcordError } from '../../protocol/errors.js';
 import { spoken } from '../cluster/talk.js';
 import type { OtherServer } from './compare/servers.js';
 import { loadFigures, noiseBefore } from './figures.js';
@@ -9,6 +8,7 @@ import type { FromLoad, LoadOrder, ToLoad } from './load.js';
 import { workloadOf } from './loads.js';
 import { measure, type Watched } from './measure.js';
 import type { LoadKind, Workload } from './workload.js';
+import { interruptedError } from './workload.js';
 
 const interruption = new AbortController();
 
@@ -42,7 +42,7 @@ async function run(order: LoadOrder, signal: AbortSignal): Promise<void> {
     const isOurs = kind === 'queue' || kind === 'read' || kind === 'lock';
     const { cluster, workload } = await (isOurs ? loadOnCluster(kind, order, open) : loadOnOther(kind, order, open));
     const watched = { cluster, pids: new Map(Object.entries(order.pids)) };
-    await workload.prepare();
+    await workload.prepare?.();
     try {
       for (const depth of order.depths) {
         if (signal.aborted) break;
@@ -54,9 +54,9 @@ async function run(order: LoadOrder, signal: AbortSignal): Promise<void> {
         say({ type: 'measured', figures: loadFigures(setting, sample) });
       }
     } finally {
-      if (order.tidy) await workload.leave();
+      if (order.tidy) await workload.leave?.();
     }
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
+    if (signal.aborted) throw interruptedError();
   } finally {
     await Promise.all(open.map((one) => one.close()));
   }

@@ -2,14 +2,15 @@
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../protocol/errors.js';
-import { heard } from '../cluster/keeper-link.js';
 import type { SpokenError } from '../cluster/talk.js';
+import { heard } from '../cluster/talk.js';
 import type { OtherServer } from './compare/servers.js';
 import type { LoadFigures } from './figures.js';
+import type { LoadShape } from './loads.js';
 import type { LoadKind } from './workload.js';
 
 /** What to measure: the first thing that the load process is told. */
-export interface LoadOrder {
+export interface LoadOrder extends LoadShape {
   /** A load on a cluster of Concord, or the server that takes the writes of `bench compare`. */
   readonly kind: LoadKind | OtherServer;
   /** Addresses of the nodes. */
@@ -22,11 +23,6 @@ export interface LoadOrder {
   /** Commands under way at once; measured one after the other. */
   readonly depths: readonly number[];
   readonly clients: number;
-  readonly size: number;
-  /** Locks shared by all; 0: none is. */
-  readonly names: number;
-  /** Queues that share the enqueues. */
-  readonly queues: number;
   readonly seconds: number;
   /** What a sync takes at least; null for the disk as it is. */
   readonly slow_disk_ms: number | null;

@@ -31,89 +31,34 @@ export function workloadOf(kind: LoadKind, clients: readonly Cluster[], { size, 
     case 'lock':
       return new LockCycles(clients, names);
     case 'queue':
-      return new Enqueues(new BenchQueues(clients, queues, size), size);
+      return enqueueLoad(new BenchQueues(clients, queues, size), size);
     case 'read':
-      return new Reads(new BenchQueues(clients, 1, size), clients);
+      return readLoad(new BenchQueues(clients, 1, size), clients);
   }
 }
 
 /** Durable enqueues. */
-class Enqueues implements Workload {
-  readonly group: string;
-  readonly handOvers = null;
-  readonly calls_max: number;
-  readonly #queues: BenchQueues;
-
-  constructor(queues: BenchQueues, size: number) {
-    this.#queues = queues;
-    this.group = queues.group;
-    this.calls_max = messagesMax(size);
-  }
-
-  callsOf(): readonly (() => Promise<unknown>)[] {
-    return this.#queues.enqueues;
-  }
-
-  count(): void {}
-
-  prepare(): Promise<void> {
-    return this.#queues.refuseMessages();
-  }
-
-  failed(calls: number): void {
-    this.#queues.failed(calls);
-  }
-
-  check(): Promise<void> {
-    return this.#queues.check();
-  }
-
-  makeRoom(): Promise<void> {
-    return this.#queues.empty();
-  }
-
-  leave(): Promise<void> {
-    return this.#queues.empty();
-  }
+function enqueueLoad(queues: BenchQueues, size: number): Workload {
+  return {
+    group: queues.group,
+    calls_max: messagesMax(size),
+    callsOf: () => queues.enqueues,
+    prepare: () => queues.refuseMessages(),
+    failed: (calls) => queues.failed(calls),
+    check: () => queues.check(),
+    makeRoom: () => queues.empty(),
+    leave: () => queues.empty(),
+  };
 }
 
 /** Linearizable reads of the queue's size. */
-class Reads implements Workload {
-  readonly group: string;
-  readonly handOvers = null;
-  readonly calls_max = Number.POSITIVE_INFINITY;
-  readonly #queues: BenchQueues;
-  readonly #calls: readonly (() => Promise<number>)[];
-
-  constructor(queues: BenchQueues, clients: readonly Cluster[]) {
-    this.#queues = queues;
-    this.group = queues.group;
-    this.#calls = clients.map((client) => {
-      const queue = client.queue();
-      return () => queue.size();
-    });
-  }
-
-  callsOf(): readonly (() => Promise<unknown>)[] {
-    return this.#calls;
-  }
-
-  count(): void {}
-
-  async prepare(): Promise<void> {
-    await this.#queues.refuseMessages();
-    await this.#queues.fill(MESSAGES_READ_OVER);
-  }
-
-  failed(): void {}
-
-  check(): Promise<void> {
-    return this.#queues.check();
-  }
-
-  async makeRoom(): Promise<void> {}
-
-  leave(): Promise<void> {
-    return this.#queues.empty();
-  }
+function readLoad(queues: BenchQueues, clients: readonly Cluster[]): Workload {
+  const calls = clients.map((client) => client.queue()).map((queue) => () => queue.size());
+  return {
+    group: queues.group,
+    callsOf: () => calls,
+    prepare: () => queues.refuseMessages().then(() => queues.fill(MESSAGES_READ_OVER)),
+    check: () => queues.check(),
+    leave: () => queues.empty(),
+  };
 }

@@ -15,7 +15,6 @@ interface Shared {
 /** Cycles of acquire and release. */
 export class LockCycles implements Workload {
   readonly group = COORDINATION;
-  readonly calls_max = Number.POSITIVE_INFINITY;
   readonly handOvers: Histogram | null;
   readonly #clients: readonly Cluster[];
   readonly #names: number;
@@ -43,16 +42,6 @@ export class LockCycles implements Workload {
   count(on: boolean): void {
     this.#counting = on;
   }
-
-  async prepare(): Promise<void> {}
-
-  failed(): void {}
-
-  async check(): Promise<void> {}
-
-  async makeRoom(): Promise<void> {}
-
-  async leave(): Promise<void> {}
 
   async #cycle(named: NamedLock, lock: Shared): Promise<void> {
     const held = await named.acquire();

@@ -4,7 +4,7 @@
  */
 import type { Cluster } from '../../protocol/client/types.js';
 import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/metrics.js';
-import { type CpuTime, cpuOf, machineCpu_us, ownCpu } from './proc.js';
+import { type CpuTime, cpuOf, machineCpu_us, ownCpu, readProcesses, total } from './proc.js';
 
 /** Time that a node may take to tell, ms: one that is busy takes a while, one that is dead is left out. */
 const TELL_MS_MAX = 3000;
@@ -68,7 +68,7 @@ export function spentBetween(from: Mark, to: Mark): Spent {
     if (before === undefined || after.uptime_ms <= before.uptime_ms) continue;
     const scale = ms / (after.uptime_ms - before.uptime_ms);
     syncs.set(node, (after.syncs - before.syncs) * scale);
-    nodes.set(node, scaled(difference(before.cpu, after.cpu), scale));
+    nodes.set(node, sum({ user_us: 0, system_us: 0 }, difference(before.cpu, after.cpu), scale));
   }
   for (const [node, after] of to.nodes) {
     const before = from.nodes.get(node);
@@ -102,17 +102,8 @@ export function electionsBetween(from: Mark, to: Mark): number {
   return elections;
 }
 
-/** User and system time. */
-export function total(time: CpuTime | undefined): number {
-  return time === undefined ? 0 : time.user_us + time.system_us;
-}
-
 function look(pids: ReadonlyMap<string, number>): Omit<Mark, 'told'> {
-  const nodes = new Map<string, CpuTime>();
-  for (const [node, pid] of pids) {
-    const time = cpuOf(pid);
-    if (time !== null) nodes.set(node, time);
-  }
+  const nodes = readProcesses(pids, cpuOf);
   return { at_ms: performance.now(), client: ownCpu(), nodes, machine_us: machineCpu_us() };
 }
 
@@ -146,16 +137,13 @@ export function toldIn(rows: readonly MetricRow[]): Told {
   };
 }
 
-function sum(a: CpuTime, b: CpuTime): CpuTime {
-  return { user_us: a.user_us + b.user_us, system_us: a.system_us + b.system_us };
+/** `a + factor * b`. */
+function sum(a: CpuTime, b: CpuTime, factor = 1): CpuTime {
+  return { user_us: a.user_us + factor * b.user_us, system_us: a.system_us + factor * b.system_us };
 }
 
 function difference(before: CpuTime, after: CpuTime): CpuTime {
-  return { user_us: after.user_us - before.user_us, system_us: after.system_us - before.system_us };
-}
-
-function scaled({ user_us, system_us }: CpuTime, factor: number): CpuTime {
-  return { user_us: user_us * factor, system_us: system_us * factor };
+  return sum(after, before, -1);
 }
 
 function merged<T>(a: ReadonlyMap<string, T>, b: ReadonlyMap<string, T>, add: (x: T, y: T) => T): Map<string, T> {

@@ -1,12 +1,12 @@
 /** One measurement: load at one depth until all the time has been measured, in several stretches when the cluster fills up meanwhile. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/types.js';
-import { ConcordError } from '../../protocol/errors.js';
+import { delay } from '../control-flow.js';
 import { Histogram } from './histogram.js';
 import { closeMark, electionsBetween, openMark, type Spent, spentBetween, together } from './marks.js';
 import { Pipeline } from './pipeline.js';
-import { rssAnonOf } from './proc.js';
+import { readProcesses, rssAnonOf } from './proc.js';
 import type { Workload } from './workload.js';
+import { interruptedError } from './workload.js';
 
 /** Load before each stretch that counts, ms: code gets compiled, buffers and windows grow. A short stretch has twice its own length. */
 const WARM_UP_MS_MAX = 2000;
@@ -50,6 +50,7 @@ export async function measure(
   signal: AbortSignal,
 ): Promise<Sample> {
   const wanted_ms = seconds * 1000;
+  const { calls_max = Number.POSITIVE_INFINITY } = workload;
   const latencies = new Histogram();
   workload.handOvers?.clear();
   const failures = new Map<string, number>();
@@ -57,50 +58,40 @@ export async function measure(
   let spent: Spent | null = null;
   let ended = false;
   while (!ended && !signal.aborted && (spent?.ms ?? 0) < wanted_ms) {
-    await workload.makeRoom();
-    const pipeline = new Pipeline({ calls: workload.callsOf(depth), depth, calls_max: workload.calls_max });
+    await workload.makeRoom?.();
+    const pipeline = new Pipeline({ calls: workload.callsOf(depth), depth, calls_max });
     try {
-      await warmUp(Math.min(WARM_UP_MS_MAX, 2 * wanted_ms), pipeline, workload.calls_max, signal);
+      await warmUp(Math.min(WARM_UP_MS_MAX, 2 * wanted_ms), pipeline, calls_max, signal);
       if (signal.aborted) break;
       const from = await openMark(cluster, pids);
       pipeline.record(latencies);
-      workload.count(true);
+      workload.count?.(true);
       await pass(wanted_ms - (spent?.ms ?? 0), pipeline, signal);
       pipeline.record(null);
-      workload.count(false);
+      workload.count?.(false);
       const part = spentBetween(from, await closeMark(cluster, pids));
       spent = spent === null ? part : together(spent, part);
     } finally {
       pipeline.stop();
       await pipeline.ended;
-      workload.failed(pipeline.failed, pipeline.failure);
+      workload.failed?.(pipeline.failed, pipeline.failure);
       for (const [code, count] of pipeline.failures) failures.set(code, (failures.get(code) ?? 0) + count);
     }
     // So many calls failed that further stretches would come to nothing either.
     ended = pipeline.exhausted;
   }
-  if (spent === null) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
-  await workload.check();
+  if (spent === null) throw interruptedError();
+  await workload.check?.();
   return {
     latencies,
-    handOvers: workload.handOvers,
+    handOvers: workload.handOvers ?? null,
     spent,
     leader: cluster.leaderOf(workload.group),
     elections: electionsBetween(first, await closeMark(cluster, pids)),
     failures,
-    rss_anon: rssOf(pids),
+    rss_anon: readProcesses(pids, rssAnonOf),
     interrupted: signal.aborted,
   };
-}
-
-/** RssAnon of each node on this machine, bytes. */
-export function rssOf(pids: ReadonlyMap<string, number>): Map<string, number> {
-  const bytes = new Map<string, number>();
-  for (const [node, pid] of pids) {
-    const rss = rssAnonOf(pid);
-    if (rss !== null) bytes.set(node, rss);
-  }
-  return bytes;
 }
 
 /** Large messages fill the queue soon: most of what fits is for measuring. */
@@ -113,10 +104,6 @@ async function warmUp(ms: number, pipeline: Pipeline, calls_max: number, signal:
 /** Lets time pass, less when the pipeline ends before or the signal is aborted. */
 async function pass(ms: number, pipeline: Pick<Pipeline, 'ended'>, signal: AbortSignal): Promise<void> {
   const timer = new AbortController();
-  const interrupted = () => timer.abort();
-  signal.addEventListener('abort', interrupted);
-  if (signal.aborted) interrupted();
-  await Promise.race([sleep(ms, undefined, { signal: timer.signal }).catch(() => {}), pipeline.ended]);
-  signal.removeEventListener('abort', interrupted);
+  await Promise.race([delay(ms, AbortSignal.any([signal, timer.signal])), pipeline.ended]);
   timer.abort();
 }

@@ -5,22 +5,16 @@ import { LIMITS } from '../../protocol/limits.js';
 import { FILES } from '../../protocol/services/files.js';
 import { durationOf } from '../grammar/value.js';
 import { addOptions, type ShellOptions } from '../options.js';
-import { MESSAGES_READ_OVER } from './loads.js';
+import { type LoadShape, MESSAGES_READ_OVER } from './loads.js';
 
 /** The kinds of bench. */
 export const BENCHES = ['queue', 'read', 'lock', 'cache', 'work', 'file', 'failover', 'idle', 'compare'] as const;
 export type BenchKind = (typeof BENCHES)[number];
 
 /** What to measure. A kind takes those that mean something to it. */
-export interface BenchOptions {
+export interface BenchOptions extends LoadShape {
   /** Commands under way at once, of all clients together; measured one after the other. */
   readonly inFlight: readonly number[];
-  /** Bytes of a message. */
-  readonly size: number;
-  /** Locks that all places of a pipeline share; 0: each has its own. */
-  readonly names: number;
-  /** Queues that share the enqueues. */
-  readonly queues: number;
   /** Time measured for each depth, after the warm-up, s. */
   readonly seconds: number;
   /** Time that nothing is asked of a cluster before it is measured, s. */
@@ -80,123 +74,71 @@ const SIZE_MAX = LIMITS.body_bytes_max - 64;
 
 /** The subcommands: `concord bench queue`, and so on. */
 export function benchCommands(): [BenchKind, Command][] {
-  return [
-    ['queue', loadCommand('queue', 'measure durable enqueues', [sizeOption('queue'), queuesOption()], QUEUE_HELP)],
-    ['read', loadCommand('read', 'measure linearizable reads of the size of a queue', [sizeOption('read')], READ_HELP)],
-    ['lock', loadCommand('lock', 'measure lock acquire and release cycles', [namesOption()], LOCK_HELP)],
-    ['cache', stepsCommand('cache', 'measure cache hits, writes and misses', CACHE_HELP)],
-    ['work', stepsCommand('work', 'measure worker throughput and delivery latency', WORK_HELP)],
-    ['file', fileCommand()],
-    ['failover', failoverCommand()],
-    ['idle', idleCommand()],
-    ['compare', compareCommand()],
+  return BENCHES.map((kind) => {
+    const command = new Command(kind).description(DESCRIPTIONS[kind]);
+    for (const option of optionsOf(kind)) command.addOption(option);
+    return [kind, addOptions(command).addHelpText('after', `\n${HELP[kind].join('\n')}`)];
+  });
+}
+
+const DESCRIPTIONS: Readonly<Record<BenchKind, string>> = {
+  queue: 'measure durable enqueues',
+  read: 'measure linearizable reads of the size of a queue',
+  lock: 'measure lock acquire and release cycles',
+  cache: 'measure cache hits, writes and misses',
+  work: 'measure worker throughput and delivery latency',
+  file: 'measure writing one large file and many small files to all nodes',
+  failover: 'measure how long a client waits after the leader is killed or paused',
+  idle: 'measure the CPU and memory use of an idle cluster',
+  compare: 'run the same write load against Concord and other servers',
+};
+
+function optionsOf(kind: BenchKind): Option[] {
+  const { inFlight, size, seconds, rest, clients, trials, files, runs } = BENCH_DEFAULTS[kind];
+  const { file_bytes_max, files_max } = FILES.limits;
+  const integer = (flags: string, help: string, fallback: number | string, min: number, max: number) =>
+    new Option(flags, `${help} (default: ${fallback})`).argParser(between(min, max));
+  const duration = (of: string) => secondsOption(`duration of ${of} (default: ${seconds})`);
+  const valueSize = integer('--size <bytes>', 'size of each message or value', size, 0, SIZE_MAX);
+  const concurrency = `concurrent commands across all clients; each value is measured separately (default: ${inFlight})`;
+  const depth = (connections: string) => [
+    integer('--clients <n>', connections, clients, 1, CLIENTS_MAX),
+    new Option('--in-flight <n,...>', concurrency).argParser(depths),
+    duration('the measurement for each --in-flight value'),
   ];
+  const slowDiskHelp = 'simulate a slow disk: minimum duration of each sync, such as 10ms';
+  const load = [
+    ...depth('number of connections, each with its own session'),
+    new Option('--profile', 'compare the CPU time of each process with its budget'),
+    new Option('--slow-disk <time>', slowDiskHelp).argParser(slowDisk),
+  ];
+  const queuesHelp = 'number of queues to write to, named q0, q1, ...';
+  const namesHelp = 'number of locks that the clients compete for';
+  return {
+    queue: [...load, valueSize, integer('--queues <n>', queuesHelp, '1, the queue `default`', 1, QUEUES_MAX)],
+    read: [...load, valueSize],
+    lock: [...load, integer('--names <n>', namesHelp, '0, no contention', 0, NAMES_MAX)],
+    cache: [duration('each measurement'), valueSize],
+    work: [duration('each measurement'), valueSize],
+    file: [
+      integer('--size <bytes>', 'size of the large file', size, 1, file_bytes_max.value),
+      integer('--files <n>', 'number of small files', files, 1, files_max.value / 2),
+    ],
+    failover: [integer('--trials <n>', 'number of trials per kind of fault', trials, 1, TRIALS_MAX)],
+    idle: [
+      duration('the measurement'),
+      integer('--rest <n>', 'seconds to wait before measuring', rest, 0, SECONDS_MAX),
+    ],
+    compare: [
+      ...depth('number of connections to each server'),
+      integer('--runs <n>', 'number of runs per server', runs, 1, RUNS_MAX),
+      valueSize,
+    ],
+  }[kind];
 }
 
 /** What `concord bench` says of itself. */
 export const BENCH_DESCRIPTION = 'measure throughput, latency, failover time and idle cost';
-
-function loadCommand(kind: BenchKind, description: string, own: readonly Option[], help: readonly string[]): Command {
-  const command = new Command(kind).description(description);
-  for (const option of depthOptions(kind, 'number of connections, each with its own session'))
-    command.addOption(option);
-  command
-    .option('--profile', 'compare the CPU time of each process with its budget')
-    .addOption(
-      new Option('--slow-disk <time>', 'simulate a slow disk: minimum duration of each sync, such as 10ms').argParser(
-        slowDisk,
-      ),
-    );
-  for (const option of own) command.addOption(option);
-  return finished(command, [...help, ...LOAD_HELP]);
-}
-
-function compareCommand(): Command {
-  const command = new Command('compare').description('run the same write load against Concord and other servers');
-  for (const option of depthOptions('compare', 'number of connections to each server')) command.addOption(option);
-  command
-    .addOption(
-      new Option('--runs <n>', `number of runs per server (default: ${BENCH_DEFAULTS.compare.runs})`).argParser(
-        between(1, RUNS_MAX),
-      ),
-    )
-    .addOption(sizeOption('compare'));
-  return finished(command, COMPARE_HELP);
-}
-
-function failoverCommand(): Command {
-  const command = new Command('failover')
-    .description('measure how long a client waits after the leader is killed or paused')
-    .addOption(
-      new Option('--trials <n>', 'number of trials per kind of fault (default: 10)').argParser(between(1, TRIALS_MAX)),
-    );
-  return finished(command, FAILOVER_HELP);
-}
-
-function stepsCommand(kind: BenchKind, description: string, help: readonly string[]): Command {
-  const command = new Command(kind)
-    .description(description)
-    .addOption(secondsOption(`duration of each measurement (default: ${BENCH_DEFAULTS[kind].seconds})`))
-    .addOption(sizeOption(kind));
-  return finished(command, help);
-}
-
-function fileCommand(): Command {
-  const { size, files } = BENCH_DEFAULTS.file;
-  const { file_bytes_max, files_max } = FILES.limits;
-  const command = new Command('file')
-    .description('measure writing one large file and many small files to all nodes')
-    .addOption(
-      new Option('--size <bytes>', `size of the large file (default: ${size})`).argParser(
-        between(1, file_bytes_max.value),
-      ),
-    )
-    .addOption(
-      new Option('--files <n>', `number of small files (default: ${files})`).argParser(between(1, files_max.value / 2)),
-    );
-  return finished(command, FILE_HELP);
-}
-
-function idleCommand(): Command {
-  const command = new Command('idle')
-    .description('measure the CPU and memory use of an idle cluster')
-    .addOption(secondsOption(`duration of the measurement (default: ${BENCH_DEFAULTS.idle.seconds})`))
-    .addOption(
-      new Option('--rest <n>', `seconds to wait before measuring (default: ${BENCH_DEFAULTS.idle.rest})`).argParser(
-        between(0, SECONDS_MAX),
-      ),
-    );
-  return finished(command, IDLE_HELP);
-}
-
-function depthOptions(kind: BenchKind, connections: string): Option[] {
-  const { seconds, clients, inFlight } = BENCH_DEFAULTS[kind];
-  const under_way = `concurrent commands across all clients; each value is measured separately (default: ${inFlight})`;
-  return [
-    new Option('--clients <n>', `${connections} (default: ${clients})`).argParser(between(1, CLIENTS_MAX)),
-    new Option('--in-flight <n,...>', under_way).argParser(depths),
-    secondsOption(`duration of the measurement for each --in-flight value (default: ${seconds})`),
-  ];
-}
-
-function sizeOption(kind: BenchKind): Option {
-  return new Option(
-    '--size <bytes>',
-    `size of each message or value (default: ${BENCH_DEFAULTS[kind].size})`,
-  ).argParser(between(0, SIZE_MAX));
-}
-
-function namesOption(): Option {
-  return new Option(
-    '--names <n>',
-    'number of locks that the clients compete for (default: 0, no contention)',
-  ).argParser(between(0, NAMES_MAX));
-}
-
-function queuesOption(): Option {
-  const what = 'number of queues to write to, named q0, q1, ... (default: 1, the queue `default`)';
-  return new Option('--queues <n>', what).argParser(between(1, QUEUES_MAX));
-}
 
 function secondsOption(what: string): Option {
   return new Option('--seconds <n>', what).argParser((text) => {
@@ -206,62 +148,63 @@ function secondsOption(what: string): Option {
   });
 }
 
-function finished(command: Command, help: readonly string[]): Command {
-  return addOptions(command).addHelpText('after', `\n${help.join('\n')}`);
-}
-
-const QUEUE_HELP = [
-  'Only enqueues are counted. Each is acknowledged once it is on disk on a majority.',
-  'At the end, the benchmark checks that the queues hold all acknowledged messages.',
-  'It empties the queues between --in-flight values, and whenever they grow large.',
-];
-const READ_HELP = [`During the measurement, the queue holds ${MESSAGES_READ_OVER} messages of --size bytes.`];
-const LOCK_HELP = [
-  'One acquire and release counts as one command. With --names, "handed over" is',
-  'the time from a release until the next holder has the lock.',
-];
 const LOAD_HELP = [
   'The benchmark starts a temporary cluster, unless you pass --connect. In that case,',
   'the queues that it uses must be empty, and it leaves them empty. A separate process',
   'generates the load, with a 2 s warm-up. --slow-disk requires nodes started with --faults.',
   'The column "others" is the CPU use of other processes on this machine, in cores.',
 ];
-const FAILOVER_HELP = [
-  'Starts a temporary cluster with default settings, and measures the time from',
-  'killing (then pausing) the leader until the next acknowledged command. One client',
-  'sends one command at a time and retries automatically.',
-];
-const CACHE_HELP = [
-  'Node cache hits use 64 connections with one read in flight each. Near cache hits are',
-  'lookups in the client process. A miss reads a key that another node has just written.',
-];
-const WORK_HELP = [
-  'Measures one library worker with 64 messages in flight and batched consumes and acks:',
-  'with default settings, with events retained, with results retained, and with limits',
-  'that are never reached. "CPU us" is the CPU time per message, summed over all nodes',
-  'and the worker. Then measures the latency from a produce to an idle worker, compared',
-  'with that of an enqueue. The queue `bench` must be empty, and is left empty.',
-];
-const FILE_HELP = [
-  'Small files are 4 KiB each, and 64 are written concurrently. A file counts as written',
-  'when every node has all of it on disk.',
-];
-const IDLE_HELP = [
-  'The benchmark starts a temporary cluster, unless you pass --connect. For up to two',
-  'minutes after a node starts, JIT compilation doubles its CPU use.',
-];
-const COMPARE_HELP = [
-  'Sends writes of --size bytes to Concord and to whichever of etcd, ZooKeeper, RabbitMQ',
-  'and Redis are installed, over the same number of connections. All servers are started',
-  'on free ports of this machine, with data in a temporary directory, which takes up to a',
-  'minute. They are measured one at a time and removed at the end. Redis runs as a single',
-  'in-memory server. The others have three nodes each, and acknowledge a write once it is',
-  'on disk on a majority.',
-  'Concord and RabbitMQ append messages to a queue, which is emptied between --in-flight',
-  'values and whenever it grows large. The others repeatedly overwrite up to 1000 keys.',
-  'A separate process generates the load, with a 2 s warm-up. "load core" is its CPU use',
-  'in cores: if that is close to 1, the load generator is the bottleneck.',
-];
+
+const HELP: Readonly<Record<BenchKind, readonly string[]>> = {
+  queue: [
+    'Only enqueues are counted. Each is acknowledged once it is on disk on a majority.',
+    'At the end, the benchmark checks that the queues hold all acknowledged messages.',
+    'It empties the queues between --in-flight values, and whenever they grow large.',
+    ...LOAD_HELP,
+  ],
+  read: [`During the measurement, the queue holds ${MESSAGES_READ_OVER} messages of --size bytes.`, ...LOAD_HELP],
+  lock: [
+    'One acquire and release counts as one command. With --names, "handed over" is',
+    'the time from a release until the next holder has the lock.',
+    ...LOAD_HELP,
+  ],
+  cache: [
+    'Node cache hits use 64 connections with one read in flight each. Near cache hits are',
+    'lookups in the client process. A miss reads a key that another node has just written.',
+  ],
+  work: [
+    'Measures one library worker with 64 messages in flight and batched consumes and acks:',
+    'with default settings, with events retained, with results retained, and with limits',
+    'that are never reached. "CPU us" is the CPU time per message, summed over all nodes',
+    'and the worker. Then measures the latency from a produce to an idle worker, compared',
+    'with that of an enqueue. The queue `bench` must be empty, and is left empty.',
+  ],
+  file: [
+    'Small files are 4 KiB each, and 64 are written concurrently. A file counts as written',
+    'when every node has all of it on disk.',
+  ],
+  failover: [
+    'Starts a temporary cluster with default settings, and measures the time from',
+    'killing (then pausing) the leader until the next acknowledged command. One client',
+    'sends one command at a time and retries automatically.',
+  ],
+  idle: [
+    'The benchmark starts a temporary cluster, unless you pass --connect. For up to two',
+    'minutes after a node starts, JIT compilation doubles its CPU use.',
+  ],
+  compare: [
+    'Sends writes of --size bytes to Concord and to whichever of etcd, ZooKeeper, RabbitMQ',
+    'and Redis are installed, over the same number of connections. All servers are started',
+    'on free ports of this machine, with data in a temporary directory, which takes up to a',
+    'minute. They are measured one at a time and removed at the end. Redis runs as a single',
+    'in-memory server. The others have three nodes each, and acknowledge a write once it is',
+    'on disk on a majority.',
+    'Concord and RabbitMQ append messages to a queue, which is emptied between --in-flight',
+    'values and whenever it grows large. The others repeatedly overwrite up to 1000 keys.',
+    'A separate process generates the load, with a 2 s warm-up. "load core" is its CPU use',
+    'in cores: if that is close to 1, the load generator is the bottleneck.',
+  ],
+};
 
 /** The bench's own among all options. @throws ConcordError USAGE when they do not go together */
 export function benchOptions(kind: BenchKind, options: ShellOptions & Partial<BenchOptions>): BenchOptions {

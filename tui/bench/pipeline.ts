@@ -1,6 +1,7 @@
 /** Keeps calls under way, always the same number: each is followed by the next one as soon as it is answered. */
 import { performance } from 'node:perf_hooks';
 import { ConcordError } from '../../protocol/errors.js';
+import { deferred } from '../control-flow.js';
 import type { Histogram } from './histogram.js';
 
 /** A place whose call failed waits so long before the next one, ms: a cluster that refuses is not flooded. */
@@ -20,8 +21,9 @@ export interface PipelineOptions {
 
 /** A pipeline. Calls that fail are counted, and it goes on up to a number of them. */
 export class Pipeline {
+  readonly #ended = deferred();
   /** Resolves when nothing is under way any more. */
-  readonly ended: Promise<void>;
+  readonly ended = this.#ended.promise;
   readonly #now: () => number;
   readonly #failures = new Map<string, number>();
   #left: number;
@@ -31,22 +33,18 @@ export class Pipeline {
   #failed = 0;
   #failure: ConcordError | null = null;
   #latencies: Histogram | null = null;
-  #end: () => void = () => {};
 
   /** Starts at once. `now` in ms. */
   constructor(options: PipelineOptions, now: () => number = () => performance.now()) {
     this.#now = now;
     this.#left = options.calls_max;
-    this.ended = new Promise((resolve) => {
-      this.#end = resolve;
-    });
     this.#busy = options.depth;
     for (let i = 0; i < options.depth; i++) {
       const call = options.calls[i % options.calls.length];
       if (call === undefined) this.#leave();
       else this.#keepCalling(call);
     }
-    if (options.depth === 0) this.#end();
+    if (options.depth === 0) this.#ended.resolve();
   }
 
   /** Calls that were answered so far. */
@@ -82,6 +80,12 @@ export class Pipeline {
   /** Records what is answered from now on; null for nothing. */
   record(latencies: Histogram | null): void {
     this.#latencies = latencies;
+  }
+
+  /** Waits for the end. @throws ConcordError the first failure, if a call has failed */
+  async finish(): Promise<void> {
+    await this.ended;
+    if (this.#failure !== null) throw this.#failure;
   }
 
   /** Makes no further call. */
@@ -122,6 +126,6 @@ export class Pipeline {
 
   #leave(): void {
     this.#busy--;
-    if (this.#busy === 0) this.#end();
+    if (this.#busy === 0) this.#ended.resolve();
   }
 }

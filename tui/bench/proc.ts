@@ -1,6 +1,6 @@
 /** What the kernel of this machine tells of processes: processor time and memory, this process's and others'. */
 import type { NodeState } from '../../protocol/node-state.js';
-import { procText } from '../proc-text.js';
+import { parseProcStat, procText } from '../proc-text.js';
 
 /** What the kernel counts processor time in for programs: hundredths of a second on every Linux. */
 const TICK_US = 10_000;
@@ -26,16 +26,13 @@ export function cpuOf(pid: number): CpuTime | null {
 /** Processor time of these processes and this one together, us; null where that cannot be told. */
 export function cpuWith(pids: Iterable<number>): number | null {
   const times = [ownCpu(), ...Array.from(pids, cpuOf)];
-  return times.includes(null)
-    ? null
-    : times.reduce((sum, time) => sum + (time?.user_us ?? 0) + (time?.system_us ?? 0), 0);
+  return times.includes(null) ? null : times.reduce((sum, time) => sum + total(time ?? undefined), 0);
 }
 
 /** Processor time in a line of /proc/<pid>/stat. */
 export function cpuIn(stat: string): CpuTime {
-  // The name stands in parentheses and may hold some itself; user and system time are fields 14 and 15 of the line.
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return { user_us: Number(fields[11]) * TICK_US, system_us: Number(fields[12]) * TICK_US };
+  const { userTicks, systemTicks } = parseProcStat(stat);
+  return { user_us: userTicks * TICK_US, system_us: systemTicks * TICK_US };
 }
 
 /** Memory of a process that is in no file: heap, buffers, stacks; null where that cannot be told. */
@@ -62,4 +59,19 @@ export function machineCpuIn(stat: string): number {
 /** True when a node says that it runs on this machine: elsewhere its pid would be somebody else's here. */
 export function isLocal({ address }: Pick<NodeState, 'address'>): boolean {
   return /^(127\.[\d.]+|\[::1\]|localhost):/.test(address);
+}
+
+/** User and system time. */
+export function total(time: CpuTime | undefined): number {
+  return time === undefined ? 0 : time.user_us + time.system_us;
+}
+
+/** Reads a value of each node's process. Nodes for which `read` returns null are left out. */
+export function readProcesses<T>(pids: ReadonlyMap<string, number>, read: (pid: number) => T | null): Map<string, T> {
+  const values = new Map<string, T>();
+  for (const [node, pid] of pids) {
+    const value = read(pid);
+    if (value !== null) values.set(node, value);
+  }
+  return values;
 }

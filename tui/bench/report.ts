@@ -68,15 +68,12 @@ function loadText(figures: readonly LoadFigures[], profile: boolean): string {
 }
 
 function headOf(figures: readonly LoadFigures[]): string[] {
-  const [first] = figures;
+  const [first] = figures as [LoadFigures];
   const clients = Math.max(...figures.map((one) => one.clients));
   const seconds = short(Math.max(...figures.map((one) => one.seconds)));
   const disk =
-    first?.slow_disk_ms == null ? [] : [`simulated slow disk: every sync takes at least ${first.slow_disk_ms} ms`];
-  return [
-    `${first === undefined ? '' : whatOf(first)}, ${clients === 1 ? 'one client' : `${clients} clients`}, ${seconds} s each`,
-    ...disk,
-  ];
+    first.slow_disk_ms === null ? [] : [`simulated slow disk: every sync takes at least ${first.slow_disk_ms} ms`];
+  return [`${whatOf(first)}, ${clients === 1 ? 'one client' : `${clients} clients`}, ${seconds} s each`, ...disk];
 }
 
 function whatOf({ bench, size, names, queues }: LoadFigures): string {

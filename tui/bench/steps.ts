@@ -1,9 +1,9 @@
 /** Benches that measure one thing after the other, each told as soon as it is done. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConcordError } from '../../protocol/errors.js';
 import { noiseBefore, rounded, type StepFigures } from './figures.js';
 import { Histogram } from './histogram.js';
 import { Pipeline } from './pipeline.js';
+import { interruptedError } from './workload.js';
 
 /** Load before what counts: code gets compiled, buffers and windows grow. */
 export const WARM_UP_MS = 1000;
@@ -25,7 +25,7 @@ export async function measureSteps(
   tell: (figures: StepFigures) => void,
 ): Promise<void> {
   for (const step of steps) {
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
+    if (signal.aborted) throw interruptedError();
     const noise = noiseBefore();
     const { latencies, count, ms, what, in_flight, cpu_us = null } = await step();
     const quantile = (q: number) => (latencies === null ? null : rounded(latencies.quantile(q), 3));

@@ -1,21 +1,20 @@
 /** The cluster that a bench is about: one made for it, or the one that its user names. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { ledByOneMax } from '../../protocol/shards.js';
 import type { FaultsTaken, Keeper } from '../cluster/types.js';
+import { pollUntil } from '../control-flow.js';
 import type { ShellOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
+import { statusOf } from '../session/first-start.js';
 import { isLocal } from './proc.js';
 
 /** How long the nodes of a cluster of its own may take to agree, and those of another to answer as far as they run, ms. */
 const SETTLE_MS_MAX = 30_000;
 const ANSWER_MS_MAX = 2000;
 const LOOK_MS = 20;
-/** A node that is asked how it is may be just about to end, ms. */
-const STATUS_MS_MAX = 1000;
 
 /** A cluster, and a client of it that puts no load on it. */
 export interface Target {
@@ -76,19 +75,15 @@ async function reachable(cluster: Cluster): Promise<Pick<Target, 'nodes' | 'pids
  * that would go on under load. @throws ConcordError START_FAILED
  */
 export async function settled(cluster: Cluster, count: number): Promise<void> {
-  const end = performance.now() + SETTLE_MS_MAX;
-  for (;;) {
+  const isSettled = async () => {
     const there = cluster.members.filter((member) => member.connected);
     const states = await Promise.all(there.map(({ id }) => statusOf(cluster, id)));
     const agree = [COORDINATION, cluster.groupOf()].every((group) => agreed(states, group));
-    if (states.length === count && agree && spread(states)) return;
-    if (performance.now() > end)
-      throw new ConcordError(
-        'START_FAILED',
-        `the ${count} nodes did not form a stable cluster within ${SETTLE_MS_MAX / 1000} s`,
-      );
-    await sleep(LOOK_MS);
-  }
+    return states.length === count && agree && spread(states);
+  };
+  if (await pollUntil(isSettled, SETTLE_MS_MAX, LOOK_MS)) return;
+  const message = `the ${count} nodes did not form a stable cluster within ${SETTLE_MS_MAX / 1000} s`;
+  throw new ConcordError('START_FAILED', message);
 }
 
 /** True when all answer, and those that take part in the group have the same leader in the same term, and have applied the same. */
@@ -121,16 +116,7 @@ function spread(states: readonly (NodeState | null)[]): boolean {
 
 /** Some nodes of somebody else's cluster may be down: it is measured as it is. */
 async function allThere(cluster: Cluster): Promise<void> {
-  const end = performance.now() + ANSWER_MS_MAX;
   const isThere = () =>
     cluster.members.every((member) => member.connected) && cluster.leaderOf(cluster.groupOf()) !== '';
-  while (!isThere() && performance.now() < end) await sleep(LOOK_MS);
-}
-
-async function statusOf(cluster: Cluster, node: string): Promise<NodeState | null> {
-  try {
-    return (await cluster.admin('status', null, { node, timeout_ms: STATUS_MS_MAX })).value as NodeState;
-  } catch {
-    return null;
-  }
+  await pollUntil(isThere, ANSWER_MS_MAX, LOOK_MS);
 }

@@ -4,6 +4,7 @@ import { connect } from '../../protocol/client/index.js';
 import type { Cluster, QueueSettings } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { QUEUES } from '../../protocol/services/queues.js';
+import { delay } from '../control-flow.js';
 import type { StepFigures } from './figures.js';
 import { Histogram } from './histogram.js';
 import { cpuWith } from './proc.js';
@@ -119,7 +120,7 @@ async function worked(
   const working = client.queue(QUEUE).work(() => result, { concurrency: IN_HAND, signal: stop.signal, onProgress });
   await Promise.race([sleep(WORK_WARM_UP_MS), working]);
   const [before, began, cpu] = [done, performance.now(), cpuWith(pids.values())];
-  await Promise.race([sleep(ms, undefined, { signal: stop.signal }).catch(() => {}), working]);
+  await Promise.race([delay(ms, stop.signal), working]);
   const [count, took, cpuAfter] = [done - before, performance.now() - began, cpuWith(pids.values())];
   const cpu_us = cpu === null || cpuAfter === null ? null : cpuAfter - cpu;
   stop.abort();

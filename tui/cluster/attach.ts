@@ -8,13 +8,14 @@ import { fileURLToPath } from 'node:url';
 import { makeFolder } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { systemMessage } from '../../protocol/system-message.js';
-import { attachAt, heard } from './keeper-link.js';
+import { tryOr } from '../control-flow.js';
+import { attachAt } from './keeper-link.js';
 import { configFile, dataFolder, moveData, toldFolder } from './locate.js';
 import { holderOf, keeperOf, keeperWords } from './lock.js';
 import { lastError, openLog } from './log-file.js';
 import { endLeftover, endNode, isRunning, leftoversIn } from './processes.js';
 import type { SpokenError } from './talk.js';
-import { readLines } from './talk.js';
+import { heard, readLines } from './talk.js';
 import { makeTempFolder } from './temp-folders.js';
 import type { AttachedKeeper, FaultsTaken } from './types.js';
 
@@ -97,11 +98,7 @@ export async function downKeeper(options: Pick<AttachOptions, 'config' | 'data'>
 
 async function existingFolder({ config, data }: Pick<AttachOptions, 'config' | 'data'>): Promise<string | null> {
   const folder = await dataFolder(configFile(config), data ?? null);
-  try {
-    return realpathSync(folder);
-  } catch {
-    return null;
-  }
+  return tryOr(() => realpathSync(folder), null);
 }
 
 async function attachTemp(options: AttachOptions): Promise<AttachedKeeper> {

@@ -10,7 +10,7 @@ import { findStrayPathText, hintAtUnquotedAddress } from '../../protocol/setting
 import { systemMessage } from '../../protocol/system-message.js';
 import { TextError, textOf } from '../../protocol/text.js';
 import { NAME, NAME_RULE } from '../names.js';
-import { foreignTextIn, yamlMistakes } from '../yaml-mistakes.js';
+import { findVersionMismatch, foreignTextIn, yamlMistakes } from '../yaml-mistakes.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
 /** Version of the format that is read here. */
@@ -58,6 +58,8 @@ const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1
 const name = z.string({ error: NAME_ERROR }).regex(NAME, { error: NAME_ERROR });
 const address = z.string({ error: ADDRESS_RULE }).refine(isLoopback, { error: ADDRESS_RULE });
 
+const orNull = (setting: z.ZodType<number>) => setting.nullable().default(null);
+
 const schema = z.strictObject({
   version: z.literal(CONFIG_VERSION),
   cluster: name,
@@ -83,18 +85,12 @@ const schema = z.strictObject({
       }
     }),
   stop_grace_ms: quantity('ms', 100, 20_000).default(5000),
-  http_offset: whole(1, 65_534, 'expected a port offset from 1 to 65534').nullable().default(null),
-  memory_budget: quantity('bytes', 1 << 20, 2 ** 36)
-    .nullable()
-    .default(null),
-  log_budget: quantity('bytes', 64 << 20, 2 ** 40)
-    .nullable()
-    .default(null),
-  cache_flush_ms: quantity('ms', 10, 60_000).nullable().default(null),
-  cache_lines: whole(1, 10_000_000, 'expected a number of keys from 1 to 10000000').nullable().default(null),
-  cache_bytes: quantity('bytes', 1 << 20, 2 ** 36)
-    .nullable()
-    .default(null),
+  http_offset: orNull(whole(1, 65_534, 'expected a port offset from 1 to 65534')),
+  memory_budget: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
+  log_budget: orNull(quantity('bytes', 64 << 20, 2 ** 40)),
+  cache_flush_ms: orNull(quantity('ms', 10, 60_000)),
+  cache_lines: orNull(whole(1, 10_000_000, 'expected a number of keys from 1 to 10000000')),
+  cache_bytes: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
   replicas: whole(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
   zones: z
     .record(name, z.string({ error: ZONE_ERROR }).regex(ZONE, { error: ZONE_ERROR }), {
@@ -140,24 +136,38 @@ export function parseConfig(text: string, file: string): ClusterConfig {
   }
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
+  const errorAt = (offset: number, field: string, what: string) => {
+    const { line, col: column } = lines.linePos(offset);
+    return mistake(file, { line, column }, field, what);
+  };
+  const errorIn = (path: readonly PropertyKey[], what: string) =>
+    errorAt(placeOf(document, path), path.join('.'), what);
   const foreign = foreignTextIn(text, document);
-  if (foreign !== undefined) throw mistakeAt(file, lines, foreign.offset, '', foreign.message);
+  if (foreign !== undefined) throw errorAt(foreign.offset, '', foreign.message);
   const [broken] = yamlMistakes(document);
-  if (broken !== undefined)
-    throw mistakeAt(file, lines, broken.offset, '', broken.message + hintAtUnquotedAddress(text));
-
-  const value = plainValue(document, file, lines);
-  refuseOtherVersion(value, document, file, lines);
+  if (broken !== undefined) throw errorAt(broken.offset, '', broken.message + hintAtUnquotedAddress(text));
+  let value: unknown;
+  try {
+    value = document.toJS({ maxAliasCount: 100 });
+  } catch (error) {
+    throw errorIn([], (error as Error).message);
+  }
+  const mismatch = findVersionMismatch(value, CONFIG_VERSION);
+  if (mismatch !== null) throw errorIn(['version'], `${mismatch.found} is not supported; ${mismatch.advice}`);
   const result = schema.safeParse(value);
   if (!result.success) {
     const [issue] = result.error.issues;
     if (issue === undefined) throw new Error('configuration validation failed without reporting a cause');
-    throw ofIssue(issue, document, file, lines);
+    if (issue.code === 'unrecognized_keys') throw errorIn([...issue.path, issue.keys[0] ?? ''], 'unknown option');
+    if (issue.path.length === 0) throw errorIn([], 'expected options such as "version: 1"');
+    if (!document.hasIn(issue.path)) throw errorIn(issue.path, 'this required option is missing');
+    const [inner] = issue.code === 'invalid_key' ? issue.issues : [];
+    throw errorIn(issue.path, inner?.message ?? issue.message);
   }
   const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = result.data;
   // Release 0.2.0 took such a path literally, so a cluster can have its data there.
   const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
-  if (stray !== null) throw mistakeAt(file, lines, placeOf(document, ['data']), 'data', stray);
+  if (stray !== null) throw errorIn(['data'], stray);
   return {
     cluster,
     data: resolve(dirname(file), data),
@@ -167,44 +177,6 @@ export function parseConfig(text: string, file: string): ClusterConfig {
     settings,
     ...(zones && { zones }),
   };
-}
-
-function plainValue(document: Document, file: string, lines: LineCounter): unknown {
-  try {
-    return document.toJS({ maxAliasCount: 100 });
-  } catch (error) {
-    throw mistakeAt(file, lines, 0, '', error instanceof Error ? error.message : String(error));
-  }
-}
-
-/** A file of another version is told so before its other fields are judged by rules that are not its own. */
-function refuseOtherVersion(value: unknown, document: Document, file: string, lines: LineCounter): void {
-  const version = value instanceof Object && 'version' in value ? value.version : undefined;
-  if (version === CONFIG_VERSION || version === undefined) return;
-  const advice =
-    version === String(CONFIG_VERSION)
-      ? 'write the version number without quotes'
-      : `this release reads version ${CONFIG_VERSION}: use the release that the file was written for, or convert the file`;
-  throw mistakeAt(
-    file,
-    lines,
-    placeOf(document, ['version']),
-    'version',
-    `${JSON.stringify(version)} is not supported; ${advice}`,
-  );
-}
-
-function ofIssue(issue: z.core.$ZodIssue, document: Document, file: string, lines: LineCounter): ConcordError {
-  if (issue.code === 'unrecognized_keys') {
-    const path = [...issue.path, issue.keys[0] ?? ''];
-    return mistakeAt(file, lines, placeOf(document, path), path.join('.'), 'unknown option');
-  }
-  const field = issue.path.join('.');
-  const at = placeOf(document, issue.path);
-  if (issue.path.length === 0) return mistakeAt(file, lines, at, '', 'expected options such as "version: 1"');
-  if (!document.hasIn(issue.path)) return mistakeAt(file, lines, at, field, 'this required option is missing');
-  const [inner] = issue.code === 'invalid_key' ? issue.issues : [];
-  return mistakeAt(file, lines, at, field, inner?.message ?? issue.message);
 }
 
 /** Offset of what a path leads to, or of the innermost part of the path that exists. */
@@ -221,18 +193,12 @@ function placeOf(document: Document, path: readonly PropertyKey[]): number {
   return offset;
 }
 
-function mistakeAt(file: string, lines: LineCounter, offset: number, field: string, what: string): ConcordError {
-  const { line, col: column } = lines.linePos(offset);
-  return mistake(file, { line, column }, field, what);
-}
-
-/** Somewhere in a file, both counted from 1. */
-interface InFile {
-  readonly line: number;
-  readonly column: number;
-}
-
-function mistake(file: string, { line, column }: InFile, field: string, what: string): ConcordError {
+function mistake(
+  file: string,
+  { line, column }: { line: number; column: number },
+  field: string,
+  what: string,
+): ConcordError {
   const subject = field === '' ? '' : `${field}: `;
   return new ConcordError('BAD_CONFIG', `${file}, line ${line}, column ${column}: ${subject}${what}`, {
     details: { file, line, column, field },

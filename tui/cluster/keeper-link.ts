@@ -1,7 +1,8 @@
 /** A terminal's end of the talk with the keeper. */
 import { connect, type Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { type FromKeeper, type FromTerminal, readLines, type SpokenError, TALK_VERSION, writeLine } from './talk.js';
+import { type Deferred, deferred, withTimeout } from '../control-flow.js';
+import { type FromKeeper, type FromTerminal, heard, readLines, TALK_VERSION, writeLine } from './talk.js';
 import type { AttachedKeeper, LocalNode, NodeVerb } from './types.js';
 
 /** Longer than any order takes that ends: the keeper itself gives up a start after 60 s. */
@@ -11,46 +12,31 @@ const WELCOME_MS_MAX = 5000;
 /** Longer than a keeper takes to stop its nodes. */
 const LEAVE_MS_MAX = 30_000;
 
-interface Waiting {
-  readonly resolve: (node: LocalNode) => void;
-  readonly reject: (error: ConcordError) => void;
-  readonly late: NodeJS.Timeout;
-}
-
 /** Attaches to the keeper that listens at `path`. null when none does (any more). @throws ConcordError when it refuses */
 export function attachAt(path: string, stay: boolean): Promise<AttachedKeeper | null> {
-  return new Promise((resolve, reject) => {
-    const socket = connect(path);
-    const late = setTimeout(() => {
-      socket.destroy();
-      reject(new ConcordError('START_FAILED', `The local cluster's supervisor at ${path} is not responding.`));
-    }, WELCOME_MS_MAX);
-    const settle = (settled: () => void) => {
-      clearTimeout(late);
-      settled();
-    };
-    socket.once('connect', () => say(socket, { type: 'hello', version: TALK_VERSION, stay }));
-    socket.on('error', () => socket.destroy());
-    let link: KeeperLink | null = null;
-    socket.once('close', () => {
-      if (link === null) settle(() => resolve(null));
-      else link.end();
-    });
-    const received = (message: FromKeeper) => {
-      if (link !== null) link.received(message);
-      else if (message.type === 'refused') settle(() => reject(heard(message.error)));
-      else if (message.type === 'welcome') {
-        const attached = new KeeperLink(socket, message);
-        link = attached;
-        settle(() => resolve(attached));
-      }
-    };
-    // A keeper of this version says nothing but what talk.ts allows: both ends are the same program of the same user.
-    readLines(
-      socket,
-      (value) => received(value as FromKeeper),
-      () => socket.destroy(),
-    );
+  const { promise, resolve, reject } = deferred<AttachedKeeper | null>();
+  const socket = connect(path);
+  socket.once('connect', () => say(socket, { type: 'hello', version: TALK_VERSION, stay }));
+  socket.on('error', () => socket.destroy());
+  let link: KeeperLink | null = null;
+  socket.once('close', () => (link === null ? resolve(null) : link.end()));
+  const received = (message: FromKeeper) => {
+    if (link !== null) link.received(message);
+    else if (message.type === 'refused') reject(heard(message.error));
+    else if (message.type === 'welcome') {
+      link = new KeeperLink(socket, message);
+      resolve(link);
+    }
+  };
+  // A keeper of this version says nothing but what talk.ts allows: both ends are the same program of the same user.
+  readLines(
+    socket,
+    (value) => received(value as FromKeeper),
+    () => socket.destroy(),
+  );
+  return withTimeout(promise, WELCOME_MS_MAX, () => {
+    socket.destroy();
+    throw new ConcordError('START_FAILED', `The local cluster's supervisor at ${path} is not responding.`);
   });
 }
 
@@ -58,7 +44,7 @@ class KeeperLink implements AttachedKeeper {
   readonly cluster: string;
   readonly #socket: Socket;
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new Map<number, Deferred<LocalNode>>();
   #nodes: readonly LocalNode[];
   #last: boolean;
   #orders = 0;
@@ -98,22 +84,16 @@ class KeeperLink implements AttachedKeeper {
     return this.#ask(`remove ${node}`, (id) => ({ type: 'forget', id, node }));
   }
 
-  #ask(what: string, message: (id: number) => FromTerminal): Promise<LocalNode> {
-    if (this.#lost) return Promise.reject(new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited."));
+  async #ask(what: string, message: (id: number) => FromTerminal): Promise<LocalNode> {
+    if (this.#lost) throw new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited.");
     const id = ++this.#orders;
-    return new Promise((resolve, reject) => {
-      const late = setTimeout(() => {
-        this.#waiting.delete(id);
-        reject(
-          new ConcordError(
-            'TIMEOUT',
-            `The local cluster's supervisor did not respond to "${what}" within ${ORDER_MS_MAX / 1000} s.`,
-          ),
-        );
-      }, ORDER_MS_MAX);
-      this.#waiting.set(id, { resolve, reject, late });
-      say(this.#socket, message(id));
-    });
+    const response = deferred<LocalNode>();
+    this.#waiting.set(id, response);
+    say(this.#socket, message(id));
+    return withTimeout(response.promise, ORDER_MS_MAX, () => {
+      const text = `The local cluster's supervisor did not respond to "${what}" within ${ORDER_MS_MAX / 1000} s.`;
+      throw new ConcordError('TIMEOUT', text);
+    }).finally(() => this.#waiting.delete(id));
   }
 
   watch(listener: (nodes: readonly LocalNode[]) => void): () => void {
@@ -136,13 +116,10 @@ class KeeperLink implements AttachedKeeper {
         this.#show(message.nodes);
         break;
       case 'done':
-        this.#take(message.id)?.resolve(message.node);
+        this.#waiting.get(message.id)?.resolve(message.node);
         break;
       case 'failed':
-        this.#take(message.id)?.reject(heard(message.error));
-        break;
-      case 'refused':
-      case 'welcome':
+        this.#waiting.get(message.id)?.reject(heard(message.error));
         break;
     }
   }
@@ -153,7 +130,7 @@ class KeeperLink implements AttachedKeeper {
     const error = new ConcordError('NO_KEEPER', "The local cluster's supervisor exited before it responded.", {
       definite: false,
     });
-    for (const id of [...this.#waiting.keys()]) this.#take(id)?.reject(error);
+    for (const { reject } of this.#waiting.values()) reject(error);
     const reason = this.#leaving ? '' : 'its supervisor exited';
     this.#show(
       this.#nodes.map((node) => (node.pid === null ? node : { ...node, state: 'stopped', pid: null, reason })),
@@ -164,20 +141,8 @@ class KeeperLink implements AttachedKeeper {
     this.#nodes = nodes;
     for (const listener of this.#listeners) listener(nodes);
   }
-
-  #take(id: number): Waiting | undefined {
-    const waiting = this.#waiting.get(id);
-    clearTimeout(waiting?.late);
-    this.#waiting.delete(id);
-    return waiting;
-  }
 }
 
 function say(socket: Socket, message: FromTerminal): void {
   writeLine(socket, message);
-}
-
-/** The error that was spoken. */
-export function heard({ code, message, definite, details }: SpokenError): ConcordError {
-  return new ConcordError(code, message, { definite, details });
 }

@@ -16,7 +16,6 @@ import { FAULTS_TAKEN } from './types.js';
 
 /** A temporary cluster without a configuration: as configs/local.yaml has it. */
 const TEMP = {
-  nodes: '3',
   stop_grace_ms: 5000,
   /** Their ports are drawn: those behind them may be somebody's. */
   http_offset: null,
@@ -29,7 +28,7 @@ const { values } = parseArgs({
     config: { type: 'string', default: '' },
     program: { type: 'string', default: '' },
     temp: { type: 'boolean', default: false },
-    nodes: { type: 'string', default: TEMP.nodes },
+    nodes: { type: 'string', default: '3' },
     stay: { type: 'boolean', default: false },
     faults: { type: 'string', default: 'off' },
   },
@@ -74,22 +73,14 @@ async function plan(folder: string, socket: string): Promise<KeeperPlan> {
   const rest = { folder, socket, program, temp, stay, faults };
   if (config === '') {
     const ids = Array.from({ length: Number(values.nodes) }, (_, i) => `n${i + 1}`);
-    const { stop_grace_ms, http_offset, settings } = TEMP;
-    return { ...(await tempCluster(folder, ids)), stop_grace_ms, http_offset, settings, ...rest };
+    return { ...(await tempCluster(folder, ids)), ...TEMP, ...rest };
   }
   // Loaded only when there is something to read: yaml and zod take longer than everything else here.
   const { readConfig } = await import('./config.js');
   const { cluster, nodes, stop_grace_ms, http_offset, settings, zones = {} } = readConfig(config);
   if (!temp) return { cluster, nodes, stop_grace_ms, http_offset, settings, zones, ...rest };
   const ids = nodes.map(({ id }) => id);
-  return {
-    ...(await tempCluster(folder, ids)),
-    stop_grace_ms,
-    http_offset: TEMP.http_offset,
-    settings,
-    zones,
-    ...rest,
-  };
+  return { ...(await tempCluster(folder, ids)), ...TEMP, stop_grace_ms, settings, zones, ...rest };
 }
 
 /** Its name is as unique as its folder: no node or client ever takes it for another cluster that had the same ports before. */

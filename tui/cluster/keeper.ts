@@ -3,6 +3,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/records.js';
+import { deferred } from '../control-flow.js';
 import { NAME, NAME_RULE } from '../names.js';
 import type { ClusterConfig } from './config.js';
 import { type KnownNode, KnownNodes } from './known-nodes.js';
@@ -51,11 +52,9 @@ export class NodeKeeper {
   readonly #logged = new Map<string, string>();
   #stay: boolean;
   #ending = false;
-  #tellEnded: () => void = () => {};
+  readonly #ended = deferred();
   /** Resolves when it was told to end, and nothing of it is left running. */
-  readonly ended = new Promise<void>((resolve) => {
-    this.#tellEnded = resolve;
-  });
+  readonly ended = this.#ended.promise;
 
   /** @throws ConcordError when the folder is another cluster's */
   constructor(plan: KeeperPlan, log: (line: string) => void) {
@@ -119,7 +118,7 @@ export class NodeKeeper {
     void Promise.all([...this.#nodes.values()].map((node) => node.retire())).then(() => {
       if (this.#plan.temp) rmSync(this.#plan.folder, { recursive: true, force: true });
       this.#terminals.close();
-      this.#tellEnded();
+      this.#ended.resolve();
     });
   }
 

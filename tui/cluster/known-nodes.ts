@@ -6,6 +6,7 @@ import { closeSync, fsyncSync, openSync, readdirSync, readFileSync, renameSync, 
 import { dirname, join } from 'node:path';
 import { syncFolder } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { tryOr } from '../control-flow.js';
 import type { NodeAddress } from './types.js';
 
 /** Version of cluster.json. */
@@ -114,11 +115,7 @@ export class KnownNodes {
 
 /** Text logs and the pid are no data: they may be all that is left after somebody cleaned up. */
 function holdsData(folder: string): boolean {
-  try {
-    return readdirSync(folder).some((name) => !/\.log(\.old)?$/.test(name) && name !== KEEPER_FILES.pid);
-  } catch {
-    return false;
-  }
+  return tryOr(() => readdirSync(folder), []).some((name) => !/\.log(\.old)?$/.test(name) && name !== KEEPER_FILES.pid);
 }
 
 function remembered(file: string): Remembered | null {

@@ -4,6 +4,7 @@ import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { makeFolder, syncFolder } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { tryOr } from '../control-flow.js';
 import { CLUSTER_FILE } from './known-nodes.js';
 import { holderOf } from './lock.js';
 import { keptFolder, ownHome } from './user-folder.js';
@@ -40,12 +41,7 @@ export async function toldFolder(file: string): Promise<string> {
  * In any valid configuration that line is the option: YAML lets nothing else of a mapping start in the first column.
  */
 function plainDataFolder(file: string): string | null {
-  let text: string;
-  try {
-    text = readFileSync(file, 'utf8');
-  } catch {
-    return null;
-  }
+  const text = tryOr(() => readFileSync(file, 'utf8'), '');
   const lines = text.match(/^["']?data["']?\s*:.*$/gm) ?? [];
   const path = /^data: +([A-Za-z0-9_.-]*\/[A-Za-z0-9_./-]*)\s*(?: #.*)?$/.exec(lines[0] ?? '')?.[1];
   return lines.length === 1 && path !== undefined ? resolve(dirname(file), path) : null;

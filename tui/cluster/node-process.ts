@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { makeFolder } from '../../protocol/durable-folder.js';
 import { ConcordError, type ErrorCode, isErrorCode } from '../../protocol/errors.js';
 import { VARIABLE_PREFIX } from '../../protocol/settings.js';
+import { type Deferred, deferred } from '../control-flow.js';
 import type { NodeSettings } from './config.js';
 import { KEEPER_FILES, type KnownNodes } from './known-nodes.js';
 import { lastError, openLog } from './log-file.js';
@@ -137,17 +138,13 @@ export class NodeProcess {
       else this.#end(run, run.ending, '');
     } catch (error) {
       run.child?.kill('SIGKILL');
-      const refusal = error instanceof ConcordError ? error : this.#refusal('START_FAILED', messageOf(error));
+      const refusal = error instanceof ConcordError ? error : this.#refusal('START_FAILED', (error as Error).message);
       this.#end(run, 'failed', refusal.message, refusal);
     }
     const late = setTimeout(() => {
       run.ready.reject(this.#refusal('START_FAILED', `is still not ready after ${READY_MS_MAX / 1000} s`, false));
     }, READY_MS_MAX);
-    try {
-      await run.ready.promise;
-    } finally {
-      clearTimeout(late);
-    }
+    await run.ready.promise.finally(() => clearTimeout(late));
   }
 
   async #stop(): Promise<void> {
@@ -263,7 +260,10 @@ export class NodeProcess {
     try {
       this.#known.markBorn(this.#plan.id);
     } catch (error) {
-      run.error = { code: 'START_FAILED', message: `cannot record the node's first start: ${messageOf(error)}` };
+      run.error = {
+        code: 'START_FAILED',
+        message: `cannot record the node's first start: ${(error as Error).message}`,
+      };
       run.child?.kill('SIGTERM');
       return;
     }
@@ -308,24 +308,6 @@ function settingFlags(settings: NodeSettings): string[] {
 function endReason(code: number | null, signal: NodeJS.Signals | null, said: string): string {
   const end = signal === null ? `exited unexpectedly with code ${code}` : `was terminated by ${signal}`;
   return said === '' ? end : `${end}: ${said}`;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
-
-interface Deferred {
-  readonly promise: Promise<void>;
-  resolve(): void;
-  reject(error: Error): void;
-}
-
-function deferred(): Deferred {
-  let settle: Omit<Deferred, 'promise'> = { resolve() {}, reject() {} };
-  const promise = new Promise<void>((resolve, reject) => {
-    settle = { resolve, reject };
-  });
-  return { promise, ...settle };
 }
 
 /**

@@ -6,13 +6,15 @@ import { parseAddress } from '../../protocol/address.js';
 import { dial } from '../../protocol/connection.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { realEnv } from '../../protocol/tcp.js';
+import { tryOr } from '../control-flow.js';
 import { commandLine } from './processes.js';
 
 /** A node that does not say within this time who it is counts as any other program, ms. */
 const ANSWER_MS_MAX = 1000;
 const COMMAND_LENGTH_MAX = 200;
 
-const HELLO: MessageOf<'hello'> = {
+/** The hello of a client without a session or a login. */
+export const HELLO: MessageOf<'hello'> = {
   kind: 'hello',
   protocol: PROTOCOL_VERSION,
   cluster: '',
@@ -42,7 +44,7 @@ export interface PortOwner {
 /** Asks the port and the system. */
 export async function portOwner(address: string): Promise<PortOwner> {
   const cluster = await clusterAt(address);
-  const pid = quietly(() => listener(parseAddress(address).port), null);
+  const pid = tryOr(() => listener(parseAddress(address).port), null);
   // Control characters in a command could otherwise drive the terminal that shows it.
   const command = pid === null ? null : (commandLine(pid) ?? []).join(' ').replace(/\p{Cc}/gu, ' ');
   // As the keeper of a local cluster starts its nodes (node-process.ts), each in a folder of its own within that of all.
@@ -94,28 +96,23 @@ function holderOf(sockets: readonly string[]): number | null {
   const names = new Set(sockets.map((inode) => `socket:[${inode}]`));
   const has = (pid: string) => {
     const folder = `/proc/${pid}/fd`;
-    return quietly(() => readdirSync(folder), []).some((file) =>
-      names.has(quietly(() => readlinkSync(`${folder}/${file}`), '')),
+    return tryOr(() => readdirSync(folder), []).some((file) =>
+      names.has(tryOr(() => readlinkSync(`${folder}/${file}`), '')),
     );
   };
   const pid = readdirSync('/proc').find((name) => /^\d+$/.test(name) && has(name));
   return pid === undefined ? null : Number(pid);
 }
 
-/** Inodes of the sockets on a port, from the kernel's tables: local address, state and inode are fields 1, 3 and 9. */
+/** Inodes of the sockets on a port, from the kernel's tables. */
 function inodes(port: number): string[] {
-  const tables = ['/proc/net/tcp', '/proc/net/tcp6'].map((file) => quietly(() => readFileSync(file, 'utf8'), ''));
-  const rows = tables.flatMap((table) => table.split('\n').slice(1)).map((line) => line.trim().split(/\s+/));
+  const tables = ['/proc/net/tcp', '/proc/net/tcp6'].map((file) => tryOr(() => readFileSync(file, 'utf8'), ''));
   const suffix = `:${port.toString(16).toUpperCase().padStart(4, '0')}`;
-  const mine = rows.filter((row) => row[1]?.endsWith(suffix) && row[9] !== '0');
-  const listening = mine.filter((row) => row[3] === '0A');
-  return (listening.length > 0 ? listening : mine).map((row) => row[9] ?? '');
-}
-
-function quietly<T>(look: () => T, otherwise: T): T {
-  try {
-    return look();
-  } catch {
-    return otherwise;
-  }
+  const lines = tables.flatMap((table) => table.split('\n').slice(1));
+  const mine = lines.flatMap((line) => {
+    const [, local, , state, , , , , , inode = ''] = line.trim().split(/\s+/);
+    return local?.endsWith(suffix) && inode !== '0' ? [{ state, inode }] : [];
+  });
+  const listening = mine.filter(({ state }) => state === '0A');
+  return (listening.length > 0 ? listening : mine).map(({ inode }) => inode);
 }

@@ -2,7 +2,8 @@
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { pollUntil, tryOr } from '../control-flow.js';
+import { parseProcStat } from '../proc-text.js';
 import { KEEPER_FILES } from './known-nodes.js';
 
 const POLL_MS = 10;
@@ -17,9 +18,7 @@ export function commandLine(pid: number): readonly string[] | null {
     const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
     words.pop();
     if (words.length > 0) return words;
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The state follows the name, which stands in parentheses and may hold some itself.
-    const isZombie = 'ZX'.includes(stat.slice(stat.lastIndexOf(')') + 2)[0] ?? '');
+    const isZombie = 'ZX'.includes(parseProcStat(readFileSync(`/proc/${pid}/stat`, 'utf8')).state);
     // A zombie whose other threads have not ended yet still has its files.
     return isZombie && readdirSync(`/proc/${pid}/task`).length <= 1 ? null : [];
   } catch {
@@ -39,13 +38,8 @@ export function isRunning(pid: number, words: readonly string[]): boolean {
  * `grace_ms`. Resolves when it is gone.
  */
 export async function endLeftover(pid: number, words: readonly string[], grace_ms: number): Promise<void> {
-  const signal = (name: NodeJS.Signals) => {
-    try {
-      process.kill(pid, name);
-    } catch {
-      // It ended between the look and the signal.
-    }
-  };
+  // The process can exit between the check and the signal.
+  const signal = (name: NodeJS.Signals) => tryOr(() => process.kill(pid, name), false);
   if (isRunning(pid, words)) {
     signal('SIGTERM');
     signal('SIGCONT');
@@ -56,13 +50,8 @@ export async function endLeftover(pid: number, words: readonly string[], grace_m
 }
 
 /** Resolves true once the process with these words is gone with all it had open, false after `limit_ms`. */
-async function goneWithin(pid: number, words: readonly string[], limit_ms: number): Promise<boolean> {
-  const end = performance.now() + limit_ms;
-  while (isRunning(pid, words) || commandLine(pid)?.length === 0) {
-    if (performance.now() > end) return false;
-    await sleep(POLL_MS);
-  }
-  return true;
+function goneWithin(pid: number, words: readonly string[], limit_ms: number): Promise<boolean> {
+  return pollUntil(() => !isRunning(pid, words) && commandLine(pid)?.length !== 0, limit_ms, POLL_MS);
 }
 
 /** Without /proc, the words of a command are told apart by spaces only, and so is what is looked for among them. */
@@ -91,12 +80,7 @@ interface Leftover {
 
 /** The process that the keeper noted in a node's folder; it may have ended long ago. */
 export function leftoverOf(data: string): Leftover | null {
-  let pid: number;
-  try {
-    pid = Number(readFileSync(join(data, KEEPER_FILES.pid), 'utf8'));
-  } catch {
-    return null;
-  }
+  const pid = tryOr(() => Number(readFileSync(join(data, KEEPER_FILES.pid), 'utf8')), 0);
   return Number.isInteger(pid) && pid > 0 ? { pid, data } : null;
 }
 

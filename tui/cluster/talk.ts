@@ -117,3 +117,8 @@ export function readLines(stream: Readable, received: (value: unknown) => void, 
 export function writeLine(socket: Socket, message: object): void {
   if (socket.writable) socket.write(`${JSON.stringify(message)}\n`);
 }
+
+/** The error that was spoken. */
+export function heard({ code, message, definite, details }: SpokenError): ConcordError {
+  return new ConcordError(code, message, { definite, details });
+}

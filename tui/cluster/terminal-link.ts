@@ -10,7 +10,7 @@ import {
   TALK_VERSION,
   writeLine,
 } from './talk.js';
-import type { LocalNode, NodeVerb } from './types.js';
+import type { Keeper, LocalNode } from './types.js';
 
 const HELLO_MS_MAX = 5000;
 
@@ -21,15 +21,8 @@ const ORDERS_MAX = 16;
 const UNREAD_BYTES_MAX = 65_536;
 
 /** The keeper as its terminals need it. */
-export interface Host {
-  readonly cluster: string;
+export interface Host extends Pick<Keeper, 'cluster' | 'order' | 'add' | 'forget'> {
   nodes(): readonly LocalNode[];
-  /** @throws ConcordError */
-  order(verb: NodeVerb, node: string): Promise<LocalNode>;
-  /** @throws ConcordError */
-  add(node: string, address: string): Promise<LocalNode>;
-  /** @throws ConcordError */
-  forget(node: string): Promise<LocalNode>;
   /** A terminal asked that the nodes outlive it. */
   stay(): void;
   /** True once one has asked that. */

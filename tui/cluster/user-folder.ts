@@ -1,6 +1,7 @@
 /** The current user, and the directory outside npm's reach in which an installed Concord stores that user's data. */
 import { homedir } from 'node:os';
 import { basename, isAbsolute, join, sep } from 'node:path';
+import { tryOr } from '../control-flow.js';
 
 /** What tells a user's data folder. */
 export interface User {
@@ -33,9 +34,5 @@ export function ownUid(): number | undefined {
 
 /** The home directory. `os.homedir` fails in a container whose user has none; Docker uses `/` then. */
 export function ownHome(): string {
-  try {
-    return homedir();
-  } catch {
-    return '/';
-  }
+  return tryOr(homedir, '/');
 }

@@ -1,4 +1,5 @@
 /** `concord dashboard`: what all nodes do, for a second monitor or beside a drill. Keys choose what is shown, and nothing else. */
+import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { MetricRow } from '../../protocol/metrics.js';
@@ -8,7 +9,7 @@ import { isLive, nodesInOrder, titleOf } from '../session/selectors.js';
 import { emptyScreen, type ScreenState } from '../session/state.js';
 import { type ScreenClock, Store } from '../session/store.js';
 import { verdictOf } from '../session/verdict.js';
-import { count, size } from '../spelling.js';
+import { countOrDash, size } from '../spelling.js';
 import { lookOf } from '../view/look.js';
 import { nodeWords } from '../view/node-words.js';
 import { CommitRates, Latencies } from './figures.js';
@@ -95,7 +96,7 @@ export async function runDashboard(watched: Watched, output: NodeJS.WriteStream)
   const timers = [setInterval(() => void sample(), SAMPLE_MS), setInterval(draw, DRAW_MS)];
   draw();
   try {
-    await new Promise<void>((resolve) => ended.signal.addEventListener('abort', () => resolve(), { once: true }));
+    await once(ended.signal, 'abort');
   } finally {
     for (const timer of timers) clearInterval(timer);
     for (const stop of stops) stop?.();
@@ -162,13 +163,12 @@ export function pictureOf(
   figures: Pick<Picture, 'commits' | 'latencies' | 'messages'> & { logs: LogView },
 ): Picture {
   const nodes = nodesInOrder(state).map((node) => nodeWords(state, node, look));
-  const number = (value: number | null) => (value === null ? '-' : count(value));
   const rows = nodes.map((node) => [
     node.id,
     `${node.mark} ${node.word}`,
-    number(node.term),
-    number(node.commit),
-    number(node.lag),
+    countOrDash(node.term),
+    countOrDash(node.commit),
+    countOrDash(node.lag),
     node.leads === null ? '-' : `${node.leads}/${node.holds}`,
     node.faults || node.line,
   ]);

@@ -1,7 +1,7 @@
 /** Follows the log file of a node: what stands at its end, then every line as it comes. */
-import { type FileHandle, open } from 'node:fs/promises';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { open } from 'node:fs/promises';
 import split2 from 'split2';
+import { delay } from '../control-flow.js';
 
 /** A line of a node's log. */
 export interface LogLine {
@@ -43,15 +43,14 @@ export async function tailLog(
       lines.write(Buffer.from(buffer.subarray(0, length)));
       at = from + length;
     }
-    await sleep(LOOK_MS, undefined, { signal }).catch(() => {});
+    await delay(LOOK_MS, signal);
   }
 }
 
 /** Reads what is new behind `at`, -1 for the first time; null while there is no such file. */
 async function look(path: string, at: number, buffer: Buffer): Promise<{ from: number; length: number } | null> {
-  let file: FileHandle | undefined;
   try {
-    file = await open(path);
+    await using file = await open(path);
     const { size } = await file.stat();
     // A shorter file is another one.
     const since = at > size ? 0 : at;
@@ -60,8 +59,6 @@ async function look(path: string, at: number, buffer: Buffer): Promise<{ from: n
     return { from, length: bytesRead };
   } catch {
     return null;
-  } finally {
-    await file?.close();
   }
 }
 

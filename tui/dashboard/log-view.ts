@@ -6,9 +6,9 @@ import type { LogLine } from './log-tail.js';
 const LINES_MAX = 2000;
 /** Levels of pino, by the names that are shown. */
 const LEVELS = [
-  ['all levels', 0],
-  ['warnings and errors', 40],
-  ['errors only', 50],
+  { label: 'all levels', least: 0 },
+  { label: 'warnings and errors', least: 40 },
+  { label: 'errors only', least: 50 },
 ] as const;
 
 export class LogView {
@@ -36,12 +36,12 @@ export class LogView {
 
   /** What is shown. */
   get label(): string {
-    return `logs of ${this.#node || 'all nodes'}, ${LEVELS[this.#level]?.[0]}`;
+    return `logs of ${this.#node || 'all nodes'}, ${LEVELS[this.#level]?.label}`;
   }
 
   /** Lines as they are shown, the newest last. */
   lines(): string[] {
-    const least = LEVELS[this.#level]?.[1] ?? 0;
+    const least = LEVELS[this.#level]?.least ?? 0;
     return this.#lines
       .filter((line) => line.level >= least && (this.#node === '' || line.node === this.#node))
       .map(

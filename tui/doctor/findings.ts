@@ -63,6 +63,7 @@ const RARE_SYNC_SECONDS_MAX = 0.1;
 const NODE_BYTES = 100 * 2 ** 20;
 /** Descriptors of a node that are not for connections which it knows: files, and connections without a hello. */
 const OTHER_FILES = 384;
+const ENABLE_NTP = 'run `timedatectl set-ntp true`, or install chrony';
 const WEEK_MS = 7 * 86_400_000;
 
 /** What is wrong with a machine at `now`, ms since 1970. */
@@ -78,14 +79,7 @@ export function machineFindings(facts: MachineFacts, now: number): Finding[] {
     ...(disk === null ? [] : diskFindings(disk, facts.settings.log_budget * Math.max(1, nodes.length))),
     ...memoryFindings(facts),
     ...nodes.flatMap((node) => fileFindings(node, facts.settings.connections)),
-    ...(clockKept === false
-      ? [
-          warning(
-            'the clock of this machine is not synchronized by NTP',
-            'run `timedatectl set-ntp true`, or install chrony',
-          ),
-        ]
-      : []),
+    ...(clockKept === false ? [warning('the clock of this machine is not synchronized by NTP', ENABLE_NTP)] : []),
     ...certificateFindings(facts, now),
   ];
 }
@@ -93,31 +87,24 @@ export function machineFindings(facts: MachineFacts, now: number): Finding[] {
 function diskFindings({ folder, free, total, kind, syncs }: DiskFacts, wanted: number): Finding[] {
   const sync = [...syncs].sort((a, b) => a - b)[Math.floor(syncs.length / 2)];
   const elsewhere = 'move the data directory to a local disk';
-  return [
-    ...(free < wanted
-      ? [
-          warning(
-            `low disk space for ${folder}: ${size(free)} of ${size(total)} free, but the Raft logs alone can take ${size(wanted)}`,
-            'free or add disk space, or lower log_budget; do not delete anything inside the data directory',
-          ),
-        ]
-      : []),
-    ...(kind === 'network' ? [warning(`${folder} is on a network file system`, elsewhere)] : []),
-    ...(kind === 'memory'
-      ? [warning(`${folder} is on an in-memory file system: its data is lost when this machine stops`, elsewhere)]
-      : []),
-    ...(sync !== undefined && sync > SYNC_MS_MAX
-      ? [
-          warning(
-            `slow disk: the median fsync takes ${latency(sync)}, and every command waits for an fsync`,
-            'check what else writes to this disk, or move the data directory to a local SSD',
-          ),
-        ]
-      : []),
-    ...(syncs.length === 0
-      ? [warning(`disk latency was not measured: this user cannot write to ${folder}`, 'run `sudo concord doctor`')]
-      : []),
-  ];
+  const findings: Finding[] = [];
+  const warn = (what: string, mend: string) => findings.push(warning(what, mend));
+  if (free < wanted)
+    warn(
+      `low disk space for ${folder}: ${size(free)} of ${size(total)} free, but the Raft logs alone can take ${size(wanted)}`,
+      'free or add disk space, or lower log_budget; do not delete anything inside the data directory',
+    );
+  if (kind === 'network') warn(`${folder} is on a network file system`, elsewhere);
+  if (kind === 'memory')
+    warn(`${folder} is on an in-memory file system: its data is lost when this machine stops`, elsewhere);
+  if (sync === undefined)
+    warn(`disk latency was not measured: this user cannot write to ${folder}`, 'run `sudo concord doctor`');
+  else if (sync > SYNC_MS_MAX)
+    warn(
+      `slow disk: the median fsync takes ${latency(sync)}, and every command waits for an fsync`,
+      'check what else writes to this disk, or move the data directory to a local SSD',
+    );
+  return findings;
 }
 
 function memoryFindings({ file, nodes, settings, memory }: MachineFacts): Finding[] {

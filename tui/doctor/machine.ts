@@ -6,11 +6,12 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { isFolderLocked } from '../../protocol/folder-lock.js';
 import { SETTINGS } from '../../protocol/settings.js';
-import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
+import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
 import { readConfig } from '../cluster/config.js';
 import { configFile, dataFolder } from '../cluster/locate.js';
 import { httpAddress, refuseTakenPort } from '../cluster/ports.js';
+import { tryOr } from '../control-flow.js';
 import { readOwnNode } from '../own-node.js';
 import { procText } from '../proc-text.js';
 import type { DiskFacts, MachineFacts, NodeFacts } from './findings.js';
@@ -50,7 +51,8 @@ export async function ownMachine(file: string, running: Running): Promise<Machin
     // Where it would listen is only known of settings that are good.
     nodes: [await nodeFacts(id, settings.data, unfit === '' ? [listen, http] : [], running)],
     settings: settings.numbers,
-    certificateEnds: endOf(settings.files),
+    // The node's own check reports an unusable certificate.
+    certificateEnds: tryOr(() => readCredentials(settings.files).ends_at, null),
   };
 }
 
@@ -97,11 +99,7 @@ export function hasSystemd(): boolean {
 
 /** False also if this user cannot look into the directory. */
 export function lacksIdentity(data: string): boolean {
-  try {
-    return statSync(join(data, 'identity.json'), { throwIfNoEntry: false }) === undefined;
-  } catch {
-    return false;
-  }
+  return tryOr(() => statSync(join(data, 'identity.json'), { throwIfNoEntry: false }) === undefined, false);
 }
 
 async function nodeFacts(id: string, data: string, addresses: readonly string[], running: Running): Promise<NodeFacts> {
@@ -164,15 +162,6 @@ async function isClockKept(): Promise<boolean | null> {
     const words = ['show', '--property=NTPSynchronized', '--value'];
     const { stdout } = await run('timedatectl', words, { timeout: ANSWER_MS_MAX });
     return { yes: true, no: false }[stdout.trim()] ?? null;
-  } catch {
-    return null;
-  }
-}
-
-/** When a certificate ends; null without one that is good, of which the node itself says what is wrong. */
-function endOf(files: CertificatePaths): number | null {
-  try {
-    return readCredentials(files).ends_at;
   } catch {
     return null;
   }

@@ -1,6 +1,6 @@
 /** Plays one drill: its timeline as a batch, the load beside it, and the judgement. */
 import type { Clock } from '../batch/attempt.js';
-import { type Batch, leavesOf } from '../batch/batch.js';
+import { type Batch, countSteps } from '../batch/batch.js';
 import type { Ended } from '../batch/ended.js';
 import { runBatch } from '../batch/run-batch.js';
 import type { Sessions } from '../batch/target.js';
@@ -58,7 +58,7 @@ export async function runDrill(
   const to_ms = clock.now();
   const isEmptied = await load.stop(hurry);
   if (interrupt.aborted) return null;
-  const steps = batch.clients.flatMap((client) => leavesOf([...client.steps, ...client.finally])).length;
+  const steps = countSteps(batch);
   const { name: drill, file } = batch;
   const findings = judge(load.calls, from_ms, to_ms, isEmptied);
   return { drill, file, ms: Math.round(totals.ms), allowed_ms: outage_ms, ...findings, steps, missed, missed_ms };

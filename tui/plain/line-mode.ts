@@ -2,6 +2,7 @@
 import type { Readable } from 'node:stream';
 import { withoutEchoes } from '../../protocol/signal-echoes.js';
 import type { FaultsTaken } from '../cluster/types.js';
+import { onSignals } from '../control-flow.js';
 import { LINE_BYTES_MAX } from '../grammar/limits.js';
 import { faultsOf, type ShellOptions } from '../options.js';
 import type { Context } from '../session/call.js';
@@ -90,8 +91,5 @@ export function onInterrupt(listener: () => void): () => void {
   const hear = (signal: NodeJS.Signals) => {
     if (signal !== 'SIGHUP' || !isProof) interrupted();
   };
-  for (const signal of SIGNALS) process.on(signal, hear);
-  return () => {
-    for (const signal of SIGNALS) process.off(signal, hear);
-  };
+  return onSignals(SIGNALS, hear);
 }

@@ -7,10 +7,14 @@ import { record, rowsText, type TableRow } from '../words/table.js';
 
 /** The reply as one JSON object on one line, its keys in a fixed order, bytes as {"$bytes": base64}. */
 export function renderJson(reply: Reply): string {
-  const { command, ok, error, node, group, term, index, ms, found, unavailable, trace } = reply;
+  const { unavailable, trace } = reply;
   const result = trace === undefined ? reply.result : { reply: reply.result, spans: trace.spans };
-  const all = { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms };
-  return JSON.stringify({ ...all, found, unavailable });
+  return JSON.stringify({ ...jsonFields({ ...reply, result }), unavailable });
+}
+
+/** The keys that every JSON reply has, in their order. `JSON.stringify` omits `found` if it is undefined. */
+export function jsonFields({ command, ok, result, error, node, group, term, index, ms, found }: Reply): object {
+  return { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms, found };
 }
 
 /**

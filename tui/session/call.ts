@@ -114,9 +114,10 @@ export async function withReceipt<R>(
 /** The value that a call of the library gives, and `answer`, which makes an answer with the receipt of that call. */
 export async function receipted<T>(
   call: Call,
-  run: (options: CallOptions) => Promise<T>,
+  run: (options: CallOptions, cluster: Cluster) => Promise<T>,
 ): Promise<{ readonly entry: T; readonly answer: <R>(result: R) => Answer<R> }> {
-  const { value, receipt } = await heard(call.asking(call.node), run);
+  const cluster = await call.cluster();
+  const { value, receipt } = await heard(call.asking(call.node), (options) => run(options, cluster));
   return { entry: value, answer: (result) => (receipt === undefined ? { result } : answerOf(receipt, result)) };
 }
 

@@ -2,7 +2,7 @@
 import { ownValue } from '../../protocol/records.js';
 import { inOrder, listOf } from '../names.js';
 import { size, some, spell } from '../spelling.js';
-import { damageText, faultWords, waitText } from './faults.js';
+import { faultWords, repairText } from './faults.js';
 import { groupsOf } from './groups.js';
 import { reasonOf } from './integrity.js';
 import { locksOf, YOU } from './locks.js';
@@ -128,8 +128,7 @@ function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEve
   const is = told.repair ?? null;
   if (was === is) return [];
   if (is === null) return [event('good', `${id} has resynced and can vote again`)];
-  const waits = waitText(is);
-  return [{ ...event('warn', `${id} ${damageText(is)}${waits === '' ? '' : `; ${waits}`}`), cause: `repair ${id}` }];
+  return [{ ...event('warn', repairText(id, is)), cause: `repair ${id}` }];
 }
 
 /** Replicas that a software fault has stopped, or that have resumed. */
@@ -154,21 +153,13 @@ function copies(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[]
   if (fresh.length > 0) {
     const bytes = fresh.reduce((sum, one) => sum + one.bytes, 0);
     const cost = `${size(bytes)} in ${spell(Math.max(...fresh.map(({ ms }) => ms)))}`;
-    return [
-      {
-        ...event('good', `${id} was far behind and installed a snapshot of ${some(fresh.length, 'group')}: ${cost}`),
-        cause,
-      },
-    ];
+    const text = `${id} was far behind and installed a snapshot of ${some(fresh.length, 'group')}: ${cost}`;
+    return [{ ...event('good', text), cause }];
   }
   const getting = ids.filter((group) => groups[group]?.installing && !known[group]?.installing);
   if (getting.length === 0) return [];
-  return [
-    {
-      ...event('process', `${id} is far behind and is receiving a snapshot of ${some(getting.length, 'group')}`),
-      cause,
-    },
-  ];
+  const text = `${id} is far behind and is receiving a snapshot of ${some(getting.length, 'group')}`;
+  return [{ ...event('process', text), cause }];
 }
 
 /** What has the same cause belongs together for so long, ms. */

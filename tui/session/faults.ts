@@ -43,11 +43,14 @@ export function upgradeFaultText(recorded: string): string {
   return RELEASED_PHRASES.reduce((text, [released, current]) => text.replace(released, current), recorded);
 }
 
-/** What that means, and what was found: `has corrupt data and cannot vote until it has resynced: log missing`. */
-export function damageText({ damaged }: RepairState): string {
-  const what = damaged.map(({ part, aside }) => (aside === '' ? `${part} missing` : `${part} quarantined as ${aside}`));
-  const means = 'has corrupt data and cannot vote until it has resynced';
-  return what.length === 0 ? means : `${means}: ${what.join(', ')}`;
+/** As in `n1 has corrupt data and cannot vote until it has resynced: log missing; waiting for n2`. */
+export function repairText(id: string, repair: RepairState): string {
+  const parts = repair.damaged.map(({ part, aside }) =>
+    aside === '' ? `${part} missing` : `${part} quarantined as ${aside}`,
+  );
+  const found = parts.length === 0 ? '' : `: ${parts.join(', ')}`;
+  const waits = waitText(repair);
+  return `${id} has corrupt data and cannot vote until it has resynced${found}${waits === '' ? '' : `; ${waits}`}`;
 }
 
 /** What keeps it from beginning: `waiting for n2`; '' when nothing does. */

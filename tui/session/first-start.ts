@@ -25,16 +25,13 @@ export async function firstStart(cluster: Cluster, told: () => void, signal: Abo
 
 /** Every node that answers has yet to see its first term. */
 async function isNew(cluster: Cluster): Promise<boolean> {
-  const terms = await Promise.all(cluster.members.map(({ id }) => termOf(cluster, id)));
-  const known = terms.filter((term) => term !== undefined);
+  const states = await Promise.all(cluster.members.map(({ id }) => statusOf(cluster, id)));
+  const known = states.flatMap((state) => state?.groups[COORDINATION]?.term ?? []);
   return known.length > 0 && known.every((term) => term === 0);
 }
 
-async function termOf(cluster: Cluster, node: string): Promise<number | undefined> {
-  try {
-    const { value } = await cluster.admin('status', null, { node, timeout_ms: ANSWER_MS_MAX });
-    return (value as NodeState).groups[COORDINATION]?.term;
-  } catch {
-    return undefined;
-  }
+/** The state of a node, or null if the node does not respond in time. */
+export function statusOf(cluster: Cluster, node: string): Promise<NodeState | null> {
+  const request = cluster.admin('status', null, { node, timeout_ms: ANSWER_MS_MAX });
+  return request.then(({ value }) => value as NodeState).catch(() => null);
 }

@@ -13,8 +13,6 @@ export interface GroupSummary extends Standing {
   /** When the leader took over; null unless it told so itself. */
   readonly since: number | null;
   readonly voters: number;
-  /** It is getting other voters. */
-  readonly moves: boolean;
 }
 
 /** What is known of the nodes is looked at from many sides, and never changes; time does. */
@@ -88,7 +86,6 @@ function summaryOf(scene: Scene, id: string): GroupSummary {
     term: newest?.replica.term ?? 0,
     since: leader?.since ?? null,
     voters: voters.length,
-    moves: live.some(({ replica }) => replica.aim !== null),
   };
 }
 

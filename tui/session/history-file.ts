@@ -60,13 +60,9 @@ function hasSecret(line: string): boolean {
 }
 
 async function appendPrivate(file: string, text: string): Promise<void> {
-  const handle = await open(file, 'a', 0o600);
-  try {
-    const stats = await handle.stat();
-    // The history can be a link to /dev/null, whose mode must stay. Some file systems have no modes.
-    if (stats.isFile() && (stats.mode & 0o077) !== 0) await handle.chmod(0o600).catch(() => {});
-    await handle.appendFile(text);
-  } finally {
-    await handle.close();
-  }
+  await using handle = await open(file, 'a', 0o600);
+  const stats = await handle.stat();
+  // The history can be a link to /dev/null, whose mode must stay. Some file systems have no modes.
+  if (stats.isFile() && (stats.mode & 0o077) !== 0) await handle.chmod(0o600).catch(() => {});
+  await handle.appendFile(text);
 }

@@ -8,8 +8,8 @@ import { LOCKS, lockModeName } from '../../protocol/services/locks.js';
 export type LockRow = ResultOf<'lock.list'>[number];
 type EdgeRow = ResultOf<'lock.waits'>[number];
 
-/** What `lock.find` tells of a lock that there is. */
-export type Found = NonNullable<ResultOf<'lock.find'>>;
+/** A lock with its holders and waiters. */
+export type Found = ReturnType<typeof decodeLock>;
 
 const ROWS_MAX = LOCKS.limits.lock_rows_max.value;
 
@@ -26,9 +26,10 @@ export async function listLocks(
   session: number,
   options: CallOptions,
 ): Promise<Told<LockRow[]>> {
-  return allPages(await cluster.read('lock.list', [glob, session, ROWS_MAX], options), (rows: LockRow[]) =>
-    cluster.read('lock.list', [glob, session, ROWS_MAX, rows.at(-1)?.[0] ?? ''], options),
-  );
+  return allPages(await cluster.read('lock.list', [glob, session, ROWS_MAX], options), (rows: LockRow[]) => {
+    const [after = ''] = rows.at(-1) ?? [];
+    return cluster.read('lock.list', [glob, session, ROWS_MAX, after], options);
+  });
 }
 
 /** Who waits for whom. */
@@ -41,16 +42,33 @@ export async function listWaits(cluster: Cluster, options: CallOptions): Promise
 /** One lock with all that hold it and wait for it, or null when nobody does. */
 export async function findLock(cluster: Cluster, lock: string, options: CallOptions): Promise<Told<Found | null>> {
   let receipt = await cluster.read('lock.find', [lock], options);
-  let found = receipt.value as Found | null;
-  while (found !== null && (found[2].length < found[4] || found[3].length < found[5])) {
-    const [name, token, holders, queue, , , delay]: Found = found;
+  if (receipt.value === null) return { receipt, value: null };
+  const found = decodeLock(receipt);
+  const { holders, queue } = found;
+  for (let page = found; holders.length < page.holderCount || queue.length < page.waiterCount; ) {
     const next = await nextPage(cluster.read('lock.find', [lock, holders.length, queue.length], options));
-    const more = (next?.value ?? null) as Found | null;
-    if (next === null || more === null || more[2].length + more[3].length === 0) break;
+    if (next?.value == null) break;
+    page = decodeLock(next);
+    if (page.holders.length + page.queue.length === 0) break;
     receipt = next;
-    found = [name, token, [...holders, ...more[2]], [...queue, ...more[3]], more[4], more[5], delay];
+    holders.push(...page.holders);
+    queue.push(...page.queue);
   }
   return { receipt, value: found };
+}
+
+/** The counts are totals, of which one page can have only a part. Modes are numbers. */
+function decodeLock({ value }: Receipt) {
+  const [lock, token, holding, waiting, holderCount, waiterCount, delay_ms] = value as NonNullable<
+    ResultOf<'lock.find'>
+  >;
+  const holders = holding.map(([session, client, owner, mode, count, age, left, note]) => {
+    return { session, client, owner, mode, count, age, left: left || null, note: note || null };
+  });
+  const queue = waiting.map(([session, client, owner, mode, age, left, conversion]) => {
+    return { session, client, owner, mode, age, left, conversion };
+  });
+  return { lock, token, holders, queue, holderCount, waiterCount, delay_ms };
 }
 
 /** The rows of a first answer and of those behind it: a full one has something behind it. */

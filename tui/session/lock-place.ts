@@ -9,11 +9,11 @@ import { type Found, findLock } from './lock-pages.js';
 const LOOK_MS = 1000;
 
 /** `ci-7 holds build, and you are waiter 2 of 3`, or null when the owner does not wait for that lock. */
-function placeText([lock, , holders, queue]: Found, session: number, owner: number): string | null {
-  const place = queue.findIndex((one) => one[0] === session && one[2] === owner) + 1;
+function placeText({ lock, holders, queue }: Found, session: number, owner: number): string | null {
+  const place = queue.findIndex((one) => one.session === session && one.owner === owner) + 1;
   if (place === 0) return null;
   const line = place === 1 ? 'you are next' : `you are waiter ${place} of ${queue.length}`;
-  const names = [...new Set(holders.map(([id, client]) => escapeHidden(client) || `session ${id}`))];
+  const names = [...new Set(holders.map(({ session: id, client }) => escapeHidden(client) || `session ${id}`))];
   const name = escapeHidden(lock);
   return names.length === 0
     ? `${name} will be free soon, and ${line}`

@@ -1,7 +1,7 @@
 /** Everything that is not as it should be, as a survey found it: what `health` and `status` say. */
 import { someOf } from '../names.js';
 import { spell } from '../spelling.js';
-import { damageText, faultWords, waitText } from './faults.js';
+import { faultWords, repairText } from './faults.js';
 import type { Problem } from './integrity.js';
 import { integrityProblems } from './integrity.js';
 import { absenceProblem, linkProblems, quorumAdvice, uncheckedGroups, uncheckedProblems } from './link-problems.js';
@@ -80,51 +80,33 @@ function nodeProblems(found: Survey, member: Surveyed, rows: readonly GroupRow[]
   const { id, state } = member;
   if (state === null) return [];
   const { repair, groups, space } = state;
-  const waits = repair === null ? '' : waitText(repair);
   // A snapshot is the normal way to fill a new replica, which has no vote yet.
   const behind = rows
     .filter(({ group, replicas }) => groups[group]?.installing === true && replicas.includes(id))
     .map(({ group }) => group);
-  return [
-    ...linkProblems(found, member),
-    // That it is under repair says all.
-    ...(repair === null && stray.length > 0
-      ? [
-          {
-            what: `${id} has no contact with the leader of ${someOf(stray)}`,
-            mend: `check that the other nodes can reach ${id}`,
-          },
-        ]
-      : []),
-    ...(repair === null
-      ? []
-      : [
-          {
-            what: `${id} ${damageText(repair)}${waits === '' ? '' : `; ${waits}`}`,
-            mend: `${id} resyncs automatically while the other nodes are up: restore contact with any that are missing, and check the disk of ${id}`,
-          },
-        ]),
-    ...(behind.length > 0
-      ? [
-          {
-            what: `${id} is far behind and is receiving a snapshot of ${someOf(behind)}`,
-            mend: `no action needed: ${id} catches up automatically`,
-          },
-        ]
-      : []),
-    ...(space === 'ok'
-      ? []
-      : [
-          {
-            what: `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
-            mend: 'free or add disk space, but do not delete anything inside the data directory',
-          },
-        ]),
-    ...faultWords(state.faults ?? []).map((fault) => ({
-      what: `injected fault: ${id} ${fault}`,
-      mend: 'run `heal` to end all injected faults',
-    })),
-  ];
+  const problems = linkProblems(found, member);
+  const add = (what: string, mend: string) => problems.push({ what, mend });
+  // A repair explains why the node has no leader.
+  if (repair !== null)
+    add(
+      repairText(id, repair),
+      `${id} resyncs automatically while the other nodes are up: restore contact with any that are missing, and check the disk of ${id}`,
+    );
+  else if (stray.length > 0)
+    add(`${id} has no contact with the leader of ${someOf(stray)}`, `check that the other nodes can reach ${id}`);
+  if (behind.length > 0)
+    add(
+      `${id} is far behind and is receiving a snapshot of ${someOf(behind)}`,
+      `no action needed: ${id} catches up automatically`,
+    );
+  if (space !== 'ok')
+    add(
+      `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
+      'free or add disk space, but do not delete anything inside the data directory',
+    );
+  for (const fault of faultWords(state.faults ?? []))
+    add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');
+  return problems;
 }
 
 function groupProblems(

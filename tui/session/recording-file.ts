@@ -4,6 +4,7 @@
  */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { ConcordError } from '../../protocol/errors.js';
+import { tryOr } from '../control-flow.js';
 import { type Chapter, PACK_LEVEL, Recording, textOf } from './recording.js';
 import type { OutputEntry } from './state.js';
 import { plainEntry, readEntry } from './told-line.js';
@@ -104,19 +105,11 @@ function unpacked(bytes: Buffer, name: string): string {
 }
 
 function headIn(line: string, name: string): Head {
-  const head = line.startsWith('{"recording":') ? headOf(line) : null;
+  const head = line.startsWith('{"recording":') ? tryOr(() => JSON.parse(line) as Head, null) : null;
   if (head === null) throw unfit(name, 'is not a Concord recording');
   if (head.recording <= VERSION) return head;
   const known = `this release reads up to version ${VERSION}. Upgrade Concord to replay it`;
   throw unfit(name, `uses recording format version ${head.recording}, but ${known}`);
-}
-
-function headOf(line: string): Head | null {
-  try {
-    return JSON.parse(line) as Head;
-  } catch {
-    return null;
-  }
 }
 
 function cutOff(name: string): ConcordError {

@@ -38,19 +38,13 @@ export function spare(safety: Safety): string {
 
 /** The groups that it is about. */
 export function namesIn(state: ScreenState, { groups }: Safety): string {
-  return nameGroups(
-    groups.map(({ id }) => id),
-    groupsOf(state).length,
-  );
+  return nameGroups(idsOf(groups), groupsOf(state).length);
 }
 
 /** What one more failure would stop of groups that stand at the edge. `brief`: in as few words as will do. */
 export function riskIn(state: ScreenState, { groups }: Safety, brief = false): string {
   const alive = nodesInOrder(state).filter(({ id }) => counts(state, id));
-  return riskOf(
-    groups,
-    alive.map(({ id }) => id),
-    groupsOf(state).length,
-    brief,
-  );
+  return riskOf(groups, idsOf(alive), groupsOf(state).length, brief);
 }
+
+const idsOf = (all: readonly { readonly id: string }[]) => all.map(({ id }) => id);

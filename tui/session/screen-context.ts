@@ -92,5 +92,5 @@ function observeWhenOpen(terminal: Terminal, listener: (news: Observation) => vo
 
 function questionAbout(command: ParsedCommand | null): Question | null {
   if (command === null || !needsYes(command)) return null;
-  return { text: `${command.line.trim()}: this cannot be undone`, answer: 'y', line: withYes(command) };
+  return { text: `${command.line.trim()}: this cannot be undone`, line: withYes(command) };
 }

@@ -117,8 +117,6 @@ export type OutputEntry =
 export interface Question {
   /** What is about to happen, one line: `kill n1: one of three nodes goes, without warning`. */
   readonly text: string;
-  /** What has to be typed to go on: `y`, or a name for what is hard to undo. */
-  readonly answer: string;
   /** What is executed then: the line itself or a form of it that carries its yes. */
   readonly line: string;
 }
@@ -126,7 +124,6 @@ export interface Question {
 /** Something asked that has to be answered before anything else. */
 export interface OpenQuestion extends Question {
   readonly purpose: 'run' | 'paste' | 'leave';
-  readonly typed: string;
   /** The lines of the paste that was asked about. */
   readonly lines: readonly string[];
 }

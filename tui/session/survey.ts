@@ -217,3 +217,8 @@ export function clusterMapIn({ members }: Survey): { readonly replicas: number |
   const zones = new Map(newest?.members.map(({ id, zone }) => [id, zone]));
   return { replicas: newest?.replicas ?? null, zoneOf: (id) => zones.get(id) ?? '' };
 }
+
+/** A question that sends an admin request to each node. */
+export function telling(word: string, argument: unknown): Question {
+  return async (cluster, options) => (await cluster.admin(word, argument, options)).value;
+}

@@ -52,10 +52,9 @@ function fromJson(value: unknown): unknown {
   if (value === null || typeof value !== 'object') return value;
   if (Array.isArray(value)) return value.map(fromJson);
   const entries = Object.entries(value);
-  const [first] = entries;
-  if (entries.length === 1 && first?.[0] === '$bytes' && typeof first[1] === 'string')
-    return Buffer.from(first[1], 'base64');
-  if (entries.length === 1 && first?.[0] === '$date' && isIsoDate(first[1])) return new Date(first[1]);
+  const [[tag, content] = []] = entries;
+  if (entries.length === 1 && tag === '$bytes' && typeof content === 'string') return Buffer.from(content, 'base64');
+  if (entries.length === 1 && tag === '$date' && isIsoDate(content)) return new Date(content);
   return Object.fromEntries(entries.map(([key, inside]) => [key, fromJson(inside)]));
 }
 

@@ -58,15 +58,8 @@ export function toleranceOf(found: Survey): Tolerance {
   // The voters of a group are unknown if none of its replicas answered.
   const known = quorums.filter(({ candidates }) => candidates.length > 0);
   const placed = worstOf(known.map((quorum) => marginOf(quorum, quorum.candidates, zoneOf)));
-  const left = worstOf(
-    quorums.map((quorum) =>
-      marginOf(
-        quorum,
-        quorum.candidates.filter((id) => isUsable(id, quorum.group)),
-        zoneOf,
-      ),
-    ),
-  );
+  const usableIn = ({ candidates, group }: Quorum) => candidates.filter((id) => isUsable(id, group));
+  const left = worstOf(quorums.map((quorum) => marginOf(quorum, usableIn(quorum), zoneOf)));
   const hasZones = found.members.some(({ id }) => zoneOf(id) !== '');
   return {
     replicas,

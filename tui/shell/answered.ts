@@ -38,8 +38,6 @@ export async function reportFailure(
 }
 
 /** Says to people why there is nothing to see. Returns the exit code. */
-export async function complained(error: unknown): Promise<number> {
-  const reply = failed('', error, null);
-  await standardError().line(renderText(reply, null));
-  return exitCodeOf(reply);
+export function complained(error: unknown): Promise<number> {
+  return reportFailure('', error, { json: false }, standardError());
 }

@@ -1,8 +1,8 @@
 /** `concord run` from the shell: the file, the cluster, the reports, and what becomes of interruptions. */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { once } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Clock } from '../batch/attempt.js';
-import { type Batch, leavesOf, type Target } from '../batch/batch.js';
+import { type Batch, countSteps, type Target } from '../batch/batch.js';
 import { replyOf, type Totals } from '../batch/ended.js';
 import { BATCH_DEFAULTS, type BatchOptions } from '../batch/options.js';
 import { readBatch } from '../batch/read.js';
@@ -11,10 +11,10 @@ import { counted, endText, headText, mistakesText, notesOn, type Style, stepText
 import { runBatch } from '../batch/run-batch.js';
 import type { Mistake } from '../batch/source.js';
 import { Sessions, targetInWords, targetOf } from '../batch/target.js';
+import { delay } from '../control-flow.js';
 import { type ShellOptions, withAddresses } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import { onInterrupt } from '../plain/line-mode.js';
-import type { Output } from '../plain/output.js';
 import { renderText } from '../plain/render.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { failed } from '../session/execute.js';
@@ -24,10 +24,7 @@ import { hasColour, hasUnicode } from '../terminal/environment.js';
 const COLUMNS = 100;
 
 /** Time as it passes. */
-export const clock: Clock = {
-  now: () => performance.now(),
-  sleep: (ms, signal) => sleep(ms, undefined, { signal }).catch(() => {}),
-};
+export const clock: Clock = { now: () => performance.now(), sleep: delay };
 
 /** Reads batches and runs them one after the other. Resolves with the exit code. */
 export async function runFiles(
@@ -35,14 +32,14 @@ export async function runFiles(
   options: ShellOptions & Partial<BatchOptions>,
 ): Promise<number> {
   const { set, check } = { ...BATCH_DEFAULTS, ...options };
-  const outputs = { out: standardOutput(), notes: standardError() };
+  const [out, notes] = [standardOutput(), standardError()];
   const told = async <T>(file: string, act: () => T | Promise<T>): Promise<T | number> => {
     const started = performance.now();
     try {
       return await act();
     } catch (error) {
       const reply = failed(`run ${file}`, error, Math.round(performance.now() - started));
-      await (options.json ? outputs.out.line(endJson(reply, null)) : outputs.notes.line(errorText(error, file)));
+      await (options.json ? out.line(endJson(reply, null)) : notes.line(errorText(error, file)));
       return exitCodeOf(reply);
     }
   };
@@ -56,21 +53,17 @@ export async function runFiles(
   // Nothing is run when one of them has a mistake.
   if (code !== EXIT.ok && !check) return code;
   for (const batch of batches) {
-    const act = () => (check ? tellChecked(batch, options, outputs) : run(batch, options, outputs));
+    const act = () => (check ? tellChecked(batch, options) : run(batch, options));
     code = Math.max(code, await told(batch.file, act));
-    if (code === EXIT.interrupted || outputs.out.closed || (options.stopOnError && code !== EXIT.ok)) break;
+    if (code === EXIT.interrupted || out.closed || (options.stopOnError && code !== EXIT.ok)) break;
   }
   return code;
 }
 
-interface Outputs {
-  readonly out: Output;
-  readonly notes: Output;
-}
-
-async function tellChecked(batch: Batch, options: ShellOptions, { out, notes }: Outputs): Promise<number> {
+async function tellChecked(batch: Batch, options: ShellOptions): Promise<number> {
+  const [out, notes] = [standardOutput(), standardError()];
   const clients = batch.clients.length;
-  const steps = batch.clients.flatMap((client) => leavesOf([...client.steps, ...client.finally])).length;
+  const steps = countSteps(batch);
   const reply = { ...replyOf(`run ${batch.file} --check`, 0), result: { clients, steps }, ms: null };
   const who = clients === 1 ? '' : ` in ${clients} clients`;
   await out.line(options.json ? endJson(reply, null) : `${batch.file}: ${counted(steps, 'step')}${who}, no errors`);
@@ -78,7 +71,8 @@ async function tellChecked(batch: Batch, options: ShellOptions, { out, notes }: 
   return EXIT.ok;
 }
 
-async function run(batch: Batch, options: ShellOptions, { out, notes }: Outputs): Promise<number> {
+async function run(batch: Batch, options: ShellOptions): Promise<number> {
+  const [out, notes] = [standardOutput(), standardError()];
   const target = targetOf(batch.target, await withAddresses(options, batch.target.kind === 'local'));
   const style = styleOf(process.stdout, options.ascii);
   const { interrupt, hurry, stopListening } = interruptions();
@@ -133,9 +127,7 @@ export function sessionsOf(batch: Batch, target: Target, options: ShellOptions):
 
 /** Opens the sessions' cluster, or leaves it when interrupted meanwhile. @throws ConcordError */
 export async function opened(sessions: Sessions, target: Target, signal: AbortSignal): Promise<void> {
-  const opening = sessions.open(target, signal);
-  const aborted = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }));
-  await Promise.race([opening, aborted]);
+  await Promise.race([sessions.open(target, signal), once(signal, 'abort')]);
 }
 
 function rounded(totals: Totals): Totals {

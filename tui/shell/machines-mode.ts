@@ -26,11 +26,8 @@ export async function runInvite(options: ShellOptions): Promise<number> {
     const { shown: root } = await rootsOf(cluster);
     return { invitation: invitationText(await invite(cluster, { tls_name: common.tls_name, root })) };
   };
-  try {
-    return await answered('invite', options, standardOutput(), run, ({ invitation }) => invitationAdvice(invitation));
-  } finally {
-    await terminal.leave();
-  }
+  const answer = answered('invite', options, standardOutput(), run, ({ invitation }) => invitationAdvice(invitation));
+  return answer.finally(() => terminal.leave());
 }
 
 /** Writes the certificate of a new cluster and its key into a folder, for nodes that are told where they are. */

@@ -6,7 +6,7 @@ import { runCommand } from '../batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, benchCommands } from '../bench/options.js';
 import { DRILL_DEFAULTS, type DrillOptions, drillCommand } from '../drill/options.js';
 import { help } from '../grammar/help.js';
-import { lineOf, parse } from '../grammar/parse.js';
+import { commandIn, lineOf } from '../grammar/parse.js';
 import { isShellOnly } from '../grammar/topics.js';
 import { entries } from '../grammar/words.js';
 import { addOptions, DEFAULTS, type ShellOptions, withAddresses } from '../options.js';
@@ -88,6 +88,9 @@ export async function runProgram(
   return exitCode();
 }
 
+/** Runs a subcommand with its arguments. Resolves with the exit code. */
+type Action = (words: string[], options: ShellOptions) => Promise<number>;
+
 class Program extends Command {
   override helpInformation(): string {
     return formatProgramHelp(this);
@@ -119,7 +122,7 @@ export function createProgram(
   addOptions(program);
 
   const act =
-    (act: (words: string[], options: ShellOptions) => Promise<number>, usual: boolean) =>
+    (act: Action, usual: boolean) =>
     async (...given: unknown[]): Promise<void> => {
       const command = given.at(-1) as Command;
       const options = await optionsOf(usual, program, command);
@@ -132,8 +135,8 @@ export function createProgram(
         code = await reportFailure(line, error, options, standardOutput());
       }
     };
-  const add = (command: Command, action: (words: string[], options: ShellOptions) => Promise<number>, usual = true) => {
-    program.addCommand(command.copyInheritedSettings(program).action(act(action, usual)));
+  const add = (command: Command, action: Action, usual = true, parent = program) => {
+    parent.addCommand(command.copyInheritedSettings(program).action(act(action, usual)));
   };
 
   program.action(
@@ -155,86 +158,35 @@ export function createProgram(
     new WordCommand('exec', 'run several commands, each given as one quoted argument', () => EXEC_HELP),
     (given, options) => actions.run(linesIn(given), options),
   );
-  add(
-    addOptions(new Command('up').description('start the local cluster in the background')),
-    (_, options) => actions.up(options),
-    false,
-  );
-  add(
-    addOptions(new Command('down').description('stop the local cluster')),
-    (_, options) => actions.down(options),
-    false,
-  );
-  add(
-    addOptions(new Command('invite').description('create a one-hour invitation for another machine to join')),
-    (_, options) => actions.invite(options),
-  );
-  const certs = addOptions(
-    new Command('certs').description('create the TLS certificate of a new cluster, or rotate it'),
-  ).argument('<directory>', 'the directory to write the certificate and key to');
+  const subcommand = (name: string, description: string) => addOptions(new Command(name).description(description));
+  add(subcommand('up', 'start the local cluster in the background'), (_, options) => actions.up(options), false);
+  add(subcommand('down', 'stop the local cluster'), (_, options) => actions.down(options), false);
+  const invite = subcommand('invite', 'create a one-hour invitation for another machine to join');
+  add(invite, (_, options) => actions.invite(options));
+  const certs = subcommand('certs', 'create the TLS certificate of a new cluster, or rotate it');
+  certs.argument('<directory>', 'the directory to write the certificate and key to');
   add(certs, ([folder = '.'], options) => actions.certs(folder, options), false);
-  const renew = addOptions(new Command('renew').description('rotate the TLS certificate of all nodes'))
+  const renew = subcommand('renew', 'rotate the TLS certificate of all nodes')
     .option(
       '--yes',
       'finish the rotation once clients have their new secrets: serve the new certificate and stop trusting the old one',
     )
-    .option('--force', 'with --yes: finish the rotation even if some users have no secret for the new certificate')
-    .copyInheritedSettings(program);
-  certs.addCommand(
-    renew.action(
-      act(
-        (_, options) =>
-          actions.renew({ ...options, yes: renew.opts()['yes'] === true, force: renew.opts()['force'] === true }),
-        true,
-      ),
-    ),
-  );
-  add(
-    addOptions(
-      new Command('doctor').description('diagnose the cluster and this machine, and suggest fixes'),
-    ).addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.'),
-    (_, options) => actions.doctor(options),
-  );
-  add(addOptions(new Command('dashboard').description('show live charts and logs of all nodes')), (_, options) =>
-    actions.dashboard(options),
-  );
-  add(
-    addOptions(new Command('replay').description('play back a recording made by `save` or by a drill')).argument(
-      '<file>',
-      'the recording file',
-    ),
-    ([file = ''], options) => actions.replay(file, options),
-    false,
-  );
+    .option('--force', 'with --yes: finish the rotation even if some users have no secret for the new certificate');
+  add(renew, (_, options) => actions.renew({ yes: false, force: false, ...options }), true, certs);
+  const doctor = subcommand('doctor', 'diagnose the cluster and this machine, and suggest fixes');
+  doctor.addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.');
+  add(doctor, (_, options) => actions.doctor(options));
+  add(subcommand('dashboard', 'show live charts and logs of all nodes'), (_, options) => actions.dashboard(options));
+  const replay = subcommand('replay', 'play back a recording made by `save` or by a drill');
+  add(replay.argument('<file>', 'the recording file'), ([file = ''], options) => actions.replay(file, options), false);
   const bench = new Command('bench').description(BENCH_DESCRIPTION).copyInheritedSettings(program).helpCommand(false);
   for (const [kind, command] of benchCommands())
-    bench.addCommand(
-      command.copyInheritedSettings(program).action(act((_, options) => actions.bench(kind, options), false)),
-    );
+    add(command, (_, options) => actions.bench(kind, options), false, bench);
   program.addCommand(bench);
-  program.addCommand(
-    runCommand()
-      .copyInheritedSettings(program)
-      .action(async (files: string[], _options: object, command: Command) => {
-        code = await actions.batch(files, await optionsOf(false, program, command));
-      }),
-  );
-  program.addCommand(
-    drillCommand()
-      .copyInheritedSettings(program)
-      .action(async (files: string[], _options: object, command: Command) => {
-        code = await actions.drill(files, { ...DRILL_DEFAULTS, ...(await optionsOf(false, program, command)) });
-      }),
-  );
-  program.addCommand(
-    withLockCommand()
-      .copyInheritedSettings(program)
-      .action(async (lock: string, words: string[], _options: object, command: Command) => {
-        code = await actions.withLock(lock, words, {
-          ...WITH_LOCK_DEFAULTS,
-          ...(await optionsOf(true, program, command)),
-        });
-      }),
+  add(runCommand(), (files, options) => actions.batch(files, options), false);
+  add(drillCommand(), (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }), false);
+  add(withLockCommand(), ([lock = '', ...words], options) =>
+    actions.withLock(lock, words, { ...WITH_LOCK_DEFAULTS, ...options }),
   );
   program.addCommand(
     new Command('completion')
@@ -268,13 +220,7 @@ const EXEC_HELP = [
 
 /** The commands in the words of `exec`: each one by itself where all of them are commands, else all of them as one. */
 export function linesIn(words: readonly string[]): string[] {
-  const isCommand = (line: string) => {
-    try {
-      return parse(line) !== null;
-    } catch {
-      return false;
-    }
-  };
+  const isCommand = (line: string) => commandIn(line) !== null;
   const whole = lineOf(words);
   return words.length > 1 && !words.every(isCommand) && isCommand(whole) ? [whole] : [...words];
 }

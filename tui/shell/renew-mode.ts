@@ -49,11 +49,7 @@ export async function runRenew(
     const trusted = () => (login.by === 'secret' ? keepSecret(cluster, login.file) : Promise.resolve());
     return renew(cluster, common.tls_name, options.yes, trusted, options.force);
   };
-  try {
-    return await answered('certs renew', options, standardOutput(), run, textOf);
-  } finally {
-    await terminal.leave();
-  }
+  return answered('certs renew', options, standardOutput(), run, textOf).finally(() => terminal.leave());
 }
 
 /**

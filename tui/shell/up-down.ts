@@ -10,25 +10,16 @@ import { answered } from './answered.js';
 
 /** Starts the local cluster, tells of its nodes when all are up or one has failed, and leaves it running. */
 export function up(options: ShellOptions, out: Output): Promise<number> {
-  return answer(
-    'up',
-    options,
-    out,
-    async () => {
-      const keeper = await attachKeeper({
-        config: options.config,
-        data: options.data,
-        temp: options.temp,
-        stay: true,
-        faults: faultsOf(options) ?? 'off',
-      });
-      const nodes = await settled(keeper);
-      await keeper.leave();
-      refuseFailed(nodes);
-      return nodes.map(({ id, address, state, pid, reason }) => ({ id, address, state, pid, reason }));
-    },
-    table,
-  );
+  const { config, data, temp } = options;
+  const start = async () => {
+    refuseOthers('up', options);
+    const keeper = await attachKeeper({ config, data, temp, stay: true, faults: faultsOf(options) ?? 'off' });
+    const nodes = await settled(keeper);
+    await keeper.leave();
+    refuseFailed(nodes);
+    return nodes.map(({ id, address, state, pid, reason }) => ({ id, address, state, pid, reason }));
+  };
+  return answered('up', options, out, start, table);
 }
 
 /** The nodes once none of them is starting any more. Those that had failed are tried again: what was wrong may be mended. */
@@ -58,7 +49,11 @@ export function refuseFailed(nodes: readonly LocalNode[]): void {
 export function down(options: ShellOptions, out: Output): Promise<number> {
   const text = ({ stopped }: { stopped: boolean }) =>
     stopped ? 'the local cluster has stopped' : 'no local cluster was running';
-  return answer('down', options, out, async () => ({ stopped: await downKeeper(options) }), text);
+  const stop = async () => {
+    refuseOthers('down', options);
+    return { stopped: await downKeeper(options) };
+  };
+  return answered('down', options, out, stop, text);
 }
 
 /** @throws ConcordError when the options are about something else than the local cluster, which would be started or stopped unasked */
@@ -74,19 +69,4 @@ function refuseOthers(word: string, { connect, temp, readonly }: ShellOptions): 
       `\`concord ${word}\` does not accept --temp: a temporary cluster exists only while the command that created it runs`,
     );
   if (readonly) throw new ConcordError('NOT_ALLOWED', `\`concord ${word}\` is not allowed with --readonly`);
-}
-
-/** Like `answered`, for commands about the local cluster. */
-function answer<T>(
-  word: string,
-  options: ShellOptions,
-  out: Output,
-  act: () => Promise<T>,
-  text: (result: T) => string,
-): Promise<number> {
-  const run = async () => {
-    refuseOthers(word, options);
-    return act();
-  };
-  return answered(word, options, out, run, text);
 }

@@ -4,12 +4,10 @@ import type { Cluster, Lock } from '../../protocol/client/types.js';
 import { surelyLasts } from '../../protocol/clock-drift.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ShellOptions } from '../options.js';
-import { EXIT, exitCodeOf } from '../plain/exit-code.js';
+import { EXIT } from '../plain/exit-code.js';
 import { onInterrupt, terminalOf } from '../plain/line-mode.js';
 import type { Output } from '../plain/output.js';
-import { renderJson, renderText } from '../plain/render.js';
 import { standardError } from '../plain/standard-streams.js';
-import { failed } from '../session/execute.js';
 import { newsText } from '../session/own-locks.js';
 import { storedName } from '../session/stored-names.js';
 import type { Terminal } from '../session/terminal.js';
@@ -17,6 +15,7 @@ import { outlivesTerminal } from '../terminal/nohup.js';
 import { runGuarded } from '../with-lock/guarded.js';
 import type { WithLockOptions } from '../with-lock/options.js';
 import { onOwnSignals, outliveSignals } from '../with-lock/signals.js';
+import { reportFailure } from './answered.js';
 
 /** Runs `program` under the lock `name`. Resolves with the exit code; what goes wrong is told on stderr. */
 export async function runWithLock(
@@ -26,11 +25,7 @@ export async function runWithLock(
 ): Promise<number> {
   const notes = standardError();
   let terminal: Terminal | undefined;
-  const tell = async (error: unknown): Promise<number> => {
-    const reply = failed(`with-lock ${name}`, error, null);
-    await notes.line(options.json ? renderJson(reply) : renderText(reply, null));
-    return exitCodeOf(reply);
-  };
+  const tell = (error: unknown) => reportFailure(`with-lock ${name}`, error, options, notes);
   // Whoever asks this process to end is heard where it has something to end; it must not go with the lock in its hands.
   const stopIgnoring = outliveSignals();
   try {

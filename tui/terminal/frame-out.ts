@@ -53,7 +53,6 @@ const CLEAR = `${CSI}0m${CSI}2J`;
 
 /** Paints frames as differences. Emits `resize` as Ink expects it. */
 export class FrameOut extends EventEmitter implements FrameSink {
-  readonly isTTY = true;
   private readonly terminal: TerminalOut;
   private readonly clock: FrameClock;
   private frame = '';

@@ -1,5 +1,5 @@
 /** A node as a card: its role in the frame; its term and commit index, its work and its cache inside. */
-import { count, rate } from '../spelling.js';
+import { count, countOrDash, rate } from '../spelling.js';
 import { Lines } from './Lines.js';
 import type { Look, Tone } from './look.js';
 import type { NodeWords } from './node-words.js';
@@ -9,7 +9,7 @@ import { dim, faded, type ScreenRow, span, sparkline, spread } from './row.js';
 /** A card of exactly `width` cells and CARD_ROWS rows. `top`: the most that any node has done in a second lately. */
 export function NodeCard({ node, top, width, look }: { node: NodeWords; top: number; width: number; look: Look }) {
   const inner = width - PANEL_MARGIN;
-  const work = node.stale === null ? liveRows(node, top, inner, look) : goneRows(node, inner);
+  const work = node.isStale ? goneRows(node, inner) : liveRows(node, top, inner, look);
   const isUnknown = node.term === null && node.condition !== 'no-replica';
   const rows = isUnknown ? [[dim(node.line)], [], []] : [indexRow(node, inner), ...work];
   const framed = panel(rows, width, look, {
@@ -37,11 +37,11 @@ function portOf(address: string): string {
 function indexRow(node: NodeWords, width: number): ScreenRow {
   const indexes: ScreenRow = [
     dim('term '),
-    span(node.term === null ? '-' : count(node.term)),
+    span(countOrDash(node.term)),
     dim('  commit '),
-    span(node.commit === null ? '-' : count(node.commit)),
+    span(countOrDash(node.commit)),
   ];
-  if (node.stale !== null) return spread(faded(indexes), [dim('last known')], width);
+  if (node.isStale) return spread(faded(indexes), [dim('last known')], width);
   return spread(indexes, [stepOf(node)], width);
 }
 

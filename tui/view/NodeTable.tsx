@@ -1,5 +1,5 @@
 /** Nodes as one line each, where there is no room for cards or there are many of them. */
-import { count, rate } from '../spelling.js';
+import { count, countOrDash, rate } from '../spelling.js';
 import { fitTo } from '../terminal/cells.js';
 import { Lines } from './Lines.js';
 import type { Look } from './look.js';
@@ -22,23 +22,23 @@ const WORD_WIDTH_MAX = 20;
 const ROOMY = 76;
 
 function nodeRow(node: NodeWords, names: number, words: number, width: number, look: Look): ScreenRow {
-  const { id, mark, word, since, tone, stale, term, commit, missing, rates, cache, note } = node;
+  const { id, mark, word, since, tone, isStale, term, commit, missing, rates, cache, note } = node;
   const isRoomy = width >= ROOMY;
   const state = fitTo(`${word}${since === '' ? '' : ` ${since}`}`, words);
   const head: ScreenRow = [
     span(` ${fitTo(span(id).text, names)}`, { bold: true }),
     span(` ${mark} ${state}`, { tone, bold: word === word.toUpperCase() }),
   ];
-  if (term === null && (stale !== null || node.condition !== 'no-replica'))
+  if (term === null && (isStale || node.condition !== 'no-replica'))
     return [...head, span('  '), ...mendOf(node), dim(node.line)];
   const [termWord, commitWord] = isRoomy ? ['term ', 'commit '] : ['t', 'c'];
   const indexes: ScreenRow = [
     dim(`  ${termWord}`),
-    span(String(term ?? '-').padEnd(isRoomy ? 2 : 1), { dim: stale !== null }),
+    span(String(term ?? '-').padEnd(isRoomy ? 2 : 1), { dim: isStale }),
     dim(`  ${commitWord}`),
-    span((commit === null ? '-' : count(commit)).padEnd(isRoomy ? 8 : 6), { dim: stale !== null }),
+    span(countOrDash(commit).padEnd(isRoomy ? 8 : 6), { dim: isStale }),
   ];
-  if (stale !== null) return [...head, ...indexes, span('  '), ...mendOf(node), dim(node.taken.at(-1) ?? node.line)];
+  if (isStale) return [...head, ...indexes, span('  '), ...mendOf(node), dim(node.taken.at(-1) ?? node.line)];
   const speed: ScreenRow = [span(`${rate(rates.at(-1) ?? 0).padStart(isRoomy ? 6 : 5)}`), dim('/s  ')];
   const lines: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
   if (note !== '') return [...head, ...indexes, ...lines, span(`  ${look.glyphs.flag} ${note}`, { tone: 'warn' })];

@@ -2,8 +2,9 @@
 import type { CacheLine } from '../../protocol/node-state.js';
 import { type KeyView, keysOf } from '../session/cache-keys.js';
 import { nodesInOrder } from '../session/selectors.js';
+import type { NodeView, ScreenState } from '../session/state.js';
 import type { LivePanel } from './live-panel.js';
-import { type Column, columnRows, nameWidth } from './live-panel.js';
+import { type Column, fittedColumn, listing } from './live-panel.js';
 import type { Look } from './look.js';
 import { dim, type ScreenRow, type Span, span } from './row.js';
 
@@ -14,36 +15,28 @@ export const CACHE: LivePanel = {
   name: 'cache',
   example: 'write city Oslo',
   legend: 'M=modified E=exclusive S=shared I=invalid',
-  count: (state) => keysOf(state).length,
-  table(state, { width, from, rows }, look) {
-    const shown = keysOf(state).slice(from, from + rows - 1);
-    const name = nameWidth(
-      shown.map(({ key }) => key),
-      4,
-      width < 50 ? 12 : 32,
-    );
-    const columns: Column<KeyView>[] = [
-      { head: 'KEY', width: name, cell: ({ key }) => span(key) },
-      ...nodesInOrder(state).map(({ id }) => ({
-        head: id,
-        width: id.length,
-        cell: (view: KeyView) => copyOf(view, id, state.now, look),
-      })),
-      { head: 'LAST ACCESS', width: 0, cell: ({ last }) => dim(last) },
-    ];
-    return columnRows(shown, columns, width);
-  },
-  line: (state) =>
-    keysOf(state).flatMap(
-      (view): ScreenRow => [
-        span(` ${view.key}`, { bold: true }),
-        ...[...view.copies].map(([id, { state: letter, at }]) =>
-          span(` ${id}:${letter}`, { ...styleOf(letter), inverse: state.now - at < FRESH_MS }),
-        ),
-        span(' '),
-      ],
-    ),
+  ...listing(keysOf, columnsOf, summaryOf),
 };
+
+function columnsOf(width: number, _: unknown, state: ScreenState, look: Look): Column<KeyView>[] {
+  const copyColumn = ({ id }: NodeView): Column<KeyView> => ({
+    head: id,
+    width: id.length,
+    cell: (view) => copyOf(view, id, state.now, look),
+  });
+  return [
+    fittedColumn('KEY', width < 50 ? 12 : 32, ({ key }) => span(key)),
+    ...nodesInOrder(state).map(copyColumn),
+    { head: 'LAST ACCESS', width: 0, cell: ({ last }) => dim(last) },
+  ];
+}
+
+function summaryOf({ key, copies }: KeyView, { now }: ScreenState): ScreenRow {
+  const letters = [...copies].map(([id, { state, at }]) =>
+    span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < FRESH_MS }),
+  );
+  return [span(` ${key}`, { bold: true }), ...letters, span(' ')];
+}
 
 function copyOf(view: KeyView, node: string, now: number, look: Look): Span {
   const copy = view.copies.get(node);

@@ -33,9 +33,7 @@ export function consoleRows(state: ScreenState, layout: Layout, hint: string, lo
   const start = Math.max(0, end - room);
   const shown = all.length === 0 ? welcome(room, state.past !== null) : all.slice(start, end);
   const blank: ScreenRow[] = Array.from({ length: Math.max(0, room - shown.length) }, () => []);
-  const prompt = state.question
-    ? answerRow(state.question, width, look)
-    : promptRow(state.editor, state.view.use, hint, width, look);
+  const prompt = state.question ? answerRow(width, look) : promptRow(state.editor, state.view.use, hint, width, look);
   return { output: [...shown, ...blank], popup, prompt, above: start, below };
 }
 

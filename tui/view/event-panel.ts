@@ -3,10 +3,10 @@ import type { EventKind, FeedEvent } from '../session/state.js';
 import { timeOfDay } from '../spelling.js';
 import { wrapTo } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
-import type { Glyphs, Look, Tone } from './look.js';
+import type { GlyphName, Look, Tone } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
 
-const MARKS: Readonly<Record<EventKind, { glyph: Exclude<keyof Glyphs, 'spark' | 'spin' | 'box'>; tone: Tone }>> = {
+const MARKS: Readonly<Record<EventKind, { glyph: GlyphName; tone: Tone }>> = {
   up: { glyph: 'up', tone: 'good' },
   down: { glyph: 'down', tone: 'bad' },
   leader: { glyph: 'leader', tone: 'good' },

@@ -3,7 +3,7 @@ import type { PanelName, ScreenState } from '../session/state.js';
 import { cutTo, widthOf } from '../terminal/cells.js';
 import type { Look } from './look.js';
 import type { ScreenRow } from './row.js';
-import { dim, type Span, span } from './row.js';
+import { dim, type Span } from './row.js';
 
 /** A panel. With nothing in it it takes no room; the first row opens it. */
 export interface LivePanel {
@@ -32,8 +32,8 @@ export interface PanelSize {
 /** A column of rows of type T. */
 export interface Column<T> {
   readonly head: string;
-  /** Cells; 0 for the last one, which takes what is left. */
-  readonly width: number;
+  /** Cells; 0 for the last one, which takes what is left. A function derives the width from the visible rows. */
+  readonly width: number | ((rows: readonly T[]) => number);
   readonly align?: 'right';
   /** Narrowest panel that shows it, cells. */
   readonly from?: number;
@@ -41,17 +41,19 @@ export interface Column<T> {
 }
 
 const GAP = 2;
+const FITTED_WIDTH_MIN = 4;
 
 /** A head and a row each. */
-export function columnRows<T>(rows: readonly T[], all: readonly Column<T>[], width: number): ScreenRow[] {
+function columnRows<T>(rows: readonly T[], all: readonly Column<T>[], width: number): ScreenRow[] {
   const columns = all.filter(({ from = 0 }) => width >= from);
+  const widths = columns.map((column) => (typeof column.width === 'number' ? column.width : column.width(rows)));
   const line = (cellOf: (column: Column<T>) => Span | ScreenRow) =>
-    columns.flatMap((column) => padded(column, cellOf(column)));
+    columns.flatMap((column, i) => padded(column, widths[i] ?? 0, cellOf(column)));
   return [line(({ head }) => dim(head)), ...rows.map((row) => line((column) => column.cell(row)))];
 }
 
 /** What a cell holds, cut and filled up to its width and the gap behind it. */
-function padded<T>({ width, align }: Column<T>, cell: Span | ScreenRow): ScreenRow {
+function padded<T>({ align }: Column<T>, width: number, cell: Span | ScreenRow): ScreenRow {
   if (!('text' in cell)) return cell;
   const text = width === 0 ? cell.text : cutTo(cell.text, width);
   const blank = { text: ' '.repeat(Math.max(0, width - widthOf(text))) };
@@ -59,7 +61,28 @@ function padded<T>({ width, align }: Column<T>, cell: Span | ScreenRow): ScreenR
   return align === 'right' ? [blank, { ...cell, text }, gap] : [{ ...cell, text }, blank, gap];
 }
 
-/** The width of a column of names: that of the longest, within limits. */
-export function nameWidth(names: readonly string[], least: number, most: number): number {
-  return Math.min(most, Math.max(least, ...names.map((name) => widthOf(span(name).text))));
+/** A text column that is as wide as its head or its longest cell, up to `most` cells. */
+export function fittedColumn<T>(head: string, most: number, cell: (row: T) => Span): Column<T> {
+  return {
+    head,
+    cell,
+    width: (rows) =>
+      Math.min(most, Math.max(FITTED_WIDTH_MIN, head.length, ...rows.map((row) => widthOf(cell(row).text)))),
+  };
+}
+
+/** The parts of a panel that lists `rowsOf(state)`: as a table, or with `summaryOf` each row in a single line. */
+export function listing<T>(
+  rowsOf: (state: ScreenState) => readonly T[],
+  columnsOf: (width: number, shown: readonly T[], state: ScreenState, look: Look) => readonly Column<T>[],
+  summaryOf: (row: T, state: ScreenState) => ScreenRow,
+): Pick<LivePanel, 'count' | 'table' | 'line'> {
+  return {
+    count: (state) => rowsOf(state).length,
+    table(state, { width, from, rows }, look) {
+      const shown = rowsOf(state).slice(from, from + rows - 1);
+      return columnRows(shown, columnsOf(width, shown, state, look), width);
+    },
+    line: (state) => rowsOf(state).flatMap((row) => summaryOf(row, state)),
+  };
 }

@@ -2,42 +2,24 @@
 import { type LockRow, locksOf, YOU } from '../session/locks.js';
 import { spellSlow } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
-import { type Column, columnRows, nameWidth } from './live-panel.js';
+import { type Column, fittedColumn, listing } from './live-panel.js';
 import { dim, type ScreenRow, type Span, span } from './row.js';
 
 export const LOCKS: LivePanel = {
   name: 'locks',
   example: 'acquire deploy',
-  count: (state) => locksOf(state).length,
-  table(state, { width, from, rows }) {
-    const shown = locksOf(state).slice(from, from + rows - 1);
-    return columnRows(shown, columnsOf(shown, width), width);
-  },
-  line: (state) =>
-    locksOf(state).flatMap(
-      (lock): ScreenRow => [
-        span(` ${lock.name}`, { bold: true }),
-        ...(lock.held === 0 ? [dim(' not held')] : [dim(' held by '), holdersOf(lock)]),
-        ...(lock.waiting > 0 ? [span(` ${lock.waiting} waiting`, { tone: 'warn' })] : []),
-        span(' '),
-      ],
-    ),
+  ...listing(locksOf, columnsOf, (lock) => [
+    span(` ${lock.name}`, { bold: true }),
+    ...(lock.held === 0 ? [dim(' not held')] : [dim(' held by '), holdersOf(lock)]),
+    ...(lock.waiting > 0 ? [span(` ${lock.waiting} waiting`, { tone: 'warn' })] : []),
+    span(' '),
+  ]),
 };
 
-function columnsOf(shown: readonly LockRow[], width: number): Column<LockRow>[] {
-  const name = nameWidth(
-    shown.map((lock) => lock.name),
-    4,
-    width < 50 ? 10 : 28,
-  );
-  const holder = nameWidth(
-    shown.map((lock) => holdersOf(lock).text),
-    7,
-    width < 50 ? 9 : 20,
-  );
+function columnsOf(width: number): Column<LockRow>[] {
   return [
-    { head: 'LOCK', width: name, cell: (lock) => span(lock.name) },
-    { head: 'HELD BY', width: holder, cell: holdersOf },
+    fittedColumn('LOCK', width < 50 ? 10 : 28, (lock) => span(lock.name)),
+    fittedColumn('HELD BY', width < 50 ? 9 : 20, holdersOf),
     { head: 'FOR', width: 6, cell: ({ age, held }) => (held === 0 ? dim('-') : span(spellSlow(age))) },
     { head: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersOf },
   ];

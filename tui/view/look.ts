@@ -1,36 +1,12 @@
 /** How the screen looks: its glyphs in Unicode and in ASCII, and which of the 16 palette colours a tone has. */
 
 /** Every mark that the screen draws by itself. All of them are one cell wide. */
-export interface Glyphs {
-  readonly leader: string;
-  readonly follower: string;
-  readonly candidate: string;
-  readonly learner: string;
-  readonly repair: string;
-  readonly snapshot: string;
-  readonly down: string;
-  readonly paused: string;
-  readonly waiting: string;
-  readonly ok: string;
-  readonly fail: string;
-  readonly unsure: string;
-  readonly prompt: string;
-  readonly up: string;
-  readonly flag: string;
-  readonly gear: string;
-  readonly dot: string;
-  readonly more: string;
-  readonly pick: string;
-  readonly bar: string;
-  readonly barRest: string;
-  /** From lowest to highest. */
-  readonly spark: readonly string[];
-  readonly spin: readonly string[];
-  /** Top left, top right, bottom left, bottom right, horizontal, vertical, left tee, right tee. */
-  readonly box: readonly [string, string, string, string, string, string, string, string];
-}
+export type Glyphs = Readonly<typeof UNICODE>;
 
-const UNICODE: Glyphs = {
+/** The name of a mark that is a single character. */
+export type GlyphName = Exclude<keyof Glyphs, 'spark' | 'spin' | 'box'>;
+
+const UNICODE = {
   leader: '★',
   follower: '●',
   candidate: '◆',
@@ -52,9 +28,10 @@ const UNICODE: Glyphs = {
   pick: '▸',
   bar: '━',
   barRest: '╌',
+  /** From lowest to highest. */
   spark: ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'],
   spin: ['⠋', '⠙', '⠹', '⠸', '⠼', '⠴', '⠦', '⠧', '⠇', '⠏'],
-  box: ['╭', '╮', '╰', '╯', '─', '│', '├', '┤'],
+  box: { top: ['╭', '╮'], divider: ['├', '┤'], bottom: ['╰', '╯'], horizontal: '─', vertical: '│' },
 };
 
 const ASCII: Glyphs = {
@@ -81,7 +58,7 @@ const ASCII: Glyphs = {
   barRest: '-',
   spark: ['.', '.', ':', ':', '|', '|', '#', '#'],
   spin: ['|', '/', '-', '\\'],
-  box: ['+', '+', '+', '+', '-', '|', '+', '+'],
+  box: { top: ['+', '+'], divider: ['+', '+'], bottom: ['+', '+'], horizontal: '-', vertical: '|' },
 };
 
 /** The choices of look that hold for the whole screen. */

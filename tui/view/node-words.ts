@@ -22,11 +22,11 @@ import type { NodeView, ReplicaView, ScreenState } from '../session/state.js';
 import { mendOf } from '../session/verdict.js';
 import { behindBy } from '../session/work.js';
 import { some, spell, spellSlow } from '../spelling.js';
-import type { Glyphs, Look, Tone } from './look.js';
+import type { GlyphName, Look, Tone } from './look.js';
 
 /** How a condition is shown. */
 interface Face {
-  readonly glyph: Exclude<keyof Glyphs, 'spark' | 'spin' | 'box'>;
+  readonly glyph: GlyphName;
   readonly word: string;
   readonly tone: Tone;
 }
@@ -67,8 +67,8 @@ export interface NodeWords {
   readonly line: string;
   /** For how long it has been away, `3s`, or when it went, `3s ago`; '' while it is there. */
   readonly since: string;
-  /** How old the values are, when they are not live. */
-  readonly stale: string | null;
+  /** True if the values are the last known ones of a node that is not live. */
+  readonly isStale: boolean;
   readonly term: number | null;
   readonly commit: number | null;
   readonly applied: number | null;
@@ -96,7 +96,7 @@ export interface NodeWords {
   readonly pid: number | null;
 }
 
-/** What is shown of a node. What it holds stays as it was told last; `stale` says when that is not live. What it does is left out then. */
+/** What is shown of a node. What it holds stays as it was told last; `isStale` says when that is not live. What it does is left out then. */
 export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeWords {
   const condition = isCutOff(state, node) ? 'cut-off' : conditionOf(state, node);
   const own = node.groups[focusGroup(state)];
@@ -116,7 +116,7 @@ export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeW
     line: stateLine(state, node, condition),
     since:
       stale === null || condition === 'connecting' ? '' : `${spellSlow(stale)}${GONE.has(condition) ? ' ago' : ''}`,
-    stale: stale === null ? null : `stale ${spell(stale)}`,
+    isStale: stale !== null,
     term: replica?.term ?? null,
     commit: replica?.commit ?? null,
     applied: replica?.applied ?? null,

@@ -18,36 +18,34 @@ export const PANEL_MARGIN = 4;
 
 /** Rows in a box of `width` cells. It is two rows higher than its content. */
 export function panel(rows: readonly ScreenRow[], width: number, look: Look, text: PanelText = {}): ScreenRow[] {
-  const [topLeft, topRight, bottomLeft, bottomRight] = look.glyphs.box;
+  const { top, bottom } = look.glyphs.box;
   return [
-    edge(topLeft, topRight, text.title ?? [], text.corner ?? [], width, look, text.edge),
+    edge(top, text.title ?? [], text.corner ?? [], width, look, text.edge),
     ...rows.map((row) => sides(row, width, look, text.edge)),
-    edge(bottomLeft, bottomRight, [], text.footer ?? [], width, look, text.edge),
+    edge(bottom, [], text.footer ?? [], width, look, text.edge),
   ];
 }
 
 /** A line across a box, to stand among its rows: it takes the whole width, edges included. */
 export function divider(width: number, look: Look, style: Style = {}): ScreenRow {
-  const [, , , , , , left, right] = look.glyphs.box;
-  return edge(left, right, [], [], width, look, style);
+  return edge(look.glyphs.box.divider, [], [], width, look, style);
 }
 
 /** One row between the sides of a box. */
 function sides(row: ScreenRow, width: number, look: Look, style: Style = {}): ScreenRow {
-  const side: Span = { text: look.glyphs.box[5], ...style };
+  const side: Span = { text: look.glyphs.box.vertical, ...style };
   return [side, { text: ' ' }, ...fitRow(row, width - PANEL_MARGIN, look), { text: ' ' }, side];
 }
 
 function edge(
-  left: string,
-  right: string,
+  [left = '', right = '']: readonly string[],
   title: ScreenRow,
   end: ScreenRow,
   width: number,
   look: Look,
   style: Style = {},
 ): ScreenRow {
-  const line = look.glyphs.box[4];
+  const line = look.glyphs.box.horizontal;
   const head = captioned(title, line, style, 'before');
   const tail = captioned(end, line, style, 'after');
   const room = width - 2;

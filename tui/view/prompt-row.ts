@@ -1,6 +1,5 @@
 /** The prompt as a row: what is typed, the cursor in it, and the signature of the word at the right. */
 import type { EditorState } from '../editor/editor.js';
-import type { OpenQuestion } from '../session/state.js';
 import { AUTO } from '../session/view.js';
 import { cutTo, endOf, widthOf } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
@@ -24,11 +23,9 @@ export function promptRow(editor: EditorState, use: string, hint: string, width:
 }
 
 /** The prompt while a question waits for its answer. */
-export function answerRow(question: OpenQuestion, width: number, look: Look): PromptRow {
-  const wanted =
-    question.answer === 'y' ? 'y for yes, Esc for no' : `type ${question.answer} to confirm, Esc to cancel`;
-  const head: ScreenRow = [span(`${wanted} ${look.glyphs.prompt} `, { tone: 'warn', bold: true })];
-  return typedRow(head, question.typed, '', '', width, look);
+export function answerRow(width: number, look: Look): PromptRow {
+  const head: ScreenRow = [span(`y for yes, Esc for no ${look.glyphs.prompt} `, { tone: 'warn', bold: true })];
+  return typedRow(head, '', '', '', width, look);
 }
 
 function promptHead(editor: EditorState, use: string, look: Look): ScreenRow {

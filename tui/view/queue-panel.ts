@@ -2,29 +2,21 @@
 import { type QueueRow, queuesOf } from '../session/queues.js';
 import { brief, rate } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
-import { type Column, columnRows, nameWidth } from './live-panel.js';
-import { dim, type ScreenRow, type Span, span } from './row.js';
+import { type Column, fittedColumn, listing } from './live-panel.js';
+import { dim, type Span, span } from './row.js';
 
 export const QUEUES: LivePanel = {
   name: 'queues',
   example: 'enqueue 5',
-  count: (state) => queuesOf(state).length,
-  table(state, { width, from, rows }) {
-    const shown = queuesOf(state).slice(from, from + rows - 1);
-    return columnRows(shown, columnsOf(shown, width), width);
-  },
-  line: (state) =>
-    queuesOf(state).flatMap(
-      (queue): ScreenRow => [
-        span(` ${queue.name}`, { bold: true }),
-        span(` ${brief(queue.ready)} ready`),
-        ...(delayedOf(queue) > 0 ? [span(` ${brief(delayedOf(queue))} delayed`)] : []),
-        ...(blockedOf(queue) > 0 ? [span(` ${brief(blockedOf(queue))} blocked`)] : []),
-        ...(queue.taken > 0 ? [span(` ${brief(queue.taken)} taken`)] : []),
-        ...(queue.dead > 0 ? [span(` ${brief(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
-        dim(` ${rate(queue.out)}/s `),
-      ],
-    ),
+  ...listing(queuesOf, columnsOf, (queue) => [
+    span(` ${queue.name}`, { bold: true }),
+    span(` ${brief(queue.ready)} ready`),
+    ...(delayedOf(queue) > 0 ? [span(` ${brief(delayedOf(queue))} delayed`)] : []),
+    ...(blockedOf(queue) > 0 ? [span(` ${brief(blockedOf(queue))} blocked`)] : []),
+    ...(queue.taken > 0 ? [span(` ${brief(queue.taken)} taken`)] : []),
+    ...(queue.dead > 0 ? [span(` ${brief(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
+    dim(` ${rate(queue.out)}/s `),
+  ]),
 };
 
 /** In a narrower panel DELAYED gives way to BLOCKED, or DEAD would be cut off. */
@@ -35,22 +27,17 @@ const WAITING = [
   ['BLOCKED', blockedOf],
 ] as const;
 
-function columnsOf(shown: readonly QueueRow[], width: number): Column<QueueRow>[] {
+function columnsOf(width: number, shown: readonly QueueRow[]): Column<QueueRow>[] {
   // The panel is narrow, so these columns appear only while they have a value, and displace the rates and the workers.
   const waiting = WAITING.filter(([, count]) => shown.some((queue) => count(queue) > 0));
   if (waiting.length > 1 && width < BOTH_WAITING_FROM) waiting.shift();
   const extra = waiting.reduce((sum, [head]) => sum + head.length + 2, 0);
-  const name = nameWidth(
-    shown.map((queue) => queue.name),
-    5,
-    width - extra < 50 ? 10 : 24,
-  );
   const number = (head: string, least: number, text: (queue: QueueRow) => string, from = 0): Column<QueueRow> => ({
     ...{ head, width: least, align: 'right', from },
     cell: (queue) => numberOf(text(queue)),
   });
   return [
-    { head: 'QUEUE', width: name, cell: (queue) => span(queue.name) },
+    fittedColumn('QUEUE', width - extra < 50 ? 10 : 24, (queue) => span(queue.name)),
     number('READY', 5, ({ ready }) => brief(ready)),
     ...waiting.map(([head, count]) => number(head, head.length, (queue) => brief(count(queue)))),
     number('TAKEN', 5, ({ taken }) => brief(taken)),

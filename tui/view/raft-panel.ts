@@ -2,7 +2,7 @@
 import { groupOf } from '../session/groups.js';
 import { focusGroup, nodesInOrder } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
-import { count, size } from '../spelling.js';
+import { countOrDash, size } from '../spelling.js';
 import { fitTo } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
 import type { Look } from './look.js';
@@ -10,52 +10,29 @@ import { type NodeWords, nodeWords } from './node-words.js';
 import { dim, type ScreenRow, span } from './row.js';
 import { tableRows } from './table.js';
 
-interface Fact {
-  readonly label: string;
-  /** What it means, once. */
-  readonly means: string;
-  of(node: NodeWords): string;
+/** A row of the table. `means` explains the label. */
+function fact(label: string, means: string, of: (node: NodeWords) => string) {
+  return { label, means, of };
 }
 
-const number = (value: number | null): string => (value === null ? '-' : count(value));
-
 /** Of a node without a replica of the group nothing is told. */
-const ofGroup = ({ condition }: NodeWords, value: number | null) => (condition === 'no-replica' ? '-' : number(value));
+const ofGroup = (index: 'term' | 'commit' | 'applied') => (node: NodeWords) =>
+  countOrDash(node.condition === 'no-replica' ? null : node[index]);
+const roleOf = ({ condition, mark, word }: NodeWords) =>
+  condition === 'no-replica' ? 'no replica' : `${mark} ${word}`;
+const leadsOf = ({ leads, holds }: NodeWords) => (leads === null ? '-' : `${leads} of ${holds}`);
+const logSizeOf = ({ log_bytes }: NodeWords) => (log_bytes === null ? '-' : size(log_bytes));
 
-const FACTS: readonly Fact[] = [
-  {
-    label: 'role',
-    means: 'the leader orders entries; followers replicate them',
-    of: ({ condition, mark, word }) => (condition === 'no-replica' ? 'no replica' : `${mark} ${word}`),
-  },
-  {
-    label: 'term',
-    means: 'election number; a higher term supersedes a lower one',
-    of: (node) => ofGroup(node, node.term),
-  },
-  {
-    label: 'commit',
-    means: 'last entry known to be on disk on a majority',
-    of: (node) => ofGroup(node, node.commit),
-  },
-  {
-    label: 'applied',
-    means: 'last entry that this node has applied to its state',
-    of: (node) => ofGroup(node, node.applied),
-  },
-  { label: 'lag', means: 'entries behind the highest known commit index', of: ({ lag }) => number(lag) },
-  {
-    label: 'leads',
-    means: 'Raft groups that this node leads, of all that it hosts',
-    of: ({ leads, holds }) => (leads === null ? '-' : `${leads} of ${holds}`),
-  },
-  {
-    label: 'log',
-    means: 'size of the write-ahead log, shared by all groups',
-    of: ({ log_bytes }) => (log_bytes === null ? '-' : size(log_bytes)),
-  },
-  { label: 'uptime', means: 'time since the process started', of: ({ up }) => up ?? '-' },
-  { label: 'pid', means: 'process ID', of: ({ pid }) => (pid === null ? '-' : String(pid)) },
+const FACTS = [
+  fact('role', 'the leader orders entries; followers replicate them', roleOf),
+  fact('term', 'election number; a higher term supersedes a lower one', ofGroup('term')),
+  fact('commit', 'last entry known to be on disk on a majority', ofGroup('commit')),
+  fact('applied', 'last entry that this node has applied to its state', ofGroup('applied')),
+  fact('lag', 'entries behind the highest known commit index', ({ lag }) => countOrDash(lag)),
+  fact('leads', 'Raft groups that this node leads, of all that it hosts', leadsOf),
+  fact('log', 'size of the write-ahead log, shared by all groups', logSizeOf),
+  fact('uptime', 'time since the process started', ({ up }) => up ?? '-'),
+  fact('pid', 'process ID', ({ pid }) => String(pid ?? '-')),
 ];
 
 /** The title, the names of the nodes, a blank row, the head of the log. */

@@ -35,26 +35,22 @@ export const WITH_LOCK_DEFAULTS: WithLockOptions = {
 
 /** The subcommand: `concord with-lock build -- make`. */
 export function withLockCommand(): Command {
-  const time = (flags: string, help: string, parse = duration) => new Option(`${flags} <time>`, help).argParser(parse);
+  const mode = new Option('--mode <mode>', 'lock mode: x exclusive, u update or s shared (default: x)');
   const command = new Command('with-lock')
     .description('run a program while holding a lock')
     .usage('[options] <lock> -- <program...>')
     .argument('<lock>', 'the name of the lock')
     .argument('<program...>', 'the program to run and its arguments, after --')
-    .addOption(
-      new Option('--mode <mode>', 'lock mode: x exclusive, u update or s shared (default: x)').choices(
-        Object.keys(MODES),
-      ),
+    .addOption(mode.choices(Object.keys(MODES)))
+    .option('--wait <time>', 'how long to wait for the lock; 0 fails immediately if it is held (default: 30s)', waiting)
+    .option(
+      '--hold <time>',
+      'maximum time to hold the lock, even if the program is still running (default: no limit)',
+      duration,
     )
-    .addOption(
-      time('--wait', 'how long to wait for the lock; 0 fails immediately if it is held (default: 30s)', waiting),
-    )
-    .addOption(
-      time('--hold', 'maximum time to hold the lock, even if the program is still running (default: no limit)'),
-    )
-    .addOption(time('--delay', 'how long the lock stays unavailable to others if with-lock dies (default: 0)'))
-    .addOption(new Option('--note <text>', 'text to show with the holder in `concord lock`').argParser(note))
-    .addOption(time('--kill-after', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', waiting))
+    .option('--delay <time>', 'how long the lock stays unavailable to others if with-lock dies (default: 0)', duration)
+    .option('--note <text>', 'text to show with the holder in `concord lock`', note)
+    .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', waiting)
     .addHelpText('after', `\n${HELP}`);
   return addOptions(command);
 }

@@ -8,6 +8,7 @@
  */
 import { spawn } from 'node:child_process';
 import { afterEchoes } from '../../protocol/signal-echoes.js';
+import { onSignals } from '../control-flow.js';
 import { outlivesTerminal } from '../terminal/nohup.js';
 
 /** Signals that ask something of a program. The others are about faults, children and pipes of the process itself, or cannot be caught. */
@@ -18,11 +19,7 @@ const PASSED_ON: readonly NodeJS.Signals[] = [
 
 /** Keeps this process alive through all of these signals. Returns the way to stop. */
 export function outliveSignals(): () => void {
-  const stay = () => {};
-  for (const signal of PASSED_ON) process.on(signal, stay);
-  return () => {
-    for (const signal of PASSED_ON) process.off(signal, stay);
-  };
+  return onSignals(PASSED_ON, () => {});
 }
 
 /** Calls back with each signal that was sent to this process and not to its whole group. Returns the way to stop. */
@@ -52,11 +49,11 @@ export function onOwnSignals(listener: (signal: NodeJS.Signals) => void): () => 
     process.off('SIGTSTP', suspend);
     process.on('SIGTSTP', suspend);
   };
-  for (const signal of PASSED_ON) process.on(signal, hear);
+  const stopHearing = onSignals(PASSED_ON, (signal) => void hear(signal));
   process.on('SIGCONT', resume);
   resume();
   return () => {
-    for (const signal of PASSED_ON) process.off(signal, hear);
+    stopHearing();
     process.off('SIGCONT', resume);
     process.off('SIGTSTP', suspend);
     witness.end();

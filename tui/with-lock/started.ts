@@ -8,7 +8,8 @@
 import { execFileSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { procText } from '../proc-text.js';
+import { tryOr } from '../control-flow.js';
+import { parseProcStat, procText } from '../proc-text.js';
 
 /** Time between two looks at which processes are left, ms. */
 const LOOK_MS = 50;
@@ -41,10 +42,8 @@ export function startedBy(known: readonly ProcessIdentity[], listed: readonly Li
 
 /** The identity of a child of this process whose exit has not been handled yet, so that its pid is still its own. */
 export function identify(pid: number): ProcessIdentity {
-  return {
-    pid,
-    start: process.platform === 'linux' ? readStat(pid).start : runPs('-o', 'lstart=', '-p', `${pid}`).trim(),
-  };
+  if (process.platform === 'linux') return { pid, start: parseProcStat(procText(`${pid}/stat`)).start };
+  return { pid, start: runPs('-o', 'lstart=', '-p', `${pid}`).trim() };
 }
 
 /** A running program with all processes that it has started. */
@@ -108,27 +107,16 @@ export class Started {
 
 /** False when there is no such process, or it is another user's. */
 function send(pid: number, signal: NodeJS.Signals | 0): boolean {
-  try {
-    return process.kill(pid, signal);
-  } catch {
-    return false;
-  }
+  return tryOr(() => process.kill(pid, signal), false);
 }
 
 function listProc(mark: string): Listed[] {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   return pids.flatMap((pid) => {
-    const { state, parent, start } = readStat(pid);
+    const { state, parent, start } = parseProcStat(procText(`${pid}/stat`));
     if ('ZX'.includes(state)) return [];
     return [{ pid: Number(pid), parent, start, marked: procText(`${pid}/environ`).includes(mark) }];
   });
-}
-
-function readStat(pid: number | string): { readonly state: string; readonly parent: number; readonly start: string } {
-  const stat = procText(`${pid}/stat`);
-  // The fields from the third on stand behind the name, which is in parentheses and may contain some. The start time is the 22nd.
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return { state: fields[0] ?? 'Z', parent: Number(fields[1]), start: fields[19] ?? '' };
 }
 
 /** For macOS and the BSDs, whose `ps` shows the environment behind the command. */
@@ -147,16 +135,8 @@ export function parsePs(text: string, mark: string): Listed[] {
 
 /** '' if `ps` fails. */
 function runPs(...words: string[]): string {
-  try {
-    // The notation of the start time must not depend on the locale or the time zone.
-    const env = { ...process.env, LC_ALL: 'C', TZ: 'UTC' };
-    return execFileSync('ps', words, {
-      env,
-      encoding: 'latin1',
-      maxBuffer: 2 ** 28,
-      stdio: ['ignore', 'pipe', 'ignore'],
-    });
-  } catch {
-    return '';
-  }
+  // The notation of the start time must not depend on the locale or the time zone.
+  const env = { ...process.env, LC_ALL: 'C', TZ: 'UTC' };
+  const options = { env, encoding: 'latin1', maxBuffer: 2 ** 28 } as const;
+  return tryOr(() => execFileSync('ps', words, { ...options, stdio: ['ignore', 'pipe', 'ignore'] }), '');
 }

@@ -6,7 +6,7 @@ import { nodeOfCache } from '../../protocol/services/cache.js';
 import { listOf } from '../names.js';
 import { answerOf, receipted } from '../session/call.js';
 import { clientsBySession } from '../session/sessions.js';
-import { type Asked, askMembers, type Question } from '../session/survey.js';
+import { type Asked, askMembers, telling } from '../session/survey.js';
 import { PARTIAL_HELP, withSilentNodes } from './partial.js';
 import { row } from './row.js';
 
@@ -56,8 +56,7 @@ export const CACHE_WORDS = {
     examples: ['read city', 'read city @n2', 'read city --full'],
     shown: 'value',
     async run({ arguments: { key }, flags }, call) {
-      const cluster = await call.cluster();
-      const { entry, answer } = await receipted(call, (options) => cluster.cache().entry(key, options));
+      const { entry, answer } = await receipted(call, (options, cluster) => cluster.cache().entry(key, options));
       if (entry === undefined) return { ...answer(null), found: false };
       const { value, version, state, source } = entry;
       return answer(flags.full ? { value, version, state, source } : value);
@@ -92,8 +91,7 @@ export const CACHE_WORDS = {
       '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
     shown: 'record',
     async run({ arguments: { key, value }, flags }, call) {
-      const cluster = await call.cluster();
-      const { entry, answer } = await receipted(call, (options) =>
+      const { entry, answer } = await receipted(call, (options, cluster) =>
         cluster.cache().set(key, value, {
           ...options,
           ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
@@ -125,8 +123,7 @@ export const CACHE_WORDS = {
     examples: ['cas seat null 11', 'cas seat 11 12'],
     shown: 'record',
     async run({ arguments: { key, old, new: next } }, call) {
-      const cluster = await call.cluster();
-      const { entry, answer } = await receipted(call, (options) =>
+      const { entry, answer } = await receipted(call, (options, cluster) =>
         cluster.cache().cas(key, old ?? undefined, next, options),
       );
       return answer({ key, version: entry.version });
@@ -146,12 +143,11 @@ export const CACHE_WORDS = {
     tooMany: '`del` deletes one key: run it once for each key',
     shown: 'record',
     async run({ arguments: { key }, flags }, call) {
-      const cluster = await call.cluster();
       if (!flags['if-version']) {
-        const { entry, answer } = await receipted(call, (options) => cluster.cache().entry(key, options));
+        const { entry, answer } = await receipted(call, (options, cluster) => cluster.cache().entry(key, options));
         if (entry === undefined) return { ...answer({ key, version: 0 }), found: false };
       }
-      const { entry, answer } = await receipted(call, (options) =>
+      const { entry, answer } = await receipted(call, (options, cluster) =>
         cluster.cache().delete(key, {
           ...options,
           ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
@@ -296,11 +292,6 @@ export const CACHE_WORDS = {
 
 function writtenText(_: unknown, __: unknown, node: string | null): string {
   return `written on ${node}; other cached copies are invalidated`;
-}
-
-/** Asks a node about its own cache. */
-function telling(word: string, argument: unknown): Question {
-  return async (cluster, options) => (await cluster.admin(word, argument, options)).value;
 }
 
 /** The row of a node in `cache`. */

@@ -286,15 +286,9 @@ function requireFaults(member: Surveyed | undefined): void {
 function rowsOf(members: readonly Surveyed[], faultsOf = inForce): FaultRow[] {
   const all = members.flatMap((member) => faultsOf(member).map((fault) => ({ node: member.id, ...fault })));
   const hasThrow = all.some(({ operation }) => operation !== undefined);
-  return all.map(({ node, fault, peer, way, ms, percent, operation = null }) => ({
-    node,
-    fault,
-    peer,
-    way,
-    ms,
-    percent,
-    ...(hasThrow ? { operation } : {}),
-  }));
+  return all.map(({ node, fault, peer, way, ms, percent, operation = null }) => {
+    return { node, fault, peer, way, ms, percent, ...(hasThrow ? { operation } : {}) };
+  });
 }
 
 function inForce({ state }: Surveyed): readonly Fault[] {

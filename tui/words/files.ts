@@ -11,6 +11,7 @@ import type {
   StoredFile,
 } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { isStandardInput } from '../../protocol/standard-paths.js';
 import { write } from '../grammar/write.js';
 import { inOrder, listOf } from '../names.js';
 import { type Answer, type Call, receipted } from '../session/call.js';
@@ -19,8 +20,7 @@ import { destinationOf, save } from './local-file.js';
 import { Meter } from './meter.js';
 import { row } from './row.js';
 
-/** Names for the standard input and output of this process. */
-const STANDARD_INPUT: ReadonlySet<string> = new Set(['-', '/dev/stdin', '/dev/fd/0']);
+/** Names for the standard output of this process. */
 const STANDARD_OUTPUT: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1']);
 
 /** Most bytes of a file that an answer shows. */
@@ -184,9 +184,9 @@ export const FILE_WORDS = {
     examples: ['ls', 'ls docs/'],
     shown: 'rows',
     async run({ arguments: { prefix = '' } }, call) {
-      const { entry, answer } = await receipted(call, async (options) => {
+      const { entry, answer } = await receipted(call, async (options, { files }) => {
         const rows: ReturnType<typeof rowOf>[] = [];
-        for await (const file of (await call.cluster()).files.list(prefix, options)) rows.push(rowOf(file));
+        for await (const file of files.list(prefix, options)) rows.push(rowOf(file));
         return rows;
       });
       return answer(entry);
@@ -206,8 +206,8 @@ export const FILE_WORDS = {
     examples: ['stat docs/notes.txt'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
-      const { entry, answer } = await receipted(call, async (options) =>
-        (await call.cluster()).files.stat(path, { ...options, ...versionIn(flags.version) }),
+      const { entry, answer } = await receipted(call, (options, { files }) =>
+        files.stat(path, { ...options, ...versionIn(flags.version) }),
       );
       if (entry === undefined) throw new ConcordError('NO_SUCH_FILE', `file ${path} does not exist`);
       const { contentType, metadata } = entry;
@@ -226,8 +226,8 @@ export const FILE_WORDS = {
     examples: ['rm docs/notes.txt', 'rm docs/notes.txt --if-version 7'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
-      const { entry, answer } = await receipted(call, async (options) =>
-        (await call.cluster()).files.remove(path, { ...options, ...ifVersionIn(flags['if-version']) }),
+      const { entry, answer } = await receipted(call, (options, { files }) =>
+        files.remove(path, { ...options, ...ifVersionIn(flags['if-version']) }),
       );
       return answer({ path, version: entry });
     },
@@ -251,8 +251,8 @@ export const FILE_WORDS = {
     examples: ['mv draft.txt docs/final.txt', 'mv draft.txt docs/final.txt --if-version 0'],
     shown: 'record',
     async run({ arguments: { from, to }, flags }, call) {
-      const { entry, answer } = await receipted(call, async (options) =>
-        (await call.cluster()).files.move(from, to, { ...options, ...ifVersionIn(flags['if-version']) }),
+      const { entry, answer } = await receipted(call, (options, { files }) =>
+        files.move(from, to, { ...options, ...ifVersionIn(flags['if-version']) }),
       );
       return answer({ path: to, version: entry });
     },
@@ -269,9 +269,7 @@ export const FILE_WORDS = {
     examples: ['versions docs/notes.txt'],
     shown: 'rows',
     async run({ arguments: { path } }, call) {
-      const { entry, answer } = await receipted(call, async (options) =>
-        (await call.cluster()).files.versions(path, options),
-      );
+      const { entry, answer } = await receipted(call, (options, { files }) => files.versions(path, options));
       return answer(entry.map(({ version, size, sha256, age_ms }) => ({ version, size, sha256, at: timeOf(age_ms) })));
     },
   }),
@@ -287,9 +285,7 @@ export const FILE_WORDS = {
     examples: ['revert docs/notes.txt 7'],
     shown: 'record',
     async run({ arguments: { path, version } }, call) {
-      const { entry, answer } = await receipted(call, async (options) =>
-        (await call.cluster()).files.revert(path, version, options),
-      );
+      const { entry, answer } = await receipted(call, (options, { files }) => files.revert(path, version, options));
       return answer(rowOf(entry));
     },
     said: storedText,
@@ -307,7 +303,7 @@ async function written(
   call: Call,
   write: (source: FileSource, options: PutOptions) => Promise<StoredFile>,
 ): Promise<Answer<StoredFile>> {
-  const source = STANDARD_INPUT.has(local) ? inputOf(call) : { file: local };
+  const source = isStandardInput(local) ? inputOf(call) : { file: local };
   return metered(call, (onProgress) => receipted(call, (options) => write(source, { ...options, onProgress })));
 }
 
@@ -351,8 +347,7 @@ async function saved(
 ): Promise<Answer<Got>> {
   const destination = await destinationOf(path, local);
   return metered(call, (onProgress) =>
-    receipted(call, async (options) => {
-      const { files } = await call.cluster();
+    receipted(call, async (options, { files }) => {
       const read = () => files.get(path, { ...options, ...versionIn(version), onProgress });
       const stream = await save(read, destination, options.signal);
       return { ...(await shownOf(stream)), to: destination.file };
@@ -369,8 +364,8 @@ function contentIn(got: Got | null): unknown[] | null {
 /** Writes a file to standard output. Where that takes only replies, the content is in the answer. */
 async function printed(path: string, version: number | undefined, call: Call): Promise<Answer<Got | null>> {
   const { output } = call;
-  const { entry, answer } = await receipted(call, async (options) => {
-    const stream = (await call.cluster()).files.get(path, { ...options, ...versionIn(version) });
+  const { entry, answer } = await receipted(call, async (options, { files }) => {
+    const stream = files.get(path, { ...options, ...versionIn(version) });
     if (output === null) return withContent(stream);
     for await (const bytes of stream) {
       await output.raw(bytes);

@@ -209,17 +209,11 @@ export const LOCK_WORDS = {
     async run({ arguments: { lock } }, call) {
       const cluster = await call.cluster();
       const { receipt, value: found } = await findLock(cluster, lock, call.asking(call.node));
-      const [, token, holding, waiting, , , delay_left_ms] = found ?? UNWANTED;
-      const holders = holding.map(([session, client, owner, mode, count, age, left, note]) => {
-        const held = { session, client, owner, mode: modeOf(mode), count, age };
-        return { ...held, left: left || null, note: note || null };
-      });
-      const queue = waiting.map(([session, client, owner, mode, age, left, conversion]) => {
-        return { session, client, owner, mode: modeOf(mode), age, left, conversion };
-      });
-      const strongest = Math.max(0, ...holding.map(([, , , mode]) => mode));
-      const result = { lock, mode: modeOf(strongest), holders, queue, lastToken: token, delay: delay_left_ms || null };
-      return answerOf(receipt, result);
+      const { token: lastToken = null, holders = [], queue = [], delay_ms } = found ?? {};
+      const withLetter = <T extends { mode: number }>(one: T) => ({ ...one, mode: modeOf(one.mode) });
+      const mode = modeOf(Math.max(0, ...holders.map((holder) => holder.mode)));
+      const parties = { holders: holders.map(withLetter), queue: queue.map(withLetter) };
+      return answerOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
     },
     said({ lock, holders, queue, lastToken }) {
       if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${write(lock)}\` takes it`;
@@ -370,9 +364,6 @@ function modeText(lock: string, mode: LockMode | null): string {
   if (mode === 's') return `you hold ${lock} in shared mode`;
   return mode === 'u' ? `you hold ${lock} in update mode` : `you hold ${lock} exclusively`;
 }
-
-/** Stands for a lock that nobody holds or waits for, of which the cluster has nothing to tell. */
-const UNWANTED = ['', null, [], [], 0, 0, 0] as const;
 
 function rowOfLock([lock, token, mode, holders, queue, sessions]: LockRow) {
   return { lock, mode: modeOf(mode), holders, queue, lastToken: token, sessions };

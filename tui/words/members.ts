@@ -1,27 +1,26 @@
 /** Adds local nodes to the cluster, and removes nodes from it. */
 
 import { isAddress } from '../../protocol/address.js';
-import { listMembers } from '../../protocol/client/listings.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ResultOf } from '../../protocol/operations.js';
 import type { Call } from '../session/call.js';
 import { AUTO } from '../session/view.js';
-import { awaitRemoval, explainFailure, requireRemovable } from './removal.js';
+import { awaitRemoval, explainFailure, readClusterMap, requireRemovable } from './removal.js';
 
 /** Starts a node, and answers when it is a member. `wanted`: its name or its address; '' for the next free ones. */
 export async function add(wanted: string, call: Call) {
   const [keeper, cluster] = [await call.keeper(), await call.cluster()];
   const address = isAddress(wanted) ? wanted : '';
-  const { members } = await mapOf(cluster, call);
+  const { members } = await readClusterMap(cluster, call);
   const taken = new Set([...members.keys(), ...(keeper?.nodes ?? []).map(({ id }) => id)]);
   const node = address === '' && wanted !== '' ? wanted : nextName(taken);
   if (keeper === null) throw byHand(node, address, cluster);
   refuseKnown(node, members.get(node));
   call.tell(`starting ${node} and joining it to the cluster`);
   await call.untilAborted(keeper.add(node, address), false);
-  const { moved } = await mapOf(cluster, call);
-  return { result: { node, state: 'member', moved: moved(node) } };
+  const { shards } = await readClusterMap(cluster, call);
+  const moved = shards.filter(({ replicas, isSettled }) => isSettled && replicas.includes(node)).length;
+  return { result: { node, state: 'member', moved } };
 }
 
 /** Answers when the node has left and others have all of its data. `force`: remove it although it does not answer. */
@@ -29,9 +28,9 @@ export async function remove(node: string, force: boolean, call: Call) {
   const [keeper, cluster] = [await call.keeper(), await call.cluster()];
   const local = keeper?.nodes.find(({ id }) => id === node);
   await requireRemovable(node, force, call);
-  const before = await explainFailure(node, mapOf(cluster, call));
+  const before = await explainFailure(node, readClusterMap(cluster, call));
   const state = before.members.get(node);
-  let moved = before.replicas(node);
+  let moved = before.shards.filter(({ replicas }) => replicas.includes(node)).length;
   if (state !== undefined && state !== 'removed') {
     if (!force) await refuseSilent(node, cluster, call);
     else if (keeper !== null && local?.pid != null) await call.untilAborted(keeper.order('kill', node), false);
@@ -46,28 +45,6 @@ export async function remove(node: string, force: boolean, call: Call) {
   // Where nodes are known by a key, a removed one still has it.
   const key = call.common === null ? {} : { notes: [`${node} still has the cluster's private key: wipe its machine`] };
   return { result: { node, state: 'removed', moved }, ...key };
-}
-
-/** What the cluster has decided about its members and shards. */
-interface MapView {
-  /** The state of every member by its name, removed members included. */
-  readonly members: ReadonlyMap<string, string>;
-  /** How many shards a node has or will get. */
-  replicas(node: string): number;
-  /** How many of these are not moving any more. */
-  moved(node: string): number;
-}
-
-async function mapOf(cluster: Cluster, call: Call): Promise<MapView> {
-  const options = call.asking(undefined);
-  const [members, shards] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
-  const rows = shards.value as ResultOf<'shard.map'>;
-  const ofNode = (node: string) => rows.filter(([, replicas]) => replicas.includes(node));
-  return {
-    members: new Map(members.rows.map(([id, , , state]) => [id, state])),
-    replicas: (node) => ofNode(node).length,
-    moved: (node) => ofNode(node).filter(([, , , , settled]) => settled).length,
-  };
 }
 
 /** The name with the number after the greatest that was ever used. */

@@ -10,21 +10,21 @@ const WINDOW_MS = 3000;
 const GUESS_MS = 1000;
 
 export class Meter {
-  /** [when, bytes by then], from the beginning of the window on. */
-  #marks: (readonly [number, number])[];
+  /** The bytes transferred by each time, from the start of the window on. */
+  #marks: { readonly at_ms: number; readonly bytes: number }[];
   #told_ms = 0;
 
   constructor(now_ms: number) {
-    this.#marks = [[now_ms, 0]];
+    this.#marks = [{ at_ms: now_ms, bytes: 0 }];
   }
 
   /** The text for now; null when the last one was told a moment ago, unless this is the end. */
   at(now_ms: number, { bytes, total }: FileProgress): string | null {
     if (now_ms - this.#told_ms < PAUSE_MS && bytes !== total) return null;
     this.#told_ms = now_ms;
-    this.#marks.push([now_ms, bytes]);
-    while (this.#marks.length > 2 && now_ms - (this.#marks[1]?.[0] ?? 0) >= WINDOW_MS) this.#marks.shift();
-    const [since, before] = this.#marks[0] ?? [now_ms, 0];
+    this.#marks.push({ at_ms: now_ms, bytes });
+    while (this.#marks.length > 2 && now_ms - (this.#marks[1]?.at_ms ?? 0) >= WINDOW_MS) this.#marks.shift();
+    const { at_ms: since = now_ms, bytes: before = 0 } = this.#marks[0] ?? {};
     const span_ms = now_ms - since;
     const rate = span_ms === 0 ? 0 : ((bytes - before) / span_ms) * 1000;
     const parts = [total === null ? size(bytes) : `${size(Math.min(bytes, total))} of ${size(total)}`];

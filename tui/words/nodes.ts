@@ -1,6 +1,7 @@
 /** The words about the processes of local nodes. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeVerb } from '../cluster/types.js';
+import { withTimeout } from '../control-flow.js';
 import type { Word } from '../grammar/word.js';
 import { type Call, requireNode } from '../session/call.js';
 import { row } from './row.js';
@@ -89,19 +90,9 @@ async function order(verb: NodeVerb, node: string, call: Call) {
   if (TAKES_AWAY.has(verb)) await call.firstStart();
   const ordered = call.untilAborted(keeper.order(verb, node), false);
   const { allowed_ms } = call;
-  const { id, state, pid } = await (allowed_ms === undefined ? ordered : within(allowed_ms, ordered));
+  const fail = () => {
+    throw new ConcordError('TIMEOUT');
+  };
+  const { id, state, pid } = await (allowed_ms === undefined ? ordered : withTimeout(ordered, allowed_ms, fail));
   return { result: { node: id, state, pid } };
-}
-
-/** Resolves as `promise` does. @throws ConcordError TIMEOUT */
-async function within<T>(timeout_ms: number, promise: Promise<T>): Promise<T> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new ConcordError('TIMEOUT')), timeout_ms);
-  });
-  try {
-    return await Promise.race([promise, late]);
-  } finally {
-    clearTimeout(timer);
-  }
 }

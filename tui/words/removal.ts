@@ -6,7 +6,7 @@ import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { listOf } from '../names.js';
 import type { Call } from '../session/call.js';
-import { askMembers, replicasIn, type Survey, surveyNow } from '../session/survey.js';
+import { askMembers, replicasIn, type Survey, surveyNow, telling } from '../session/survey.js';
 import { isLeaving } from '../session/survey-rows.js';
 import { canFilesBlock, findFileObstacle, findGroupObstacle, type RemovalObstacle } from './removal-obstacles.js';
 
@@ -142,12 +142,10 @@ interface ShardCounts {
 }
 
 async function countShards(node: string, cluster: Cluster, call: Call): Promise<ShardCounts | 'removed'> {
-  const options = call.asking(undefined);
-  const [members, map] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
-  if (members.rows.some(([id, , , state]) => id === node && state === 'removed')) return 'removed';
-  const rows = map.value as ResultOf<'shard.map'>;
-  const others = rows.filter(([, replicas]) => !replicas.includes(node));
-  return { assigned: rows.length - others.length, moving: others.filter(([, , , , settled]) => !settled).length };
+  const { members, shards } = await readClusterMap(cluster, call);
+  if (members.get(node) === 'removed') return 'removed';
+  const others = shards.filter(({ replicas }) => !replicas.includes(node));
+  return { assigned: shards.length - others.length, moving: others.filter(({ isSettled }) => !isSettled).length };
 }
 
 interface Observation {
@@ -173,10 +171,7 @@ async function observe(node: string, isWaitingForFiles: boolean, call: Call): Pr
 
 async function fetchedBytes(call: Call): Promise<unknown[]> {
   const argument = { pattern: 'file_fetched_bytes_total', from: 0 };
-  const asked = await askMembers(
-    call,
-    async (cluster, options) => (await cluster.admin('metrics', argument, options)).value,
-  );
+  const asked = await askMembers(call, telling('metrics', argument));
   return asked.map(({ answer }) => (answer instanceof ConcordError ? null : answer));
 }
 
@@ -202,4 +197,14 @@ async function orNull<T>(attempt: Promise<T>): Promise<T | null> {
     if (!(error instanceof ConcordError) || error.code === 'CANCELLED') throw error;
     return null;
   }
+}
+
+/** The state of every member by name, removed members included, and the placement of each shard. */
+export async function readClusterMap(cluster: Cluster, call: Call) {
+  const options = call.asking(undefined);
+  const [members, map] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
+  return {
+    members: new Map(members.rows.map(([id, , , state]) => [id, state])),
+    shards: (map.value as ResultOf<'shard.map'>).map(([, replicas, , , isSettled]) => ({ replicas, isSettled })),
+  };
 }

@@ -1,6 +1,6 @@
 /** Rows as an aligned table, or as single lines. */
 import { escapeHidden, write } from '../grammar/write.js';
-import { isVoid } from '../spelling.js';
+import { isVoid, truncate } from '../spelling.js';
 import { fitTo, widthOf } from '../terminal/cells.js';
 
 /** Longest cell that is never cut, in letters. */
@@ -16,7 +16,10 @@ export type TableRow = object;
 export function table(rows: readonly TableRow[], most = Number.POSITIVE_INFINITY): string {
   const columns = Object.keys(rows[0] ?? {});
   const values = rows.map((row) => new Map<string, unknown>(Object.entries(row)));
-  const lines = [columns, ...values.map((row) => columns.map((column) => cell(column, row.get(column), most)))];
+  const lines = [
+    columns,
+    ...values.map((row) => columns.map((column) => truncate(cellText(column, row.get(column)), most))),
+  ];
   const widths = columns.map((_, i) => Math.max(...lines.map((line) => roomFor(line[i] ?? ''))));
   const right = columns.map((column) => values.every((row) => isRight(column, row.get(column))));
   return lines
@@ -46,16 +49,11 @@ export function rowsText(rows: readonly TableRow[], most?: number): string {
 /** One row on one line: `queue default  id 12`. */
 export function record(row: TableRow, most = Number.POSITIVE_INFINITY): string {
   return Object.entries(row)
-    .map(([column, value]) => `${column} ${cell(column, value, most)}`)
+    .map(([column, value]) => `${column} ${truncate(cellText(column, value), most)}`)
     .join('  ');
 }
 
 /** A value as the text of a cell; `-` for a void one. */
-function cell(column: string, value: unknown, most: number): string {
-  const text = cellText(column, value);
-  return text.length > most ? `${text.slice(0, most - 1)}…` : text;
-}
-
 function cellText(column: string, value: unknown): string {
   if (isVoid(value)) return '-';
   if (typeof value === 'number' && DURATIONS.has(column)) return duration(value);

@@ -6,7 +6,7 @@ import type { NodeState, SlowState } from '../../protocol/node-state.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { listOf } from '../names.js';
 import { slowestOf, waitedFor } from '../session/slowest.js';
-import { askMembers } from '../session/survey.js';
+import { askMembers, telling } from '../session/survey.js';
 import { latency } from '../spelling.js';
 import { otlpOf } from './otlp.js';
 import { row } from './row.js';
@@ -57,10 +57,7 @@ export const TRACE_WORDS = {
     listed: true,
     async run(_, call) {
       const { namedNode } = call;
-      const asked = await askMembers(
-        call,
-        async (cluster, options) => (await cluster.admin('status', {}, options)).value,
-      );
+      const asked = await askMembers(call, telling('status', {}));
       const meant = asked.filter(({ id }) => namedNode === undefined || id === namedNode);
       const rows: (SlowState & { readonly node: string })[] = [];
       const silent: string[] = [];

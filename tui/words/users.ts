@@ -202,7 +202,7 @@ function explainUnknownPermission(error: unknown, rights: readonly Right[]): unk
 
 /** @throws ConcordError INVALID if a node accepts only the secret that `forget` would end */
 function refuseLockout(name: string, { users, nodes }: AuthoritySurvey): void {
-  const [newer, older] = users.find(([user]) => user === name)?.[1] ?? [];
+  const [newer, older] = new Map(users).get(name) ?? [];
   if (newer == null || older === undefined) return;
   const node = nodes.find(({ served }) => !served.includes(newer) && (older === null || served.includes(older)));
   if (node === undefined) return;

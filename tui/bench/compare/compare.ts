@@ -1,7 +1,7 @@
 /** `bench compare`: the same load on Concord and on other servers of this machine, in turns. */
 import { ConcordError } from '../../../protocol/errors.js';
 import type { NodeState } from '../../../protocol/node-state.js';
-import type { CompareFigures } from '../figures.js';
+import type { Ear } from '../figures.js';
 import type { LoadOrder } from '../load.js';
 import { runLoad } from '../load.js';
 import type { BenchOptions } from '../options.js';
@@ -10,12 +10,6 @@ import { holdServers, versionOf } from './held-servers.js';
 import type { Running } from './processes.js';
 import { OTHER_SERVERS, type ServerKind } from './servers.js';
 import { type Contender, inTurns, Runs } from './turns.js';
-
-/** Hears of figures as they are found, and of what is being done. */
-interface Ear {
-  found(figures: CompareFigures): void;
-  note(text: string): void;
-}
 
 /** A server that is there, and its version. */
 type Installed = readonly [ServerKind, string];

@@ -2,8 +2,9 @@
 import { execFile, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../../protocol/errors.js';
-import { heard } from '../../cluster/keeper-link.js';
 import type { SpokenError } from '../../cluster/talk.js';
+import { heard } from '../../cluster/talk.js';
+import { interruptedError } from '../workload.js';
 import type { Running } from './processes.js';
 import type { OtherServer, ServerKind } from './servers.js';
 
@@ -29,7 +30,7 @@ export interface HeldServers {
 /** Starts these servers. An aborted signal ends that early, and does nothing to servers that run. @throws ConcordError START_FAILED, CANCELLED */
 export function holdServers(servers: readonly ServerKind[], signal: AbortSignal): Promise<HeldServers> {
   return new Promise((resolve, reject) => {
-    const interrupted = new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
+    const interrupted = interruptedError();
     if (signal.aborted) throw interrupted;
     // Detached: keys pressed in the terminal reach the bench only, which ends them in good order.
     const child = fork(PROGRAM, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });

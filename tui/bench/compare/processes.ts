@@ -4,10 +4,10 @@ import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, 
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../protocol/address.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { freeAddresses } from '../../cluster/ports.js';
+import { pollUntil } from '../../control-flow.js';
 import type { Place, Plan } from './servers.js';
 
 /** Three nodes of RabbitMQ take up to a minute on two cores that are busy otherwise. */
@@ -103,20 +103,12 @@ async function listening(
   name: string,
   { child, log, address }: { readonly child: ChildProcess; readonly log: string; readonly address: string },
 ): Promise<void> {
-  const end = performance.now() + START_MS_MAX;
-  while (!(await answers(address))) {
-    const why = hasEnded(child)
-      ? 'exited during startup'
-      : performance.now() > end
-        ? `is not accepting connections after ${START_MS_MAX / 1000} s`
-        : null;
-    if (why === null) {
-      await sleep(LOOK_MS);
-      continue;
-    }
-    const words = existsSync(log) ? readFileSync(log, 'utf8').trim().slice(-LAST_WORDS) : '';
-    throw new ConcordError('START_FAILED', `${name} at ${address} ${why}${words === '' ? '' : `: ${words}`}`);
-  }
+  const isOver = async () => (await answers(address)) || hasEnded(child);
+  const isInTime = await pollUntil(isOver, START_MS_MAX, LOOK_MS);
+  if (isInTime && !hasEnded(child)) return;
+  const why = isInTime ? 'exited during startup' : `is not accepting connections after ${START_MS_MAX / 1000} s`;
+  const words = existsSync(log) ? readFileSync(log, 'utf8').trim().slice(-LAST_WORDS) : '';
+  throw new ConcordError('START_FAILED', `${name} at ${address} ${why}${words === '' ? '' : `: ${words}`}`);
 }
 
 function answers(address: string): Promise<boolean> {

@@ -1,6 +1,7 @@
 /** Writes to RabbitMQ: messages for a quorum queue, each of which counts when the queue has confirmed it. */
 import type { Socket } from 'node:net';
 import type { ConcordError } from '../../../protocol/errors.js';
+import type { Deferred } from '../../control-flow.js';
 import {
   called,
   FRAME_MAX,
@@ -30,10 +31,7 @@ const DURABLE = 2;
 /** It is led by the node where it is declared. */
 const KIND = table({ 'x-queue-type': 'quorum', 'x-queue-leader-locator': 'client-local' });
 
-interface Waiting {
-  readonly resolve: () => void;
-  readonly reject: (error: Error) => void;
-}
+type Waiting = Pick<Deferred, 'resolve' | 'reject'>;
 
 /** Makes the queue. Returns the node that leads it. @throws ConcordError UNREACHABLE */
 export async function leaderOfRabbitmq(addresses: readonly string[]): Promise<string> {

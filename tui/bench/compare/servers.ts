@@ -1,5 +1,6 @@
 /** The servers that `bench compare` puts beside Concord: what they are, and with which settings each of their nodes is started. */
 import { randomBytes } from 'node:crypto';
+import { parseAddress } from '../../../protocol/address.js';
 
 /** Their names in what programs read. */
 export type OtherServer = 'etcd' | 'rabbitmq' | 'redis' | 'zookeeper';
@@ -97,9 +98,9 @@ const redis: ServerKind = {
   durable: 'memory',
   ports: 1,
   settingsOf({ index, addresses, folder }) {
-    const [host = '', port = ''] = addresses[index]?.[0]?.split(':') ?? [];
+    const { host, port } = parseAddress(addresses[index]?.[0] ?? '');
     // No snapshots either: by default one begins a minute after the last, in the middle of a measurement.
-    return { words: ['--bind', host, '--port', port, '--dir', folder, '--save', '', '--appendonly', 'no'] };
+    return { words: ['--bind', host, '--port', `${port}`, '--dir', folder, '--save', '', '--appendonly', 'no'] };
   },
 };
 
@@ -118,9 +119,9 @@ const zookeeper: ServerKind = {
   durable: 'majority',
   ports: 3,
   settingsOf({ index, addresses, folder }) {
-    const [host = '', port = ''] = addresses[index]?.[0]?.split(':') ?? [];
+    const { host, port } = parseAddress(addresses[index]?.[0] ?? '');
     const members = addresses.map(
-      ([, peers, election = ''], i) => `server.${i + 1}=${peers}:${election.split(':')[1]}`,
+      ([, peers, election = ''], i) => `server.${i + 1}=${peers}:${parseAddress(election).port}`,
     );
     const settings = [
       ...[`dataDir=${folder}`, `clientPortAddress=${host}`, `clientPort=${port}`, ...members],
@@ -146,8 +147,8 @@ const epmd: Plan = {
   nodes: 1,
   ports: 1,
   settingsOf({ index, addresses }) {
-    const [host = '', port = ''] = addresses[index]?.[0]?.split(':') ?? [];
-    return { words: ['-address', host, '-port', port] };
+    const { host, port } = parseAddress(addresses[index]?.[0] ?? '');
+    return { words: ['-address', host, '-port', `${port}`] };
   },
 };
 
@@ -192,7 +193,7 @@ const rabbitmq: ServerKind = {
         // The script becomes the node then, and does not wait for it.
         RUNNING_UNDER_SYSTEMD: 'true',
         RABBITMQ_NODENAME: members[index] ?? '',
-        RABBITMQ_DIST_PORT: peers.split(':')[1] ?? '',
+        RABBITMQ_DIST_PORT: `${parseAddress(peers).port}`,
         ...{ RABBITMQ_MNESIA_BASE: `${folder}/data`, RABBITMQ_LOG_BASE: `${folder}/log` },
         RABBITMQ_CONFIG_FILE: `${folder}/rabbitmq.conf`,
         RABBITMQ_ENABLED_PLUGINS_FILE: `${folder}/enabled_plugins`,

@@ -1,17 +1,10 @@
 /** Servers that are measured in turns, so that whatever else the machine does slows all of them alike. The medians of their runs count. */
-import { type CompareFigures, type LoadFigures, rounded } from '../figures.js';
-import type { Durable } from './servers.js';
+import { type CompareFigures, type LoadFigures, median, rounded } from '../figures.js';
 
 /** Who takes part. */
-export interface Contender {
+export interface Contender extends Pick<CompareFigures, 'version' | 'command' | 'nodes' | 'durable'> {
   /** As people write it. */
   readonly name: string;
-  readonly version: string;
-  /** What the load asks of it. */
-  readonly command: string;
-  readonly nodes: number;
-  /** Where a write is when it is answered. */
-  readonly durable: Durable;
   /** One turn: `tell` hears the figures of each depth. @throws ConcordError */
   measure(tell: (figures: LoadFigures) => void): Promise<void>;
 }
@@ -75,11 +68,4 @@ function compareFigures({ measure, name, ...contender }: Contender, runs: readon
     load_before: first.load_before,
     load_after: runs.at(-1)?.load_after ?? first.load_after,
   };
-}
-
-/** Of at least one value. Of an even number of them, the mean of the two in the middle. */
-function median(values: readonly number[]): number {
-  const sorted = [...values].sort((a, b) => a - b);
-  const upper = sorted[sorted.length >> 1] ?? 0;
-  return sorted.length % 2 === 1 ? upper : (upper + (sorted[(sorted.length >> 1) - 1] ?? 0)) / 2;
 }

@@ -3,6 +3,7 @@ import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../protocol/address.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import type { Deferred } from '../../control-flow.js';
 
 /** A connection that writes the same value again and again. Several writes may be under way. */
 export interface Writer {
@@ -67,14 +68,9 @@ export async function leaderOf(
   throw lost(name, addresses.join(', '), `no leader was elected within ${ELECTION_MS_MAX / 1000} s`);
 }
 
-interface Waiting {
-  readonly resolve: () => void;
-  readonly reject: (error: ConcordError) => void;
-}
-
 /** Pending requests of a server that responds in order (Redis, ZooKeeper). They fail when the connection closes. */
 export class Unanswered {
-  readonly #waiting: Waiting[] = [];
+  readonly #waiting: Pick<Deferred, 'resolve' | 'reject'>[] = [];
 
   constructor(socket: Socket, name: string, address: string) {
     socket.on('close', () => {

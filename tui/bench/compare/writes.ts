@@ -16,18 +16,10 @@ const KEYS_MAX = 1000;
 const BYTES_MAX = 64 << 20;
 
 /** To which of its nodes the load connects, and how. */
-const SERVERS: Readonly<
-  Record<
-    OtherServer,
-    {
-      nodeOf(addresses: readonly string[]): Promise<string>;
-      connect(address: string, size: number): Promise<Writer>;
-    }
-  >
-> = {
+const SERVERS = {
   etcd: { nodeOf: leaderOfEtcd, connect: connectEtcd },
   rabbitmq: { nodeOf: leaderOfRabbitmq, connect: connectRabbitmq },
-  redis: { nodeOf: async ([only = '']) => only, connect: connectRedis },
+  redis: { nodeOf: async ([only = '']: readonly string[]) => only, connect: connectRedis },
   zookeeper: { nodeOf: leaderOfZookeeper, connect: connectZookeeper },
 };
 
@@ -52,7 +44,6 @@ export async function writersTo(
 /** Writes by these connections. */
 export class Writes implements Workload {
   readonly group = '';
-  readonly handOvers = null;
   readonly calls_max: number;
   readonly #keys: readonly string[];
   readonly #writers: readonly Writer[];
@@ -78,8 +69,6 @@ export class Writes implements Workload {
   callsOf(): readonly (() => Promise<void>)[] {
     return this.#calls;
   }
-
-  count(): void {}
 
   async prepare(): Promise<void> {
     const [first] = this.#writers;

@@ -1,0 +1,63 @@
+/** Helpers for waiting and for errors that several parts of the CLI share. */
+import { setTimeout as sleep } from 'node:timers/promises';
+
+export interface Deferred<T = void> {
+  readonly promise: Promise<T>;
+  resolve(value: T): void;
+  reject(error: unknown): void;
+}
+
+/** `Promise.withResolvers`, which Node.js 20 lacks. */
+export function deferred<T = void>(): Deferred<T> {
+  let settle!: Omit<Deferred<T>, 'promise'>;
+  const promise = new Promise<T>((resolve, reject) => {
+    settle = { resolve, reject };
+  });
+  return { promise, ...settle };
+}
+
+/** Resolves after `ms`, or as soon as the signal is aborted. Never rejects. */
+export function delay(ms: number, signal: AbortSignal): Promise<void> {
+  return sleep(ms, undefined, { signal }).catch(() => {});
+}
+
+/** Checks the condition every `interval_ms`. Resolves with false if it is still not met after `timeout_ms`. */
+export async function pollUntil(
+  isMet: () => boolean | Promise<boolean>,
+  timeout_ms: number,
+  interval_ms: number,
+): Promise<boolean> {
+  const end = performance.now() + timeout_ms;
+  while (!(await isMet())) {
+    if (performance.now() > end) return false;
+    await sleep(interval_ms);
+  }
+  return true;
+}
+
+/** Settles like `promise`, unless that takes more than `timeout_ms`: then it returns or throws what `onTimeout` does. */
+export async function withTimeout<T>(promise: Promise<T>, timeout_ms: number, onTimeout: () => T): Promise<T> {
+  const timer = new AbortController();
+  try {
+    return await Promise.race([promise, sleep(timeout_ms, undefined, { signal: timer.signal }).then(onTimeout)]);
+  } finally {
+    timer.abort();
+  }
+}
+
+/** The result of `run`, or `fallback` if it throws. */
+export function tryOr<T>(run: () => T, fallback: T): T {
+  try {
+    return run();
+  } catch {
+    return fallback;
+  }
+}
+
+/** Calls `listener` for each of these signals. Returns a function that removes the listener. */
+export function onSignals(signals: readonly NodeJS.Signals[], listener: (signal: NodeJS.Signals) => void): () => void {
+  for (const signal of signals) process.on(signal, listener);
+  return () => {
+    for (const signal of signals) process.off(signal, listener);
+  };
+}
