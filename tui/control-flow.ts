@@ -1,4 +1,4 @@
-/** Helpers for waiting and for errors that several parts of the CLI share. */
+/** Shared functions for waiting, timeouts, process signals and fallbacks. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export interface Deferred<T = void> {
@@ -35,7 +35,7 @@ export async function pollUntil(
   return true;
 }
 
-/** Settles like `promise`, unless that takes more than `timeout_ms`: then it returns or throws what `onTimeout` does. */
+/** Settles like `promise`. After `timeout_ms`, it returns or throws what `onTimeout` does instead. */
 export async function withTimeout<T>(promise: Promise<T>, timeout_ms: number, onTimeout: () => T): Promise<T> {
   const timer = new AbortController();
   try {

@@ -47,7 +47,10 @@ function plainDataFolder(file: string): string | null {
   return lines.length === 1 && path !== undefined ? resolve(dirname(file), path) : null;
 }
 
-/** Moves the cluster in `old`, if there is one, to `folder`. @throws ConcordError START_FAILED, telling where the data are */
+/**
+ * Moves the cluster in `old`, if there is one, to `folder`: the next installation deletes data inside the package.
+ * @throws ConcordError START_FAILED with the location of the data
+ */
 export async function moveData(old: string, folder: string): Promise<void> {
   if (old === folder || !existsSync(join(old, CLUSTER_FILE))) return;
   const holder = await holderOf(old);

@@ -321,7 +321,7 @@ const HEAP_SHARE = 1 / 4;
 /** What is young has three times this at most, MiB: V8's own measure, which is much beside a small budget. */
 const YOUNG_MIB_MAX = 16;
 
-/** Options of Node for a node with this memory budget, bytes; null: the default. */
+/** Node.js flags for a memory budget in bytes (null: the default). They must be set before the process starts. */
 export function heapFlags(memory_budget: number | null): string[] {
   const mib = Math.floor(((memory_budget ?? Number.POSITIVE_INFINITY) * HEAP_SHARE) / 2 ** 20);
   const atMost = (limit: number) => Math.min(Math.max(mib, 1), limit);

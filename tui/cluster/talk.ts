@@ -90,7 +90,10 @@ import split2 from 'split2';
 /** A longer line is refused, and its connection closed. */
 const LINE_LENGTH_MAX = 65_536;
 
-/** Calls back with the value of each line. A line that is too long or no JSON ends in `broken`, once; then nothing follows. */
+/**
+ * Calls `received` with each JSON line from a terminal, a keeper or a node that reports its readiness. A line that is
+ * too long or is not JSON causes one call of `broken`, and nothing follows.
+ */
 export function readLines(stream: Readable, received: (value: unknown) => void, broken: (why: string) => void): void {
   const lines = split2({ maxLength: LINE_LENGTH_MAX });
   const refuse = (why: string) => {

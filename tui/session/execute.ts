@@ -137,6 +137,7 @@ function numberOrNull(details: ErrorDetails, name: string): number | null {
   return typeof value === 'number' ? value : null;
 }
 
+/** The next step after an error, for a user of the CLI. The library's own hints name options and methods instead. */
 const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   TLS_NEEDED:
     'CONCORD_SECRET is unset or empty: set it, or pass --secret-file. An operator creates a secret with `user`. A node needs the cert, key and ca of its cluster.',

@@ -289,7 +289,7 @@ function sizeOfValue(value: unknown): string {
   return size(Buffer.byteLength(typeof value === 'string' ? value : write(value)));
 }
 
-/** All of the value, as it can be typed. */
+/** The whole value, as it can be typed. It is never truncated: a dequeued message may exist nowhere else. */
 function wholeValueRows(value: unknown, width: number): ScreenRow[] {
   // Piece by piece: of a longer text only the beginning is made safe.
   const text = (write(value).match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');

@@ -143,7 +143,7 @@ export interface Segment {
   readonly yields: number;
 }
 
-/** As many segments as fit into `width` cells, with a mark between them. */
+/** Joins segments with `mark`. If they exceed `width` cells, it first shortens them and then drops some. */
 export function joinSegments(segments: readonly Segment[], width: number, mark: string): ScreenRow {
   const chosen = segments.map((segment) => ({ segment, form: 0, shown: true }));
   const order = [...chosen].sort((a, b) => b.segment.yields - a.segment.yields);
