@@ -1,11 +1,14 @@
 /** One client of a batch while it runs. */
 import type { Context } from '../session/call.js';
+import { weigh } from '../session/output.js';
+import type { Reply } from '../session/reply.js';
 import { type Attempt, attempt, type Clock } from './attempt.js';
 import type { Barriers } from './barriers.js';
-import type { BarrierStep, Client, Leaf, Repeat, RunStep, SleepStep, Step, VanishStep } from './batch.js';
+import type { Client, Leaf, Repeat, RunStep, Step } from './batch.js';
 import { type Ended, replyOf } from './ended.js';
-import { NoValue } from './template.js';
-import { Variables } from './variables.js';
+import { fieldOf } from './fields.js';
+import { BATCH_LIMITS } from './limits.js';
+import { fillText, type Lookup, NoValue, template } from './template.js';
 
 /** What a client runs in. */
 export interface Surroundings {
@@ -74,12 +77,8 @@ export class ClientRun {
         return this.#repeat(step.repeat, turn, (inner) => this.#list(step.steps, inner));
       case 'run':
         return this.#repeat(step.repeat, turn, (inner) => this.#run(step, inner));
-      case 'barrier':
-        return this.#barrier(step, turn);
-      case 'sleep':
-        return this.#sleep(step, turn);
-      case 'vanish':
-        return Promise.resolve(this.#vanish(step, turn));
+      default:
+        return this.#directive(step, turn);
     }
   }
 
@@ -112,33 +111,26 @@ export class ClientRun {
     return this.#end(step, turn, { outcome, reply, expected, difference, why, tries }, clock.now() - started);
   }
 
-  async #barrier(step: BarrierStep, turn: Turn): Promise<boolean> {
+  /** Runs a step that sends no command. */
+  async #directive(step: Exclude<Leaf, RunStep>, turn: Turn): Promise<boolean> {
     if (turn.signal.aborted) return false;
     const { barriers, clock } = this.#around;
     const started = clock.now();
-    const why = await barriers.arrive(step.name, this.#client.name);
-    const ms = clock.now() - started;
-    const outcome = why === null ? 'held' : turn.signal.aborted ? 'stopped' : 'missed';
-    return this.#end(step, turn, { ...QUIET, outcome, reply: replyOf(`barrier ${step.name}`, ms), why }, ms);
-  }
-
-  async #sleep(step: SleepStep, turn: Turn): Promise<boolean> {
-    if (turn.signal.aborted) return false;
-    const { clock } = this.#around;
-    const started = clock.now();
-    await clock.sleep(step.ms, turn.signal);
-    const ms = clock.now() - started;
-    const outcome = turn.signal.aborted ? 'stopped' : 'held';
-    return this.#end(step, turn, { ...QUIET, outcome, reply: replyOf(`sleep ${step.ms}ms`, ms) }, ms);
-  }
-
-  #vanish(step: VanishStep, turn: Turn): boolean {
-    if (turn.signal.aborted) return false;
-    const { clock } = this.#around;
-    const started = clock.now();
+    const end = (command: string, isDone: boolean, why: string | null = null) => {
+      const ms = clock.now() - started;
+      const outcome = isDone ? 'held' : turn.signal.aborted ? 'stopped' : 'missed';
+      return this.#end(step, turn, { ...QUIET, outcome, reply: replyOf(command, ms), why }, ms);
+    };
+    if (step.kind === 'barrier') {
+      const why = await barriers.arrive(step.name, this.#client.name);
+      return end(`barrier ${step.name}`, why === null, why);
+    }
+    if (step.kind === 'sleep') {
+      await clock.sleep(step.ms, turn.signal);
+      return end(`sleep ${step.ms}ms`, !turn.signal.aborted);
+    }
     this.#around.vanish(step.client);
-    const ms = clock.now() - started;
-    return this.#end(step, turn, { ...QUIET, outcome: 'held', reply: replyOf(`vanish ${step.client}`, ms) }, ms);
+    return end(`vanish ${step.client}`, true);
   }
 
   /** Notes a run of a step, and reports the step if this was its last. Returns whether the client goes on. */
@@ -165,3 +157,34 @@ export class ClientRun {
 
 /** Nothing was expected, and nothing is to be said. */
 const QUIET = { expected: null, difference: null, why: null, tries: 1 } as const;
+
+/** The variables of a client. */
+class Variables {
+  readonly #given: ReadonlyMap<string, unknown>;
+  readonly #captured = new Map<string, unknown>();
+
+  constructor(given: ReadonlyMap<string, unknown>) {
+    this.#given = given;
+  }
+
+  /** Looks a variable up; `i` is the count of the innermost repeat. */
+  lookup(i: number | null): Lookup {
+    return (name) => {
+      if (name === 'i' && i !== null) return i;
+      return this.#captured.has(name) ? this.#captured.get(name) : this.#given.get(name);
+    };
+  }
+
+  /** Takes what a step captures of its reply. Returns what is wrong, or null. */
+  capture(step: RunStep, reply: Reply, lookup: Lookup): string | null {
+    for (const [name, path] of step.capture) {
+      const field = String(fillText(template(path), lookup));
+      const value = field === 'result' ? reply.result : fieldOf(reply, field);
+      if (value === undefined) return `cannot capture ${name}: the reply has no field ${field}`;
+      this.#captured.set(name, value);
+    }
+    const bytes = [...this.#captured.values()].reduce((sum: number, value) => sum + weigh(value), 0);
+    if (step.capture.length === 0 || bytes <= BATCH_LIMITS.captured_bytes_max) return null;
+    return `the captured values total ${bytes} bytes; the maximum per client is ${BATCH_LIMITS.captured_bytes_max}`;
+  }
+}

@@ -1,5 +1,5 @@
 /** `concord bench`: a cluster, what is done to it, and what was found. */
-import { ConcordError } from '../../protocol/errors.js';
+import type { Cluster } from '../../protocol/client/types.js';
 import type { ShellOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import type { Output } from '../plain/output.js';
@@ -9,27 +9,21 @@ import { loggedIn } from '../session/login.js';
 import { benchCache } from './cache.js';
 import { benchCompare } from './compare/compare.js';
 import { benchFailover } from './failover.js';
-import type { Figures } from './figures.js';
+import type { Ear, Figures } from './figures.js';
 import { benchFiles } from './files.js';
 import { benchIdle } from './idle.js';
 import { runLoad } from './load.js';
 import { type BenchKind, type BenchOptions, benchOptions } from './options.js';
 import { reportText } from './report.js';
-import { withSlowDisks } from './slow-disk.js';
 import { openTarget, type Target } from './target.js';
 import { benchWork } from './work.js';
 import type { LoadKind } from './workload.js';
+import { interruptedError } from './workload.js';
 
 /** Where results go, and what is said meanwhile. */
 export interface BenchOutput {
   readonly out: Output;
   readonly notes: Output;
-}
-
-/** Hears of figures as they are found, and of what is being done. */
-interface Ear {
-  found(figures: Figures): void;
-  note(text: string): void;
 }
 
 /**
@@ -79,7 +73,7 @@ async function carryOut(
   ear.note('waiting for the cluster');
   const target = await openTarget(options, wanted.slowDisk > 0 ? 'on' : 'off');
   try {
-    if (signal.aborted) throw new ConcordError('CANCELLED', 'the benchmark was interrupted', { definite: true });
+    if (signal.aborted) throw interruptedError();
     switch (kind) {
       case 'queue':
       case 'read':
@@ -132,4 +126,21 @@ async function load(
       else ear.found(news.figures);
     }),
   );
+}
+
+/** Has every sync of every node take at least so long while `work` goes on. @throws ConcordError FAULTS_OFF */
+async function withSlowDisks<T>(cluster: Cluster, ms: number | null, work: () => Promise<T>): Promise<T> {
+  if (ms === null) return work();
+  try {
+    await slow(cluster, ms);
+    return await work();
+  } finally {
+    // A node that cannot be reached any more keeps its fault, which `faults` shows; the figures do not depend on it.
+    await slow(cluster, 0).catch(() => {});
+  }
+}
+
+async function slow(cluster: Cluster, ms: number): Promise<void> {
+  const nodes = cluster.members.filter((member) => member.connected);
+  await Promise.all(nodes.map(({ id }) => cluster.admin('slow', { ms, disk: true }, { node: id })));
 }

@@ -1,7 +1,10 @@
 /** Which program runs under a pid, and how to end one that a dead keeper left behind. A pid alone may be somebody else's by now. */
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { join } from 'node:path';
+import { pollUntil, tryOr } from '../control-flow.js';
+import { parseProcStat } from '../proc-text.js';
+import { KEEPER_FILES } from './known-nodes.js';
 
 const POLL_MS = 10;
 
@@ -15,9 +18,7 @@ export function commandLine(pid: number): readonly string[] | null {
     const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
     words.pop();
     if (words.length > 0) return words;
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The state follows the name, which stands in parentheses and may hold some itself.
-    const isZombie = 'ZX'.includes(stat.slice(stat.lastIndexOf(')') + 2)[0] ?? '');
+    const isZombie = 'ZX'.includes(parseProcStat(readFileSync(`/proc/${pid}/stat`, 'utf8')).state);
     // A zombie whose other threads have not ended yet still has its files.
     return isZombie && readdirSync(`/proc/${pid}/task`).length <= 1 ? null : [];
   } catch {
@@ -37,13 +38,8 @@ export function isRunning(pid: number, words: readonly string[]): boolean {
  * `grace_ms`. Resolves when it is gone.
  */
 export async function endLeftover(pid: number, words: readonly string[], grace_ms: number): Promise<void> {
-  const signal = (name: NodeJS.Signals) => {
-    try {
-      process.kill(pid, name);
-    } catch {
-      // It ended between the look and the signal.
-    }
-  };
+  // The process can exit between the check and the signal.
+  const signal = (name: NodeJS.Signals) => tryOr(() => process.kill(pid, name), false);
   if (isRunning(pid, words)) {
     signal('SIGTERM');
     signal('SIGCONT');
@@ -54,13 +50,8 @@ export async function endLeftover(pid: number, words: readonly string[], grace_m
 }
 
 /** Resolves true once the process with these words is gone with all it had open, false after `limit_ms`. */
-async function goneWithin(pid: number, words: readonly string[], limit_ms: number): Promise<boolean> {
-  const end = performance.now() + limit_ms;
-  while (isRunning(pid, words) || commandLine(pid)?.length === 0) {
-    if (performance.now() > end) return false;
-    await sleep(POLL_MS);
-  }
-  return true;
+function goneWithin(pid: number, words: readonly string[], limit_ms: number): Promise<boolean> {
+  return pollUntil(() => !isRunning(pid, words) && commandLine(pid)?.length !== 0, limit_ms, POLL_MS);
 }
 
 /** Without /proc, the words of a command are told apart by spaces only, and so is what is looked for among them. */
@@ -79,4 +70,29 @@ function listedCommand(pid: number): readonly string[] | null {
 
 function listedWords(text: string): string[] {
   return text.split(/\s+/);
+}
+
+/** A node by its process and its data folder. */
+interface Leftover {
+  readonly pid: number;
+  readonly data: string;
+}
+
+/** The process that the keeper noted in a node's folder; it may have ended long ago. */
+export function leftoverOf(data: string): Leftover | null {
+  const pid = tryOr(() => Number(readFileSync(join(data, KEEPER_FILES.pid), 'utf8')), 0);
+  return Number.isInteger(pid) && pid > 0 ? { pid, data } : null;
+}
+
+/** All of them in a folder of a cluster. */
+export function leftoversIn(folder: string): Leftover[] {
+  return readdirSync(folder).flatMap((node) => leftoverOf(join(folder, node)) ?? []);
+}
+
+/** Ends a node; kills it after `grace_ms`. Resolves when it is gone: true if it had been running. */
+export async function endNode({ pid, data }: Leftover, grace_ms: number): Promise<boolean> {
+  const words = ['--data', data];
+  const ran = isRunning(pid, words);
+  await endLeftover(pid, words, grace_ms);
+  return ran;
 }

@@ -1,9 +1,16 @@
 /** One terminal as its keeper sees it: the connection, from hello to the end. */
 import type { Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { readLines, writeLine } from './lines.js';
-import { type FromKeeper, type FromTerminal, fromTerminal, spoken, TALK_VERSION } from './talk.js';
-import type { LocalNode, NodeVerb } from './types.js';
+import {
+  type FromKeeper,
+  type FromTerminal,
+  fromTerminal,
+  readLines,
+  spoken,
+  TALK_VERSION,
+  writeLine,
+} from './talk.js';
+import type { Keeper, LocalNode } from './types.js';
 
 const HELLO_MS_MAX = 5000;
 
@@ -14,15 +21,8 @@ const ORDERS_MAX = 16;
 const UNREAD_BYTES_MAX = 65_536;
 
 /** The keeper as its terminals need it. */
-export interface Host {
-  readonly cluster: string;
+export interface Host extends Pick<Keeper, 'cluster' | 'order' | 'add' | 'forget'> {
   nodes(): readonly LocalNode[];
-  /** @throws ConcordError */
-  order(verb: NodeVerb, node: string): Promise<LocalNode>;
-  /** @throws ConcordError */
-  add(node: string, address: string): Promise<LocalNode>;
-  /** @throws ConcordError */
-  forget(node: string): Promise<LocalNode>;
   /** A terminal asked that the nodes outlive it. */
   stay(): void;
   /** True once one has asked that. */

@@ -1,5 +1,7 @@
-/** Where the data of an installed Concord lie: in the user's own data folder, which npm does not know. */
+/** The current user, and the directory outside npm's reach in which an installed Concord stores that user's data. */
+import { homedir } from 'node:os';
 import { basename, isAbsolute, join, sep } from 'node:path';
+import { tryOr } from '../control-flow.js';
 
 /** What tells a user's data folder. */
 export interface User {
@@ -23,4 +25,14 @@ function userDataFolder({ platform, home, environment }: User): string {
   const named = environment['XDG_DATA_HOME'];
   if (named !== undefined && isAbsolute(named)) return named;
   return platform === 'darwin' ? join(home, 'Library', 'Application Support') : join(home, '.local', 'share');
+}
+
+/** The owner of the files that this process creates. `os.userInfo` fails in a container whose user has no name. */
+export function ownUid(): number | undefined {
+  return process.geteuid?.();
+}
+
+/** The home directory. `os.homedir` fails in a container whose user has none; Docker uses `/` then. */
+export function ownHome(): string {
+  return tryOr(homedir, '/');
 }

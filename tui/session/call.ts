@@ -114,9 +114,10 @@ export async function withReceipt<R>(
 /** The value that a call of the library gives, and `answer`, which makes an answer with the receipt of that call. */
 export async function receipted<T>(
   call: Call,
-  run: (options: CallOptions) => Promise<T>,
+  run: (options: CallOptions, cluster: Cluster) => Promise<T>,
 ): Promise<{ readonly entry: T; readonly answer: <R>(result: R) => Answer<R> }> {
-  const { value, receipt } = await heard(call.asking(call.node), run);
+  const cluster = await call.cluster();
+  const { value, receipt } = await heard(call.asking(call.node), (options) => run(options, cluster));
   return { entry: value, answer: (result) => (receipt === undefined ? { result } : answerOf(receipt, result)) };
 }
 
@@ -289,4 +290,22 @@ export function requireNode(id: string, nodes: readonly { readonly id: string }[
   throw new ConcordError('UNKNOWN_NODE', `unknown node ${id}; the nodes are ${ids.join(', ')}`, {
     details: suggestion === undefined ? { node: id } : { node: id, suggestion },
   });
+}
+
+/** The group that `name` is or lives in. @throws ConcordError NO_SUCH_GROUP */
+export async function groupNamed(name: string, call: Call): Promise<string> {
+  const known = await call.groups();
+  const { groups } = known;
+  if (!/^(?:c|s\d+)$/.test(name)) return known.groupOf(name);
+  if (groups.includes(name)) return name;
+  throw new ConcordError('NO_SUCH_GROUP', `unknown Raft group ${name}; the last group is ${groups.at(-1)}`, {
+    details: { group: name },
+  });
+}
+
+/** The group `named`, or else the one in focus: while nobody chose any, that of the queue `default`. */
+export async function groupShown(named: string | undefined, call: Call): Promise<string> {
+  const { focus } = call.view;
+  if (named !== undefined) return groupNamed(named, call);
+  return focus === AUTO ? (await call.groups()).groupOf() : focus;
 }

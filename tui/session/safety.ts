@@ -1,9 +1,9 @@
 /** How safe the cluster is as a whole, and what is said of that. Pure functions of the state. */
+import { majorityOf } from '../../protocol/replication.js';
 import { type GroupSummary, groupsOf } from './groups.js';
 import { nameGroups, riskOf } from './risk.js';
-import type { Absence } from './samples.js';
 import { absenceOf, counts, nodesInOrder } from './selectors.js';
-import type { ScreenState } from './state.js';
+import type { Absence, ScreenState } from './state.js';
 
 /** How safe the cluster is: as its worst group. */
 export interface Safety {
@@ -32,25 +32,19 @@ const COMING: ReadonlySet<Absence | null> = new Set<Absence>(['connecting', 'sta
 
 /** How much may still fail before something stops: `any one node`, `any 2 nodes`. */
 export function spare(safety: Safety): string {
-  const count = safety.alive - Math.floor(safety.voters / 2) - 1;
+  const count = safety.alive - majorityOf(safety.voters);
   return count === 1 ? 'any one node' : `any ${count} nodes`;
 }
 
 /** The groups that it is about. */
 export function namesIn(state: ScreenState, { groups }: Safety): string {
-  return nameGroups(
-    groups.map(({ id }) => id),
-    groupsOf(state).length,
-  );
+  return nameGroups(idsOf(groups), groupsOf(state).length);
 }
 
 /** What one more failure would stop of groups that stand at the edge. `brief`: in as few words as will do. */
 export function riskIn(state: ScreenState, { groups }: Safety, brief = false): string {
   const alive = nodesInOrder(state).filter(({ id }) => counts(state, id));
-  return riskOf(
-    groups,
-    alive.map(({ id }) => id),
-    groupsOf(state).length,
-    brief,
-  );
+  return riskOf(groups, idsOf(alive), groupsOf(state).length, brief);
 }
+
+const idsOf = (all: readonly { readonly id: string }[]) => all.map(({ id }) => id);

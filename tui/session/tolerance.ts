@@ -9,8 +9,7 @@ import {
   REPLICAS_DEFAULT,
   type ZoneOf,
 } from '../../protocol/replication.js';
-import { clusterMapIn } from './cluster-map.js';
-import { isUp, replicasIn, type Survey } from './survey.js';
+import { clusterMapIn, isUp, replicasIn, type Survey } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
 
 /** Each count is the worst case: every durable command still works after that many failures, whichever they are. */
@@ -59,15 +58,8 @@ export function toleranceOf(found: Survey): Tolerance {
   // The voters of a group are unknown if none of its replicas answered.
   const known = quorums.filter(({ candidates }) => candidates.length > 0);
   const placed = worstOf(known.map((quorum) => marginOf(quorum, quorum.candidates, zoneOf)));
-  const left = worstOf(
-    quorums.map((quorum) =>
-      marginOf(
-        quorum,
-        quorum.candidates.filter((id) => isUsable(id, quorum.group)),
-        zoneOf,
-      ),
-    ),
-  );
+  const usableIn = ({ candidates, group }: Quorum) => candidates.filter((id) => isUsable(id, group));
+  const left = worstOf(quorums.map((quorum) => marginOf(quorum, usableIn(quorum), zoneOf)));
   const hasZones = found.members.some(({ id }) => zoneOf(id) !== '');
   return {
     replicas,

@@ -3,6 +3,7 @@ import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../protocol/address.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import type { Deferred } from '../../control-flow.js';
 
 /** A connection that writes the same value again and again. Several writes may be under way. */
 export interface Writer {
@@ -65,4 +66,27 @@ export async function leaderOf(
     await sleep(LOOK_MS);
   }
   throw lost(name, addresses.join(', '), `no leader was elected within ${ELECTION_MS_MAX / 1000} s`);
+}
+
+/** Pending requests of a server that responds in order (Redis, ZooKeeper). They fail when the connection closes. */
+export class Unanswered {
+  readonly #waiting: Pick<Deferred, 'resolve' | 'reject'>[] = [];
+
+  constructor(socket: Socket, name: string, address: string) {
+    socket.on('close', () => {
+      for (const { reject } of this.#waiting.splice(0)) reject(lost(name, address));
+    });
+  }
+
+  /** Resolves with the answer to the request that is sent now. */
+  add(): Promise<void> {
+    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
+  }
+
+  /** The next answer has come; `refused`: it is no acknowledgement. */
+  next(refused: ConcordError | null): void {
+    const waiting = this.#waiting.shift();
+    if (refused === null) waiting?.resolve();
+    else waiting?.reject(refused);
+  }
 }
