@@ -1,5 +1,5 @@
 /** The options of a node, and what it reports to the program that runs it. */
-import type { CacheSettings } from './cache/settings.js';
+import type { CacheSettings } from './cache/node-cache.js';
 import type { Budgets } from './checkpoints/checkpoints.js';
 import type { FaultInjection } from './faults/injection.js';
 import type { FileSettings } from './files/settings.js';

@@ -1,4 +1,5 @@
 /** The cache of this node, as its clients use it. */
+
 import { type Alarm, Reminder, UNSET } from '../../protocol/alarms.js';
 import { CacheHost, type HostHandlers } from '../../protocol/client/cache/host.js';
 import type { Line, LineRecord } from '../../protocol/client/cache/line.js';
@@ -11,10 +12,10 @@ import { requestCodeOf } from '../../protocol/fields.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import type { CacheState } from '../../protocol/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/services/cache.js';
+import { SETTINGS } from '../../protocol/settings.js';
 import { type Client, fail, failureOf } from '../network/client.js';
 import { type CachePeers, Keeping, type Word } from './keeping.js';
 import { cacheState, orderOf } from './orders.js';
-import type { CacheSettings } from './settings.js';
 import { type Outcome, Writers } from './writers.js';
 
 /** How long this node tries to end a session of its former process, ms: after that, the session has expired anyway. */
@@ -73,6 +74,22 @@ export interface NodeCacheHost {
   /** True when the disks of this node and of all others are nearly full. */
   lacksSpace(): boolean;
 }
+
+/** The capacity, eviction policy and flush delay of a node's cache. */
+export interface CacheSettings {
+  readonly lines_max: number;
+  readonly bytes_max: number;
+  readonly policy: 'lru' | 'sieve';
+  /** How long the shard may lack what two nodes have in memory, ms. */
+  readonly flush_ms: number;
+}
+
+export const CACHE_SETTINGS: CacheSettings = {
+  lines_max: SETTINGS.cache_lines.default,
+  bytes_max: SETTINGS.cache_bytes.default,
+  policy: 'lru',
+  flush_ms: SETTINGS.cache_flush_ms.default,
+};
 
 export class NodeCache implements HostHandlers<Request> {
   readonly host: CacheHost<Request>;

@@ -2,16 +2,17 @@
  * Fault injection: admin words with which tests and drills break a running node, and the faults in force. Anybody who reaches the port could use them, so a node
  * refuses them unless it was started with --faults.
  */
+
 import { isAbsolute, join, normalize } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Field, FieldError, flag, list, text, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Fault } from '../../protocol/node-state.js';
 import { type Declared, OPERATIONS, type OperationName, operationOf } from '../../protocol/operations.js';
-import type { FaultyLinks } from '../network/faulty-links.js';
-import type { Files } from '../world/world.js';
-import type { FaultyFiles } from './disk.js';
-import { flipBit } from './flip.js';
+import { FaultyLinks } from '../network/faulty-links.js';
+import type { Files, World } from '../world/world.js';
+import { FaultyFiles, flipBit } from './disk.js';
+import { holdWrites } from './held-files.js';
 
 /** Longest delay of a link or a sync, ms. */
 const DELAY_MS_MAX = 600_000;
@@ -39,6 +40,29 @@ type Argument = Readonly<Record<string, unknown>>;
 type Answer = (error: ConcordError | null, value: unknown) => void;
 
 const PEERS = list(text(LIMITS.id_length_max), LIMITS.members_max);
+
+/** A folder in the data folder for files that have no durable name yet, while writes are held back. */
+const ASIDE = '.unnamed';
+
+/** The node, and which faults it may get. */
+export interface FaultPlan {
+  readonly id: string;
+  /** The data folder, which exists. */
+  readonly data: string;
+  readonly members: ReadonlyMap<string, string>;
+  /** Keep writes in memory until they are synced (held-files.ts). Only possible with real files. */
+  readonly hold: boolean;
+}
+
+/** Returns the wrapped world, and the faults that can be injected into it. */
+export function breakableWorld(world: World, plan: FaultPlan): { world: World; faults: FaultInjection } {
+  const files = plan.hold ? holdWrites(join(plan.data, ASIDE)) : world.files;
+  const disk = new FaultyFiles(files, world.scheduler);
+  const peers = [...plan.members.keys()].filter((id) => id !== plan.id);
+  const links = new FaultyLinks(world.scheduler, world.random, peers);
+  const faults = new FaultInjection({ links, disk, files, data: plan.data });
+  return { world: { ...world, files: disk }, faults };
+}
 
 export class FaultInjection {
   readonly links: FaultyLinks;

@@ -2,10 +2,10 @@
 import { type Alarms, Reminder } from '../../protocol/alarms.js';
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
+import { someAtATime } from '../world/done.js';
 import { type ChunkName, chunksIn, hasIndex } from './chunks.js';
 import type { Fetching } from './fetching.js';
 import type { OwnChunks } from './own-chunks.js';
-import { someAtATime } from './some-at-a-time.js';
 
 /** Chunks that are checked at the same time. */
 const TOGETHER_MAX = 2;

@@ -3,6 +3,7 @@
  * bytes and the name of the pack are durable. The list of chunks is in memory.
  */
 import type { Scheduler } from '../../protocol/env.js';
+import { someAtATime } from '../world/done.js';
 import type { Done, FileError, Files } from '../world/world.js';
 import { CHUNK_BYTES, type ChunkName, isChunk, shown } from './chunks.js';
 import { loadPacks } from './load-packs.js';
@@ -10,7 +11,6 @@ import { type Bytes, type Growth, isPacked, PACK_BYTES_MAX, type Packed } from '
 import { PackFiles } from './pack-files.js';
 import type { Pack } from './packs.js';
 import { type Piece, type Place, Places } from './places.js';
-import { someAtATime } from './some-at-a-time.js';
 import { readStretch, type Stretch, stretchesOf } from './stretches.js';
 
 /**

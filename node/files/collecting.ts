@@ -5,11 +5,11 @@
  */
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
+import { someAtATime } from '../world/done.js';
 import { chunksIn, hasIndex } from './chunks.js';
 import { HashFilter } from './hash-filter.js';
 import type { OwnChunks } from './own-chunks.js';
 import { ABSENCE_SHARE } from './settings.js';
-import { someAtATime } from './some-at-a-time.js';
 import type { Touched } from './touched.js';
 
 /** Versions that are noted in one turn, and chunks that are checked in one turn. */

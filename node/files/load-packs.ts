@@ -2,10 +2,11 @@
  * Loads the list of chunks at a start, from the heads of the packs. After a crash the last packs may be incomplete: those are read whole, and only their
  * undamaged chunks are kept.
  */
+
+import { someAtATime } from '../world/done.js';
 import type { Done, FileError } from '../world/world.js';
 import { type Bytes, headBytes, isPacked, PACK_BEGINNING, PACK_BYTES_MAX, type Packed, readHead } from './pack.js';
 import type { PackFiles } from './pack-files.js';
-import { someAtATime } from './some-at-a-time.js';
 
 /** Packs that are opened at a time. */
 const OPENING_MAX = 4;

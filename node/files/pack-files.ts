@@ -1,9 +1,9 @@
 /** Packs as numbered files in one folder: written once, read, and removed. */
 import { makeDurableFolder } from '../storage/folder.js';
 import { SegmentFiles } from '../storage/segment-files.js';
+import { someAtATime } from '../world/done.js';
 import type { Done, FileError, Files, OpenOptions } from '../world/world.js';
 import { type Bytes, type Packed, readHead, writeHead } from './pack.js';
-import { someAtATime } from './some-at-a-time.js';
 
 /** Writes to one pack that run at the same time. */
 const PIECES_MAX = 4;

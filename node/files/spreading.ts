@@ -3,13 +3,13 @@ import { ConcordError } from '../../protocol/errors.js';
 import { FILES, type SPREAD } from '../../protocol/services/files.js';
 import type { CopyQuorum } from '../services/files/files.js';
 import { hashBytes } from '../services/files/rows.js';
+import { someAtATime } from '../world/done.js';
 import type { ChunkName } from './chunks.js';
 import type { Copies } from './copies.js';
 import type { Fetching } from './fetching.js';
 import type { Others } from './others.js';
 import type { OwnChunks } from './own-chunks.js';
 import type { Bytes } from './pack.js';
-import { someAtATime } from './some-at-a-time.js';
 
 /** Chunks that are sent to one node at the same time. */
 const BRINGING_MAX = 4;

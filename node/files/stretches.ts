@@ -1,8 +1,9 @@
 /** Reads chunks that are to be moved. Those that stand one behind the other in a pack are read at once: a read for each small one keeps a node busy. */
+
+import { someAtATime } from '../world/done.js';
 import type { Done } from '../world/world.js';
 import { type Bytes, isPacked } from './pack.js';
 import type { Place } from './places.js';
-import { someAtATime } from './some-at-a-time.js';
 
 /** Most bytes of several chunks that are read at once: they are all checked in one turn. */
 const STRETCH_BYTES_MAX = 256 << 10;

@@ -7,11 +7,11 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { FILES } from '../../protocol/services/files.js';
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
+import { someAtATime } from '../world/done.js';
 import type { ChunkStore } from './chunk-store.js';
 import { type ChunkName, chunksIn, hasIndex } from './chunks.js';
 import type { Fetching } from './fetching.js';
 import type { Others } from './others.js';
-import { someAtATime } from './some-at-a-time.js';
 
 /**
  * `CHUNKS_MAX`: chunks of one version that are fetched at a time. `BUSY_BYTES_MAX`: bytes of all versions that are worked on at a time, where each version

@@ -2,8 +2,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { groupsOfShards } from '../../protocol/shards.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
-import { explain } from '../shards/explain.js';
-import { whyInWords } from '../shards/why.js';
+import { explain, whyInWords } from '../shards/explain.js';
 
 /** What it answers to `ring`. */
 export type RingAnswer =

@@ -1,4 +1,5 @@
 /** Builds a backup from the data directories of stopped nodes, for a cluster that has lost its majority. */
+
 import { BackupWriter, KIND } from '../../protocol/backup.js';
 import { readChunks } from '../../protocol/backup-chunks.js';
 import { encode } from '../../protocol/codec.js';
@@ -6,8 +7,10 @@ import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import { groupsOfShards } from '../../protocol/shards.js';
 import { fileRoots } from '../checkpoints/backups.js';
+import type { Configuration } from '../raft/types.js';
 import { errorText, isContainable } from '../replicas/stop.js';
 import { ClusterMap } from '../services/cluster/cluster-map.js';
+import type { Placement } from '../services/cluster/placements.js';
 import { hashText } from '../services/files/rows.js';
 import type { LogPosition } from '../services/machine.js';
 import { Chunks } from '../snapshots/chunks.js';
@@ -16,7 +19,6 @@ import type { World } from '../world/world.js';
 import { ChunkReader } from './chunk-reader.js';
 import { identifyDirectories, requireStopped } from './directories.js';
 import { type Replayed, replay } from './replay.js';
-import { isCurrentReplica, rankReplicas } from './selection.js';
 import { isDamage, type SurvivingReplica, Survivor } from './survivor.js';
 
 export interface RecoveryOptions {
@@ -141,4 +143,30 @@ export class ClusterRecovery {
     }
     return null;
   }
+}
+
+interface Candidate {
+  readonly lastTerm: number;
+  readonly lastIndex: number;
+  readonly checkpoint: { readonly index: number };
+}
+
+/** Sorts by Raft's election rule, the most recent log first. Of equal logs, the one with least to replay is first. */
+export function rankReplicas<C extends Candidate>(replicas: readonly C[]): C[] {
+  return replicas.toSorted(
+    (a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || b.checkpoint.index - a.checkpoint.index,
+  );
+}
+
+/**
+ * False for a former replica. A node keeps the log of a shard that has moved away, and that log can be arbitrarily old.
+ * A node that was down during the move is still in its own configuration, so the cluster map is checked too.
+ */
+export function isCurrentReplica(
+  node: string,
+  { voters, outgoing, learners }: Configuration,
+  placement: Pick<Placement, 'replicas' | 'settled'> | undefined,
+): boolean {
+  if (![...voters, ...outgoing, ...learners].includes(node)) return false;
+  return placement === undefined || !placement.settled || placement.replicas.includes(node);
 }

@@ -2,8 +2,11 @@
  * What sessions have in a Raft group beyond the request that was checked: waiting commands and holds. Each needs a
  * permission for as long as it lasts. Services only list their claims; group-machine.ts ends the forbidden ones.
  */
-import type { Need } from '../../protocol/rights.js';
-import type { Effects, Position } from './machine.js';
+
+import { type Need, needText, type Right } from '../../protocol/rights.js';
+import type { Revocation } from './entry.js';
+import { type Effects, type Outcome, type Position, refusal } from './machine.js';
+import { missingOf } from './users/rights.js';
 
 export interface Claim {
   readonly session: number;
@@ -27,4 +30,28 @@ export interface ClaimSource {
   waitClaims?(sessions: ReadonlySet<number>): Iterable<WaitClaim>;
   /** What these sessions hold here. The order must depend only on the rows and on `sessions`. */
   holdClaims?(sessions: ReadonlySet<number>): Iterable<HoldClaim>;
+}
+
+export class RevocationCheck {
+  readonly sessions: ReadonlySet<number>;
+  readonly #rights = new Map<number, readonly Right[]>();
+
+  constructor(revocations: readonly Revocation[]) {
+    for (const { rights, sessions } of revocations) for (const session of sessions) this.#rights.set(session, rights);
+    this.sessions = new Set(this.#rights.keys());
+  }
+
+  /** Returns a copy, so that the caller can end the claims while it iterates. */
+  forbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
+    const found: C[] = [];
+    for (const claim of claims)
+      if (missingOf(this.#rights.get(claim.session) ?? [], [claim.need], () => true) !== undefined) found.push(claim);
+    return found;
+  }
+}
+
+/** The outcome of a wait that has lost its permission. */
+export function revokedWait({ need }: Claim): Outcome {
+  const needs = needText(need);
+  return refusal('FORBIDDEN', `the permission \`${needs}\` was revoked while the command waited`, { needs });
 }

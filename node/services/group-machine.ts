@@ -3,7 +3,7 @@ import type { Envelope } from '../../protocol/envelope.js';
 import { FENCE_RULE, type Fence, readFence } from '../../protocol/fence.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { LANES } from '../../protocol/services/lanes.js';
-import type { ClaimSource, HoldClaim, WaitClaim } from './claims.js';
+import { type ClaimSource, type HoldClaim, RevocationCheck, revokedWait, type WaitClaim } from './claims.js';
 import type { Cut } from './cut.js';
 import { Dates } from './dates.js';
 import { StateDigest } from './digest.js';
@@ -31,7 +31,6 @@ import {
   type Unplanned,
 } from './machine.js';
 import { Operations } from './operations.js';
-import { RevocationCheck, revokedWait } from './revocation.js';
 import { RULES_V4, Rules } from './rules.js';
 import type { Sessions } from './sessions.js';
 import { numberRow } from './stored-table.js';

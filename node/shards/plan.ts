@@ -5,9 +5,8 @@
  */
 import { domainOf, NO_ZONES, type ZoneOf } from '../../protocol/replication.js';
 import { groupOfShard } from '../../protocol/shards.js';
-import { assign, type Option } from './assignment.js';
+import { assign, hasZoneChoice, type Option, type ZoneLimit, zoneLimitOf } from './assignment.js';
 import { makeRing, nodesBehind, positionOf, type Ring } from './ring.js';
-import { hasZoneChoice, type ZoneLimit, zoneLimitOf } from './zone-limit.js';
 
 /** Where a shard is. */
 export interface Placement {

@@ -2,17 +2,19 @@
  * The certificate files of a node. They are read again every minute, because they are renewed by replacing the files one after the other. Until the new files
  * fit together, the old ones stay in use. Where the cluster has made its certificate itself, the node replaces the files too, when an operator renews it.
  */
+
 import { randomBytes } from 'node:crypto';
 import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { systemMessage } from '../../protocol/system-message.js';
-import { authoritiesOf, type NodeAuthorities } from '../../protocol/tls/authorities.js';
+import { authoritiesOf, joinNames, type NodeAuthorities } from '../../protocol/tls/authorities.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
 import { beginOf, endOf } from '../../protocol/tls/chain.js';
 import { type Credentials, certificatesIn, credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
 import type { TlsNetwork } from '../../protocol/tls/network.js';
 import { decodePem } from '../../protocol/tls/pem.js';
+import { isInvitation, type User } from '../services/users/users.js';
 import type { OwnCertificate } from '../world/world.js';
 
 const LOOK_MS = 60_000;
@@ -207,4 +209,24 @@ async function replaceFile(path: string, text: string): Promise<void> {
 async function syncFolder(path: string): Promise<void> {
   const folder = await open(path, 'r');
   await folder.sync().finally(() => folder.close());
+}
+
+/**
+ * Returns the log fields that list the users who cannot connect after a change of CA, or null if all users can.
+ * A secret with no recorded CA is assumed to belong to the previous CA.
+ */
+export function describeLockout(
+  newer: Credentials,
+  previous: Credentials,
+  users: Iterable<readonly [name: string, user: User]>,
+): { count: number; users: string; advice: string } | null {
+  const works = ({ secrets, authorities }: User, { authorities: served }: Credentials) =>
+    secrets.some((_, i) => served.some((id) => id.equals(authorities?.[i] ?? previous.root)));
+  const names = [...users]
+    .filter(([, user]) => !isInvitation(user) && works(user, previous) && !works(user, newer))
+    .map(([name]) => name);
+  if (names.length === 0) return null;
+  const advice =
+    'these users have no secret for the new CA and cannot reconnect: restore the previous certificate, or run `concord user NAME secret` for each';
+  return { count: names.length, users: joinNames(names), advice };
 }

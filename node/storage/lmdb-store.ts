@@ -1,15 +1,14 @@
 /** A state store over LMDB. The main thread only reads it; all writing is done by a thread of its own (store-writer.ts). */
 
+import { spawn } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
 import type { Head, RowReader, StateStore, StateStores, StoredRow, StoreWrite } from '../world/state-store.js';
 import type { Done, FileError, Files } from '../world/world.js';
 import { isCopyOnWrite, withLockInMemory } from './copy-on-write.js';
 import { StorageError } from './errors.js';
-import { makeDurableFolder } from './folder.js';
-import { inspectStore } from './inspect-store.js';
-import { DATA_FILE, errorOf, failureOf, isPanic, type Lmdb, openLmdb } from './lmdb.js';
+import { makeDurableFolder, setAside } from './folder.js';
+import { DATA_FILE, errorOf, failureOf, isPanic, type Lmdb, openLmdb, SharedView } from './lmdb.js';
 import { prepareFiles } from './lmdb-file.js';
-import { setAside } from './set-aside.js';
-import { SharedView } from './shared-view.js';
 import type { SpaceRows } from './store-orders.js';
 import {
   FORMAT_KEY,
@@ -341,4 +340,22 @@ function findSpaces(db: Lmdb): number[] {
     spaces.push(spaceOf(first));
     start = rangeBehind(spaceOf(first), null).end;
   }
+}
+
+const PROBE = fileURLToPath(new URL('./store-probe.js', import.meta.url));
+
+/**
+ * Reads a closed state store to its end in a child process, because reading a corrupt one can crash the reader.
+ * `done` receives false if a row is corrupt or the child dies. `space` limits the check to one space (default: all).
+ */
+export function inspectStore(folder: string, done: Done<boolean>, space?: number): void {
+  const only = space === undefined ? [] : [String(space)];
+  const probe = spawn(process.execPath, [PROBE, folder, ...only], { stdio: 'ignore' });
+  let told = false;
+  const tell: Done<boolean> = (error, sound) => {
+    if (!told) done(error, sound);
+    told = true;
+  };
+  probe.once('error', (error) => tell(error, false));
+  probe.once('exit', (code) => tell(null, code === 0));
 }

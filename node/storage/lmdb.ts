@@ -8,7 +8,8 @@
  * throws; the asynchronous forms of this package do not. The callback must return nothing: if it returns a promise, as `put` does, the transaction commits
  * later.
  */
-import { statSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import fs, { statSync } from 'node:fs';
 import os from 'node:os';
 import { open, type RootDatabase } from 'lmdb';
 import type { FileError } from '../world/world.js';
@@ -24,6 +25,26 @@ export type View = ReturnType<Lmdb['useReadTransaction']>;
 export function viewOf(db: Lmdb): View {
   // With a dot, the linter would take this call for a React hook.
   return db['useReadTransaction']();
+}
+
+/** A read transaction with several users. It ends when the last user releases it. */
+export class SharedView {
+  readonly transaction: View;
+  #users = 1;
+
+  /** The caller is the first user. @throws an error of lmdb */
+  constructor(db: Lmdb) {
+    this.transaction = viewOf(db);
+  }
+
+  share(): this {
+    this.#users++;
+    return this;
+  }
+
+  release(): void {
+    if (--this.#users === 0) this.transaction.done();
+  }
 }
 
 const MDB_PANIC = -30795;
@@ -147,4 +168,24 @@ export function errorOf({ code, message }: Failure, folder: string): FileError {
 
 function errnoName(code: number): string | undefined {
   return Object.entries(os.constants.errno).find(([, errno]) => errno === code)?.[0];
+}
+
+/** A folder counts as full when it has no room for a file of this size. */
+const FULL_BYTES = 1 << 20;
+
+/**
+ * Tests for free space by writing a file and deleting it, because a user's quota can be used up on a disk that has
+ * space. Synchronous, so it must not run on the main thread.
+ */
+export function hasRoom(folder: string): boolean {
+  const path = `${folder}/room`;
+  try {
+    // Random bytes, because a file system could compress others.
+    fs.writeFileSync(path, randomBytes(FULL_BYTES));
+    return true;
+  } catch {
+    return false;
+  } finally {
+    fs.rmSync(path, { force: true });
+  }
 }

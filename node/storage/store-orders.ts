@@ -1,4 +1,6 @@
 /** The messages between the main thread and the thread that writes a state store. */
+
+import os from 'node:os';
 import type { Failure } from './lmdb.js';
 
 /** The data that the writing thread is started with. */
@@ -51,3 +53,19 @@ export type Report =
   | { readonly report: 'full'; readonly full: boolean }
   /** A write of the root page failed for lack of space, and the thread has closed its handle of the database. */
   | { readonly report: 'panic' };
+
+const NICENESS = 10;
+
+/**
+ * Lowers the priority of the checkpoint thread, because client commands are more urgent than a checkpoint.
+ * An even lower priority is kept, since only root can raise a priority.
+ */
+export function giveWay({ getPriority, setPriority }: Pick<typeof os, 'getPriority' | 'setPriority'> = os): void {
+  // On other systems the priority would be that of the whole process.
+  if (process.platform !== 'linux') return;
+  try {
+    if (getPriority() < NICENESS) setPriority(NICENESS);
+  } catch {
+    // A container may forbid it. The node works without it too.
+  }
+}

@@ -3,10 +3,8 @@ import { closeSync, fdatasyncSync, openSync, statfsSync } from 'node:fs';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { eachPackedRow } from '../world/packed-rows.js';
 import { isFull } from '../world/world.js';
-import { giveWay } from './give-way.js';
-import { DATA_FILE, type Failure, failureOf, hasPanicked, type Lmdb, openLmdb, sizeOf } from './lmdb.js';
-import { hasRoom } from './room.js';
-import { memoryOf, type Order, type Report, STATE, type WriterOptions } from './store-orders.js';
+import { DATA_FILE, type Failure, failureOf, hasPanicked, hasRoom, type Lmdb, openLmdb, sizeOf } from './lmdb.js';
+import { giveWay, memoryOf, type Order, type Report, STATE, type WriterOptions } from './store-orders.js';
 import { headKey, rangeBehind, rowKey, seal, sealedBytes } from './store-rows.js';
 
 type Job = Exclude<Order, { readonly order: 'close' | 'reopen' }>;

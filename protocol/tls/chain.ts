@@ -5,7 +5,9 @@
  * intermediate alone is trusted, without its root and the root's other intermediates. Next to its root, it is trusted
  * only while the root is valid.
  */
-import { createHash, type X509Certificate } from 'node:crypto';
+
+import { createHash, X509Certificate } from 'node:crypto';
+import type { TLSSocket } from 'node:tls';
 import { anchorPem } from './dialer.js';
 import { certificatesIn } from './pem.js';
 
@@ -147,4 +149,19 @@ export function trustOptions(pem: string, now = Date.now()): TrustOptions {
     ca: kept.map((one) => (partial.includes(one) ? anchorPem(one) : one.toString())).join(''),
     allowPartialTrustChain: partial.length > 0,
   };
+}
+
+/**
+ * Returns the certificates that the peer sent: its own first, then each issuer. The chain ends before an issuer whose
+ * signature does not verify, because a peer can send any certificate.
+ */
+export function sentBy(socket: TLSSocket): X509Certificate[] {
+  const chain: X509Certificate[] = [];
+  for (let one = socket.getPeerCertificate(true); one?.raw !== undefined; one = one.issuerCertificate) {
+    const certificate = new X509Certificate(one.raw);
+    if (chain.at(-1)?.verify(certificate.publicKey) === false) break;
+    chain.push(certificate);
+    if (one.issuerCertificate === one || chain.length === CHAIN_MAX) break;
+  }
+  return chain;
 }

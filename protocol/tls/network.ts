@@ -14,10 +14,9 @@ import { LIMITS } from '../limits.js';
 import { destinationOf, listenAt, realNetwork, tell, wrap } from '../tcp.js';
 import { addMessage } from '../wire.js';
 import { Accepted } from './accepted.js';
-import { rootOf, trustOptions } from './chain.js';
+import { rootOf, sentBy, trustOptions } from './chain.js';
 import { type Credentials, certificatesIn, isFor, type PemFiles } from './credentials.js';
 import { FirstCome } from './first-come.js';
-import { sentBy } from './sent-chain.js';
 
 /** The first byte of a TLS connection, and that of an unencrypted frame. */
 const BEGINS_TLS = 0x16;

@@ -1,7 +1,7 @@
 import { LINE_LIMITS } from '../../node/services/cache/lines.js';
 import { FILE_LIMITS } from '../../node/services/files/files.js';
 import { LANE_LIMITS } from '../../node/services/lanes.js';
-import { LOCK_LIMITS } from '../../node/services/locks/limits.js';
+import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';

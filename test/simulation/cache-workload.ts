@@ -3,7 +3,7 @@
  * register.
  */
 import type { Node } from '../../node/node.js';
-import { withDecodedValue } from '../../protocol/client/cache/stored-value.js';
+import { withDecodedValue } from '../../protocol/client/cache/wire.js';
 import type { CallOptions, Cluster, Written } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';

@@ -1,6 +1,6 @@
 /** Real nodes in one simulated world, which is made from one seed: how they start and end, and what they report. */
 
-import type { CacheSettings } from '../../node/cache/settings.js';
+import type { CacheSettings } from '../../node/cache/node-cache.js';
 import type { Budgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import type { Node } from '../../node/node.js';

@@ -1,5 +1,5 @@
 /** The properties that a seed draws: its cluster, its clocks and its network, and how often what goes wrong. */
-import type { CacheSettings } from '../../node/cache/settings.js';
+import type { CacheSettings } from '../../node/cache/node-cache.js';
 import type { Budgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';

@@ -1,8 +1,8 @@
 /** Where everything has to be once no member joins or leaves any more: on the members, with the wanted number of replicas, and evenly spread. */
 import { isQuorum } from '../../node/raft/quorum.js';
 import type { Member } from '../../node/services/cluster/members.js';
+import { hasZoneChoice } from '../../node/shards/assignment.js';
 import { votersAmong } from '../../node/shards/voters.js';
-import { hasZoneChoice } from '../../node/shards/zone-limit.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import { domainSizes, evenSpread } from '../../protocol/replication.js';
 import type { SimulatedCluster } from './cluster.js';

@@ -3,8 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { FAULT_WORDS, type FaultInjection } from '../../node/faults/injection.js';
-import { breakableWorld } from '../../node/faults/world.js';
+import { breakableWorld, FAULT_WORDS, type FaultInjection } from '../../node/faults/injection.js';
 import { Admin } from '../../node/requests/admin.js';
 import { realWorld } from '../../node/world-real.js';
 import type { Fault } from '../../protocol/node-state.js';

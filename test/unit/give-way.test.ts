@@ -1,6 +1,6 @@
 /** The priority of the thread that writes the state. */
 import { expect } from 'chai';
-import { giveWay } from '../../node/storage/give-way.js';
+import { giveWay } from '../../node/storage/store-orders.js';
 
 describe('the thread that writes the state', () => {
   if (process.platform !== 'linux') return;

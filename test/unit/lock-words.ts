@@ -1,7 +1,7 @@
 /** Words for tests of locks: group `c` with sessions that number their own commands, and what became of each. */
 import { commandEntry, expireEntry } from '../../node/services/entry.js';
 import type { Applied } from '../../node/services/group-machine.js';
-import { LOCK_LIMITS, type LockLimits } from '../../node/services/locks/limits.js';
+import { LOCK_LIMITS, type LockLimits } from '../../node/services/locks/rows.js';
 import type { Outcome } from '../../node/services/machine.js';
 import { type Coordination, coordinationMachine, type MachineLimits } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';

@@ -1,7 +1,7 @@
 /** Locks that several are asked for, converted, bounded in time, taken away, left behind by dead sessions, and what their holders are told. */
 import { expect } from 'chai';
 import { LANE_LIMITS } from '../../node/services/lanes.js';
-import { LOCK_LIMITS } from '../../node/services/locks/limits.js';
+import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
 import { LOCK_NEWS } from '../../protocol/services/locks.js';
 import { LockGroup, threeParties } from './lock-words.js';
 

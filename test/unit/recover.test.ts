@@ -1,8 +1,8 @@
 /** How `recover` chooses a replica, and how it replays entries that throw. */
 import { expect } from 'chai';
 import { encodeRun } from '../../node/raft/run.js';
+import { isCurrentReplica, rankReplicas } from '../../node/recover/recovery.js';
 import { replay } from '../../node/recover/replay.js';
-import { isCurrentReplica, rankReplicas } from '../../node/recover/selection.js';
 import type { SurvivingReplica } from '../../node/recover/survivor.js';
 import { proposalOf } from '../../node/replicas/replica.js';
 import { commandEntry } from '../../node/services/entry.js';

@@ -1,9 +1,10 @@
 /** Room for more, as seen by whoever has to write. */
+
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { hasRoom } from '../../node/storage/room.js';
+import { hasRoom } from '../../node/storage/lmdb.js';
 
 describe('a folder', () => {
   const { writeFileSync } = fs;

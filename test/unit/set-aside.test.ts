@@ -1,6 +1,6 @@
 /** Setting a damaged folder aside: it is kept whole under a name of its own, and a new one can begin, whenever the power goes. */
 import { expect } from 'chai';
-import { setAside } from '../../node/storage/set-aside.js';
+import { setAside } from '../../node/storage/folder.js';
 import type { FileError } from '../../node/world/world.js';
 import { FOLDER, LogWorld, run, summary } from './log-world.js';
 

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
-import { CACHE_SETTINGS } from '../../node/cache/settings.js';
+import { CACHE_SETTINGS } from '../../node/cache/node-cache.js';
 import { readConfig } from '../../node/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import { formatQuantity, unitOf } from '../../protocol/quantity.js';

@@ -1,6 +1,6 @@
 /** Work that waits for others, some of it at a time. */
 import { expect } from 'chai';
-import { someAtATime } from '../../node/files/some-at-a-time.js';
+import { someAtATime } from '../../node/world/done.js';
 
 describe('work that is done some at a time', () => {
   const items = Array.from({ length: 100_000 }, (_, i) => i);

@@ -1,7 +1,6 @@
 /** The way from a name to its nodes, in one sentence. */
 import { expect } from 'chai';
-import type { Verdict } from '../../node/shards/explain.js';
-import { whyInWords } from '../../node/shards/why.js';
+import { type Verdict, whyInWords } from '../../node/shards/explain.js';
 
 /** `n1 n2/full n3/room`: what became of each node behind the shard. */
 function verdicts(text: string): Verdict[] {

@@ -1,11 +1,10 @@
 /** The planner, the voters of `c` and the file quorum, with zones and with other replication factors. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { assign } from '../../node/shards/assignment.js';
+import { assign, zoneLimitOf } from '../../node/shards/assignment.js';
 import { explain } from '../../node/shards/explain.js';
 import { planPlacements } from '../../node/shards/plan.js';
 import { votersAmong } from '../../node/shards/voters.js';
-import { zoneLimitOf } from '../../node/shards/zone-limit.js';
 import {
   domainFailuresSurvived,
   domainOf,

@@ -5,11 +5,19 @@ import { RULES_V4 } from '../rules.js';
 import type { AcquireResult, LockCounts } from './counts.js';
 import { type Cycle, findCycle } from './deadlock.js';
 import type { Granting, Moment } from './granting.js';
-import type { LockLimits } from './limits.js';
 import { EXCLUSIVE, isMode, type Mode, SHARED } from './modes.js';
-import { lockNameProblem } from './names.js';
 import type { Refusals } from './refusals.js';
-import { holdOf, type Item, isConversion, type Lock, type Owner, orderOf, type Request } from './rows.js';
+import {
+  holdOf,
+  type Item,
+  isConversion,
+  type Lock,
+  type LockLimits,
+  lockNameProblem,
+  type Owner,
+  orderOf,
+  type Request,
+} from './rows.js';
 import type { LockState } from './state.js';
 import { writeGrant } from './wire.js';
 

@@ -1,5 +1,6 @@
 /** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
 
+import { writes } from '../../../protocol/rights.js';
 import { FORBIDDEN_NEWS, LOCKS } from '../../../protocol/services/locks.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type {
@@ -16,16 +17,14 @@ import type {
 import { Scope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import { Asking } from './asking.js';
-import { lockHolds, lockWaits } from './claims.js';
 import { LockCounts } from './counts.js';
 import { Ending } from './ending.js';
 import { Granting, type Moment } from './granting.js';
-import { LOCK_LIMITS, type LockLimits } from './limits.js';
 import { Listing, type LockView } from './listing.js';
 import type { Mode } from './modes.js';
 import { News } from './news.js';
 import { type ClientOf, Refusals } from './refusals.js';
-import { holdOf } from './rows.js';
+import { holdOf, LOCK_LIMITS, type LockLimits } from './rows.js';
 import { LockState } from './state.js';
 import { readAcquire, readRelease } from './wire.js';
 
@@ -127,12 +126,22 @@ export class Locks implements Service<typeof LOCKS> {
     this.state.write();
   }
 
-  waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    return lockWaits(sessions, this.state);
+  /** `lock.news` needs no permission, so its waits have no claim. */
+  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    for (const session of sessions)
+      for (const { lane, items } of this.state.requestsOf(session))
+        for (const { lock } of items) yield { session, lane, need: writes('lock', lock.name) };
   }
 
-  holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
-    return lockHolds(sessions, this.state, this.ending);
+  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    for (const session of sessions)
+      for (const owner of this.state.ownersOf(session))
+        for (const hold of this.state.holdsOf(owner))
+          yield {
+            session,
+            need: writes('lock', hold.lock.name),
+            end: (at, effects) => this.ending.forbid(hold, { at, effects }),
+          };
   }
 
   sessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {

@@ -9,8 +9,7 @@ import { numberRow, type RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import type { Moment } from './granting.js';
-import type { LockLimits } from './limits.js';
-import type { Owner } from './rows.js';
+import type { LockLimits, Owner } from './rows.js';
 
 /** An event. */
 export interface NewsRow {

@@ -1,6 +1,16 @@
 /** The data of the locks: locks, owners, holds and requests. Only the state (state.ts) changes them. */
+
+import { LIMITS } from '../../../protocol/limits.js';
+import { isPrintable } from '../../../protocol/printable.js';
+import { LOCKS } from '../../../protocol/services/locks.js';
+import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
 import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
 import type { LockQueue } from './queue.js';
+
+/** Tests may set lower limits. */
+export type LockLimits = ValuesOf<typeof LOCKS.limits>;
+
+export const LOCK_LIMITS: LockLimits = valuesOf(LOCKS.limits);
 
 export const NO_REQUESTS: readonly Request[] = [];
 
@@ -168,4 +178,12 @@ export function holdsAgainst(lock: Lock, mode: Mode, owner: Owner, count_max: nu
     .slice(0, count_max + 1)
     .filter((hold) => hold.owner !== owner)
     .slice(0, count_max);
+}
+
+/** Returns why `name` is invalid for a lock or semaphore, or undefined if it is valid. */
+export function lockNameProblem(name: string): string | undefined {
+  const { name_length_max } = LIMITS;
+  if (name.length === 0) return 'a lock name must not be empty';
+  if (name.length > name_length_max) return `a lock name must have at most ${name_length_max} characters`;
+  return isPrintable(name) ? undefined : 'a lock name must not contain control characters';
 }

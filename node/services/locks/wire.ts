@@ -7,9 +7,8 @@ import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { copyOf, putCount, putInteger, putText } from '../../../protocol/put.js';
 import { Reader } from '../../../protocol/reader.js';
-import { LOCK_LIMITS } from './limits.js';
 import type { Mode } from './modes.js';
-import type { Item, Lock } from './rows.js';
+import { type Item, LOCK_LIMITS, type Lock } from './rows.js';
 
 const { name_length_max } = LIMITS;
 const { note_length_max, locks_per_request_max } = LOCK_LIMITS;

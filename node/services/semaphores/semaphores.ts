@@ -8,8 +8,8 @@ import { SEMAPHORES } from '../../../protocol/services/semaphores.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import { compareStrings, stringKey, tupleKey } from '../keys.js';
-import { lockNameProblem } from '../locks/names.js';
 import type { ClientOf } from '../locks/refusals.js';
+import { lockNameProblem } from '../locks/rows.js';
 import { writeIntegers } from '../locks/wire.js';
 import {
   type Command,

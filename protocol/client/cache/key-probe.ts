@@ -6,7 +6,7 @@ import { READ_FLAGS } from '../../services/cache.js';
 import type { Terms } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
-import { forEach } from './concurrency.js';
+import { forEach } from './keys.js';
 
 /** A node that does not reply within this time is skipped for the rest of the listing. */
 const PROBE_MS = 1000;

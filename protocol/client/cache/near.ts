@@ -3,21 +3,20 @@
 import { types } from 'node:util';
 import { type Alarm, UNSET } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
-import type { LineState } from '../../services/cache.js';
-import { CACHE_CLIENT } from '../../services/cache.js';
+import { CACHE_CLIENT, type LineState } from '../../services/cache.js';
 import { onAbort } from '../session/abort.js';
 import { invalid, nameOf, needFunction, optionsOf, ownName, shown } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { givenUp } from '../session/ending.js';
 import { rejecter } from '../session/failing.js';
 import type { CallOptions } from '../session/types.js';
-import { forEach } from './concurrency.js';
 import { CacheHost, type HostHandlers } from './host.js';
+import { forEach } from './keys.js';
 import type { Line, LineRecord } from './line.js';
 import { CACHE_OPTIONS } from './options.js';
 import { keysOf, type NearReads, type RemoteCache } from './remote.js';
-import { decodeStored } from './stored-value.js';
 import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, WriteResult } from './types.js';
+import { decodeStored } from './wire.js';
 
 const LINES = 10_000;
 const BYTES = 64 << 20;

@@ -10,14 +10,13 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
 import { same, valueIn } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { forEach } from './concurrency.js';
 import { KeyProbe } from './key-probe.js';
-import { keysIn } from './keys.js';
+import { forEach, keysIn } from './keys.js';
 import type { Condition } from './line.js';
 import { CACHE_OPTIONS } from './options.js';
-import { bytesOf, decodeStored, withDecodedValue } from './stored-value.js';
 import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, WriteResult } from './types.js';
 import { type Stored, Updates, type UpdateTarget } from './updates.js';
+import { bytesOf, decodeStored, withDecodedValue } from './wire.js';
 
 /** The reads of the near cache. They are used while the program listens to changes. */
 export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;

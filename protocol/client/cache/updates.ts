@@ -10,8 +10,8 @@ import type { Terms } from '../session/arguments.js';
 import { about, givenUp } from '../session/ending.js';
 import { rejecter } from '../session/failing.js';
 import type { CallResponse } from '../session/types.js';
-import { bytesOf, decodeStored, withDecodedValue } from './stored-value.js';
 import type { Durability } from './types.js';
+import { bytesOf, decodeStored, withDecodedValue } from './wire.js';
 
 /** Limits of one batch. They bound how long its functions block the event loop, and what a conflict wastes. */
 const BATCH_CALLS_MAX = 1000;

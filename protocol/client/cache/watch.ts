@@ -4,7 +4,7 @@ import { encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
 import type { Link } from '../links/link.js';
 import { Ask, type Questions } from '../session/ask.js';
-import { readReply } from '../session/reply.js';
+import { readReply } from '../session/treatment.js';
 import { LINE, readWanted, type Wanted } from './wire.js';
 
 /** Time for one attempt to ask, ms. */

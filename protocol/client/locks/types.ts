@@ -161,3 +161,6 @@ export type LockNews = LockEvent;
 
 /** @deprecated Use `Hold`. */
 export type Held = Hold;
+
+/** The default `wait_ms` of lock and semaphore requests: 30,000 milliseconds. */
+export const WAIT_MS = 30_000;

@@ -3,7 +3,7 @@ import { ConcordError } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
 import type { Hop, Told } from '../../told.js';
 import type { Answer, Link } from '../links/link.js';
-import { readReply } from './reply.js';
+import { readReply } from './treatment.js';
 
 /** Requests of one call that are noted. A long file takes more; then it is the way of its beginning. */
 const HOPS_MAX = 1000;

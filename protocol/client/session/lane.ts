@@ -15,9 +15,8 @@ import { Call, type GivenUp, type Keeper, type Task } from './call.js';
 import { endingOf, lentTo, toldOf } from './ending.js';
 import type { Hops } from './hops.js';
 import { Pipeline } from './pipeline.js';
-import { readReply } from './reply.js';
 import type { Session } from './session.js';
-import { failureError, isPermanent, leavesNumber, treatmentOf } from './treatment.js';
+import { failureError, isPermanent, leavesNumber, readReply, treatmentOf } from './treatment.js';
 import type { CallResponse } from './types.js';
 
 /** Commands that are pending in one lane. */

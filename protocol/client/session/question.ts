@@ -6,7 +6,7 @@ import { onAbort } from './abort.js';
 import type { Terms } from './arguments.js';
 import { Ask, type Question, type Questions } from './ask.js';
 import { rejecter } from './failing.js';
-import { readReply } from './reply.js';
+import { readReply } from './treatment.js';
 import type { CallResponse } from './types.js';
 import { WAITING_CALLS_MAX } from './waiting.js';
 

@@ -12,8 +12,7 @@ import { Ask, type Questions } from './ask.js';
 import type { Deputy } from './deputy/deputy.js';
 import { KeptSession } from './deputy/kept-session.js';
 import type { Hops } from './hops.js';
-import { readReply } from './reply.js';
-import { treatmentOf } from './treatment.js';
+import { readReply, treatmentOf } from './treatment.js';
 import type { SessionInfo } from './types.js';
 
 /** Keepalives within one TTL. */

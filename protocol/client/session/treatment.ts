@@ -1,7 +1,9 @@
 /** What the library does about a refusal, by its code. */
+
+import { decode } from '../../codec.js';
 import { CODES, ConcordError, detailsIn, type ErrorCode, isErrorCode } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
-import { operationOf } from '../../operations.js';
+import { operationOf, REFUSAL } from '../../operations.js';
 
 /**
  * elsewhere: another node may do it. again: send it again after a pause. ended: the session has ended. forgotten: nobody will ever know whether it ran.
@@ -65,4 +67,17 @@ export function errorOf(code: string, message: string, details: unknown, definit
     definite: definite ?? CODES[name].definite,
     details: detailsIn(details),
   });
+}
+
+/** The value in a reply or an outcome of `node`, or the refusal as an error. A reply that cannot be read gives the error INTERNAL. */
+export function readReply(reply: { readonly ok: boolean; readonly result: Buffer }, node: string): unknown {
+  try {
+    const value = decode(reply.result);
+    if (reply.ok) return value;
+    const [code, message, details] = REFUSAL.check(value);
+    // INTERNAL leaves the effect of a command open, unless an operator has skipped its entry.
+    return errorOf(code, message, details, Object(details).skipped === true || undefined);
+  } catch (error) {
+    return new ConcordError('INTERNAL', `cannot decode the response from node ${node}: ${(error as Error).message}`);
+  }
 }
