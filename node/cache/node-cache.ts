@@ -1,5 +1,4 @@
 /** The cache of this node, as its clients use it. */
-
 import { type Alarm, Reminder, UNSET } from '../../protocol/alarms.js';
 import { CacheHost, type HostHandlers } from '../../protocol/client/cache/host.js';
 import type { Line, LineRecord } from '../../protocol/client/cache/line.js';
@@ -175,24 +174,18 @@ export class NodeCache implements HostHandlers<Request> {
       this.failed(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
     else if (known === undefined) this.host.write(key, change, request);
     else if (known === 'full')
-      this.#answer(request, {
-        kind: 'failure',
-        correlation,
-        ...failureOf(
-          new ConcordError(
-            'RETRY',
-            'the write was not executed: this node tracks too many unconfirmed writes; retry shortly',
-          ),
+      this.#fail(
+        request,
+        new ConcordError(
+          'RETRY',
+          'the write was not executed: this node tracks too many unconfirmed writes; retry shortly',
         ),
-      });
+      );
     else if (known === null)
-      this.#answer(request, {
-        kind: 'failure',
-        correlation,
-        ...failureOf(
-          new ConcordError('LANE_FORGOTTEN', 'the outcome of this write is no longer stored: read the key to check it'),
-        ),
-      });
+      this.#fail(
+        request,
+        new ConcordError('LANE_FORGOTTEN', 'the outcome of this write is no longer stored: read the key to check it'),
+      );
     else if ('kind' in known) this.#answer(request, known);
     else this.#leave(known);
   }
@@ -359,7 +352,12 @@ export class NodeCache implements HostHandlers<Request> {
       error = this.host.isSure()
         ? new ConcordError('DEADLINE', 'timed out waiting for the current value of the key')
         : outOfTouch();
-    this.#answer(request, { kind: 'failure', correlation: 0, ...failureOf(error) });
+    this.#fail(request, error);
+  }
+
+  /** Unlike `failed`, does not record the error as the outcome of a write. */
+  #fail(request: Request, error: ConcordError): void {
+    this.#answer(request, { kind: 'failure', correlation: request.correlation, ...failureOf(error) });
   }
 }
 

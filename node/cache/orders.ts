@@ -79,11 +79,12 @@ function lines<R>(argument: Readonly<Record<string, unknown>>): Order<R> {
       // Return the first keys by name: whoever asks several nodes for a limited number of rows has to get the same keys from all.
       let last: string | undefined;
       for (const row of controller.list(key)) {
-        if ((only !== undefined && row[1] !== only) || (last !== undefined && row[0] >= last)) continue;
+        const [name, held] = row;
+        if ((only !== undefined && held !== only) || (last !== undefined && name >= last)) continue;
         rows.push(row);
         if (rows.length < 2 * limit) continue;
         rows.sort(byKey).splice(limit);
-        last = rows.at(-1)?.[0];
+        [last] = rows.at(-1) ?? [];
       }
       return rows.sort(byKey).slice(0, limit);
     },

@@ -1,4 +1,5 @@
 /** Remembers the writes that clients have sent to this node, so that a write which is sent again over another connection is done only once. */
+import { deleteOldest } from '../../protocol/maps.js';
 import type { MessageOf } from '../../protocol/messages.js';
 
 /** The outcome of a write. */
@@ -117,8 +118,7 @@ export class Writers<R extends object> {
       this.#confirm(writer, writer.last);
       this.#writers.delete(session);
       this.#silent.set(session, writer.last);
-      const [first] = this.#silent.keys();
-      if (this.#silent.size > this.#limits.silent_max && first !== undefined) this.#silent.delete(first);
+      if (this.#silent.size > this.#limits.silent_max) deleteOldest(this.#silent);
     }
   }
 }

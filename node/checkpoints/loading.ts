@@ -30,10 +30,7 @@ export class Loading {
 
   /** Loads all replicas, then calls `done`. */
   run(fill: Fill, done: () => void): void {
-    const next = [...this.#left].reduce<[Replica, CheckpointHead] | undefined>(
-      (first, one) => (first === undefined || this.#urgency(one[0]) > this.#urgency(first[0]) ? one : first),
-      undefined,
-    );
+    const [next] = [...this.#left].sort(([a], [b]) => this.#urgency(b) - this.#urgency(a));
     if (next === undefined) {
       done();
       return;

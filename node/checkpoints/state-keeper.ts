@@ -379,10 +379,7 @@ export class StateKeeper {
     this.#restoring.add(replica);
     restore({ scheduler, store: this.store, closed: () => this.#closed }, replica.machine, head, (error) => {
       this.#restoring.delete(replica);
-      if (error !== null && !isContainable(error)) {
-        this.#fatal(error);
-        return;
-      }
+      if (error !== null && !isContainable(error)) return this.#fatal(error);
       replica.resume(head.index);
       // A row with a valid checksum that does not decode may be the same on every replica, so the store is kept.
       if (error !== null) replica.fail('rows', error);

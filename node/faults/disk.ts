@@ -1,7 +1,7 @@
 /** Wraps the file system of a node, so that tests and drills can fill its disk or slow its syncs. */
-
 import type { Scheduler } from '../../protocol/env.js';
-import type { Done, File, FileError, Files, OpenOptions } from '../world/world.js';
+import { atOnce, fileError } from '../world/done.js';
+import type { Done, File, Files, OpenOptions } from '../world/world.js';
 
 /** A file system that can be made to fail. */
 export class FaultyFiles implements Files {
@@ -71,24 +71,13 @@ export class FaultyFiles implements Files {
 
   /** Syncs, and waits until at least `sync_ms` have passed. */
   #sync(sync: (ended: Done) => void, done: Done): void {
-    if (this.sync_ms === 0) {
-      sync(done);
-      return;
-    }
-    let left = 2;
-    let failed: FileError | null = null;
-    const end = (error: FileError | null) => {
-      failed = error ?? failed;
-      if (--left === 0) done(failed);
-    };
-    this.#scheduler.after(this.sync_ms, () => end(null));
-    sync(end);
+    const delay = (ended: Done) => this.#scheduler.after(this.sync_ms, () => ended(null));
+    if (this.sync_ms === 0) sync(done);
+    else atOnce([delay, sync], done);
   }
 
   #refuse(done: Done): void {
-    const error = Object.assign(new Error('ENOSPC: no space left on device (injected fault)'), {
-      code: 'ENOSPC',
-    });
+    const error = fileError('ENOSPC', 'ENOSPC: no space left on device (injected fault)');
     this.#scheduler.defer(() => done(error));
   }
 }
@@ -99,7 +88,7 @@ export interface Flipped {
   readonly after: number;
 }
 
-/** Flips bit 0 (the lowest) to 7 of the byte at `offset`. Fails when the file has no such byte. */
+/** Simulates bit rot by durably flipping `bit` (0, the lowest, to 7) of the byte at `offset`, which must exist. */
 export function flipBit(files: Files, path: string, offset: number, bit: number, done: Done<Flipped>): void {
   files.open(path, {}, (openError, file) => {
     if (openError) return done(openError, NONE);

@@ -1,6 +1,7 @@
 /** A file whose writes stay in memory until they are synced. Reads see them, but they are lost when the process is killed. */
 import fs from 'node:fs';
 import { join } from 'node:path';
+import { fileError, someAtATime } from '../world/done.js';
 import { realFile } from '../world/real-files.js';
 import type { Done, File, FileError } from '../world/world.js';
 
@@ -55,9 +56,7 @@ export class HeldFile {
   /** @throws FileError ENOBUFS */
   write(offset: number, data: Buffer): void {
     if (this.#held_bytes + data.length > HELD_BYTES_MAX)
-      throw Object.assign(new Error(`more than ${HELD_BYTES_MAX} bytes of held writes are waiting for a sync`), {
-        code: 'ENOBUFS',
-      });
+      throw fileError('ENOBUFS', `more than ${HELD_BYTES_MAX} bytes of held writes are waiting for a sync`);
     this.#held.push({ offset, data: Buffer.from(data) });
     this.#held_bytes += data.length;
     this.#length = Math.max(this.#length, offset + data.length);
@@ -105,7 +104,8 @@ export class HeldFile {
       for (const done of waiting) done(error);
       if (this.#waiting.length > 0 && !this.#syncing) this.#flush();
     };
-    writeAll(disk, this.#flushing, 0, (error) => (error ? end(error) : disk.sync(end)));
+    const write = ({ offset, data }: Piece, next: Done) => disk.write(offset, data, next);
+    someAtATime(this.#flushing, 1, write, (error: FileError | null) => (error ? end(error) : disk.sync(end)));
   }
 
   // Called only for open handles.
@@ -155,7 +155,7 @@ class Handle implements File {
   #opened<T>(done: Done<T>): HeldFile | null {
     if (this.#file === null)
       later(done, () => {
-        throw Object.assign(new Error('the file is closed'), { code: 'EBADF' });
+        throw fileError('EBADF', 'the file is closed');
       });
     return this.#file;
   }
@@ -178,10 +178,4 @@ function lay(piece: Piece, bytes: Buffer, offset: number): void {
   const from = Math.max(0, offset - piece.offset);
   const at = Math.max(0, piece.offset - offset);
   if (from < piece.data.length && at < bytes.length) piece.data.copy(bytes, at, from);
-}
-
-function writeAll(disk: File, pieces: readonly Piece[], next: number, done: Done): void {
-  const piece = pieces[next];
-  if (piece === undefined) done(null);
-  else disk.write(piece.offset, piece.data, (error) => (error ? done(error) : writeAll(disk, pieces, next + 1, done)));
 }

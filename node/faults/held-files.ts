@@ -5,6 +5,7 @@
  */
 import fs from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { fileError } from '../world/done.js';
 import { realFiles } from '../world/real-files.js';
 import type { Done, File, Files, OpenOptions } from '../world/world.js';
 import { HeldFile, later, type PathOnDisk } from './held-file.js';
@@ -178,5 +179,5 @@ function settle(named: HeldFile | Folder, place: PathOnDisk): void {
 }
 
 function failure(code: string, path: string): Error {
-  return Object.assign(new Error(`${code}: ${path}`), { code });
+  return fileError(code, `${code}: ${path}`);
 }

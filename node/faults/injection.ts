@@ -2,7 +2,6 @@
  * Fault injection: admin words with which tests and drills break a running node, and the faults in force. Anybody who reaches the port could use them, so a node
  * refuses them unless it was started with --faults.
  */
-
 import { isAbsolute, join, normalize } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Field, FieldError, flag, list, text, u32, u53 } from '../../protocol/fields.js';

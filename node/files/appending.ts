@@ -4,13 +4,13 @@
  */
 import { GrowingHash } from '../../protocol/client/files/sha256.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { LruCache } from '../../protocol/maps.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
 import { hashBytes, hashText, type Version } from '../services/files/rows.js';
 import { CHUNK_BYTES, type ChunkName, hasIndex, nameOf, namesIn } from './chunks.js';
 import type { Fetching } from './fetching.js';
 import type { Growing } from './growing.js';
 import type { Bytes } from './pack.js';
-import { Recent } from './recent.js';
 
 /** Files whose hash state is remembered. */
 const WHOLES_MAX = 1000;
@@ -46,7 +46,7 @@ export class Appending {
   readonly #fetching: Fetching;
   readonly #growing: Growing;
   /** By root, the hash state over all bytes of a file of several chunks. */
-  readonly #wholes = new Recent<GrowingHash>(WHOLES_MAX);
+  readonly #wholes = new LruCache<GrowingHash>(WHOLES_MAX);
 
   constructor(fetching: Fetching, growing: Growing) {
     this.#fetching = fetching;
@@ -56,10 +56,7 @@ export class Appending {
   /** The file with `data` appended to `version`; undefined: there is no file yet. */
   append(version: Version | undefined, data: Buffer, done: Done): void {
     this.#look(version, (error, before) => {
-      if (before === null) {
-        done(error, null);
-        return;
-      }
+      if (before === null) return done(error, null);
       const size = before.size + data.length;
       const first = data.subarray(0, CHUNK_BYTES - before.end);
       const second = data.subarray(first.length);
@@ -128,13 +125,13 @@ export class Appending {
     size: number,
     last: readonly Bytes[],
     hash: GrowingHash,
-    more: readonly [Buffer, Buffer],
+    [first, second]: readonly [Buffer, Buffer],
   ): Appended {
     // The stored hash state covers the full chunks only.
     let hashState = before.end === 0 ? hashText(hash.state) : before.hashState;
-    hash.add(more[0]);
-    if (before.end + more[0].length === CHUNK_BYTES) hashState = hashText(hash.state);
-    hash.add(more[1]);
+    hash.add(first);
+    if (before.end + first.length === CHUNK_BYTES) hashState = hashText(hash.state);
+    hash.add(second);
     const names = Buffer.concat(last.map(({ chunk }) => hashBytes(chunk)));
     const index = Buffer.concat([before.full, names]);
     const root = nameOf(index);

@@ -71,45 +71,31 @@ export class Checking {
       const chunk = (name: ChunkName, next: () => void) => {
         const known = seen.get(name);
         if (known === false) isWhole = false;
-        if (known !== undefined) {
-          next();
-          return;
-        }
+        if (known !== undefined) return next();
         this.#chunk(name, look, findings, (isThere) => {
           seen.set(name, isThere);
           if (!isThere) isWhole = false;
           pause(next);
         });
       };
-      if (size === 0) {
-        end();
-        return;
-      }
+      if (size === 0) return end();
       chunk(root, () => {
         if (!hasIndex(size) || !isWhole) end();
         else
           this.#own.read(root, (index) => {
             const chunks = (index && chunksIn(index, size)) ?? [];
-            someAtATime(
-              chunks,
-              TOGETHER_MAX,
-              (name, next: (error: null) => void) => chunk(name, () => next(null)),
-              end,
-            );
+            someAtATime(chunks, TOGETHER_MAX, chunk, end);
           });
       });
     };
-    someAtATime(versions, 1, (one, next: (error: null) => void) => version(one, () => next(null)), done);
+    someAtATime(versions, 1, version, done);
   }
 
   #chunk(chunk: ChunkName, { deep, mend }: Look, findings: Findings, done: (isThere: boolean) => void): void {
     const found = (isThere: boolean, bytes: number, isRotten: boolean) => {
       findings.checked++;
       findings.bytes += bytes;
-      if (isThere) {
-        done(true);
-        return;
-      }
+      if (isThere) return done(true);
       findings.bad++;
       if (!mend) done(false);
       else

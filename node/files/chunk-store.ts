@@ -3,7 +3,7 @@
  * bytes and the name of the pack are durable. The list of chunks is in memory.
  */
 import type { Scheduler } from '../../protocol/env.js';
-import { someAtATime } from '../world/done.js';
+import { fileError, someAtATime } from '../world/done.js';
 import type { Done, FileError, Files } from '../world/world.js';
 import { CHUNK_BYTES, type ChunkName, isChunk, shown } from './chunks.js';
 import { loadPacks } from './load-packs.js';
@@ -195,10 +195,7 @@ export class ChunkStore {
       }
       const pieces = this.#places.piecesOf(chunk);
       const [last] = pieces;
-      if (last === undefined) {
-        done(null, null);
-        return;
-      }
+      if (last === undefined) return done(null, null);
       const parts: Buffer[] = [];
       const read = (piece: Piece, next: Done) =>
         this.#files.read(piece.place.pack.number, piece.place.offset, piece.length, (error, data) => {
@@ -214,7 +211,7 @@ export class ChunkStore {
         else {
           this.damaged++;
           last.place.isRotten = true;
-          done(Object.assign(new Error(`chunk ${shown(chunk)} is corrupt`), { code: 'ROT' }), null);
+          done(fileError('ROT', `chunk ${shown(chunk)} is corrupt`), null);
         }
       });
     });
@@ -384,11 +381,11 @@ export class ChunkStore {
 }
 
 function closed(): FileError {
-  return Object.assign(new Error('the chunk store is closed'), { code: 'EBADF' });
+  return fileError('EBADF', 'the chunk store is closed');
 }
 
 function gone(chunk: ChunkName): FileError {
-  return Object.assign(new Error(`chunk ${shown(chunk)} is not stored on this node`), { code: 'ENOENT' });
+  return fileError('ENOENT', `chunk ${shown(chunk)} is not stored on this node`);
 }
 
 /** The next chunks from index `from` on that fit into one pack. */

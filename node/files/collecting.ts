@@ -64,10 +64,7 @@ export class Collecting {
     const noted = new HashFilter(Math.min(BITS_MAX, bits), this.#times++ % 8);
     const go = (from: number) => {
       const names = this.#host.names();
-      if (names === null) {
-        done(null);
-        return;
-      }
+      if (names === null) return done(null);
       const long: Version[] = [];
       let last = from;
       let count = 0;
@@ -109,10 +106,7 @@ export class Collecting {
     let unneeded = 0;
     const go = () => {
       const time = this.#host.time();
-      if (time > until) {
-        done(null);
-        return;
-      }
+      if (time > until) return done(null);
       for (let i = 0; i < CHUNKS_MAX && left > 0; i++, left--) {
         const { value: chunk } = names.next();
         if (chunk === undefined) left = 0;

@@ -1,4 +1,5 @@
 /** Remembers which nodes said lately that they have which chunks. So nodes need not be asked again about most chunks that a client has just sent. */
+import { deleteOldest, getOrInsert } from '../../protocol/maps.js';
 import type { ChunkName } from './chunks.js';
 
 /** Chunks that are remembered: enough for some files, however large. */
@@ -16,13 +17,8 @@ export class Copies {
   }
 
   add(chunk: ChunkName, node: string, time: number): void {
-    let nodes = this.#times.get(chunk);
-    if (nodes === undefined) {
-      nodes = new Map();
-      this.#times.set(chunk, nodes);
-      if (this.#times.size > CHUNKS_MAX) this.#times.delete(this.#times.keys().next().value ?? '');
-    }
-    nodes.set(node, time);
+    getOrInsert(this.#times, chunk, () => new Map()).set(node, time);
+    if (this.#times.size > CHUNKS_MAX) deleteOldest(this.#times);
   }
 
   /** The cluster time from which on answers still count: about older ones the node has to be asked again. */

@@ -1,8 +1,8 @@
 /** Names of chunks that grow. As long as a node remembers the hash state of a chunk, it only hashes the added bytes to name the next one. */
 import { createHash, type Hash } from 'node:crypto';
+import { LruCache } from '../../protocol/maps.js';
 import type { ChunkName } from './chunks.js';
 import type { Growth } from './pack.js';
-import { Recent } from './recent.js';
 
 /** Chunks whose hash state is remembered. */
 const ENDS_MAX = 1000;
@@ -16,7 +16,7 @@ interface End {
 export class Growing {
   /** Reads the bytes of a chunk; null when they cannot be had. */
   readonly #read: (chunk: ChunkName, done: (data: Buffer | null) => void) => void;
-  readonly #ends = new Recent<End>(ENDS_MAX);
+  readonly #ends = new LruCache<End>(ENDS_MAX);
 
   constructor(read: (chunk: ChunkName, done: (data: Buffer | null) => void) => void) {
     this.#read = read;

@@ -2,7 +2,6 @@
  * Loads the list of chunks at a start, from the heads of the packs. After a crash the last packs may be incomplete: those are read whole, and only their
  * undamaged chunks are kept.
  */
-
 import { someAtATime } from '../world/done.js';
 import type { Done, FileError } from '../world/world.js';
 import { type Bytes, headBytes, isPacked, PACK_BEGINNING, PACK_BYTES_MAX, type Packed, readHead } from './pack.js';
@@ -52,10 +51,7 @@ function packedIn(
   files.read(number, 0, PACK_BEGINNING, (error, beginning) => {
     if (error) return done(null);
     const bytes = headBytes(beginning);
-    if (bytes === 0 || bytes > PACK_BYTES_MAX) {
-      damaged();
-      return;
-    }
+    if (bytes === 0 || bytes > PACK_BYTES_MAX) return damaged();
     files.read(number, 0, bytes, (failed, head) => {
       if (failed) return done(null);
       const packed = readHead(head);

@@ -4,11 +4,10 @@ import { decode } from '../../protocol/codec.js';
 import type { Env } from '../../protocol/env.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { MessageOf } from '../../protocol/messages.js';
+import type { Message, MessageOf } from '../../protocol/messages.js';
 import { operationOf } from '../../protocol/operations.js';
 import { FILES } from '../../protocol/services/files.js';
 import { type Client, fail } from '../network/client.js';
-import type { CopyQuorum, Files } from '../services/files/files.js';
 import { hashBytes, hashText, type Version } from '../services/files/rows.js';
 import type { Files as Disk } from '../world/world.js';
 import { Appending } from './appending.js';
@@ -19,15 +18,15 @@ import { Collecting } from './collecting.js';
 import { Copies } from './copies.js';
 import { type Fetched, Fetching } from './fetching.js';
 import { Growing } from './growing.js';
-import { Others } from './others.js';
-import { OwnChunks } from './own-chunks.js';
+import { Others, type OthersHost } from './others.js';
+import { OwnChunks, type OwnChunksHost } from './own-chunks.js';
 import { Rounds } from './rounds.js';
 import type { FileSettings } from './settings.js';
-import { Spreading } from './spreading.js';
+import { Spreading, type SpreadingHost } from './spreading.js';
 import { Touched } from './touched.js';
 import { keepTouched, readTouched } from './touched-file.js';
 import { Turns } from './turns.js';
-import { Upkeep } from './upkeep.js';
+import { Upkeep, type UpkeepHost } from './upkeep.js';
 import { FileWords } from './words.js';
 
 /** Removed versions whose chunks are still to be touched. The chunks of any further ones stay for a shorter time. */
@@ -43,38 +42,19 @@ interface FolderOptions extends FileSettings {
 }
 
 /** What the files of a node need from the node. */
-export interface NodeFilesHost {
-  readonly self: string;
-  /** Addresses at which the cluster is reached. */
-  nodes(): readonly string[];
-  /** True while an injected fault cuts this node off from `node`. */
-  isCut(node: string): boolean;
-  /** Members that are to stay in the cluster. */
-  members(): readonly string[];
-  /** The copies that a new file needs among `members`. */
-  quorumOf(members: readonly string[]): CopyQuorum;
+export interface NodeFilesHost
+  extends SpreadingHost,
+    UpkeepHost,
+    Omit<OwnChunksHost, 'comes'>,
+    Pick<OthersHost, 'nodes' | 'isCut'> {
   /** All members, including those that were told to leave: they may have chunks that the others lack. */
   everyone(): readonly string[];
-  /** Names and versions as applied here; null while a snapshot replaces them. */
-  names(): Files | null;
-  /** Cluster time as of the last entry that was applied here, ms. */
-  time(): number;
-  lacksSpace(): boolean;
   /** True when this node knows of a leader of `c`. */
   isLed(): boolean;
-  /** Records in `c` which versions this node has. `done` hears whether that succeeded. */
-  tell(upTo: number, missing: readonly number[], done: (told: boolean) => void): void;
 }
 
 /** Messages about chunks. */
-export type ChunkRequest =
-  | MessageOf<'chunks_have'>
-  | MessageOf<'chunk_write'>
-  | MessageOf<'chunk_read'>
-  | MessageOf<'chunks_spread'>
-  | MessageOf<'chunk_grow'>
-  | MessageOf<'chunk_piece'>
-  | MessageOf<'file_append'>;
+export type ChunkRequest = Extract<Message, { kind: `chunk${string}` | 'file_append' }>;
 
 export class NodeFiles {
   readonly #host: NodeFilesHost;

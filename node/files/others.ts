@@ -8,6 +8,7 @@ import type { Links, LinksWatcher } from '../../protocol/client/links/links.js';
 import { Ask, Questions } from '../../protocol/client/session/ask.js';
 import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { getOrInsert } from '../../protocol/maps.js';
 import type { Message } from '../../protocol/messages.js';
 import { FILE_CLIENT } from '../../protocol/services/files.js';
 import { hashBytes } from '../services/files/rows.js';
@@ -96,7 +97,7 @@ export class Others implements LinksWatcher {
 
   /** Writes a chunk to a node. The answer is the cluster time since which the node has it. */
   write(node: string, { chunk, data, growth }: Bytes, done: Answered): void {
-    const outgoing = this.#outgoingTo(node);
+    const outgoing = getOrInsert(this.#outgoing, node, () => ({ sending_bytes: 0, waiting_bytes: 0, waiting: [] }));
     const bytes = data.length;
     const hash = hashBytes(chunk);
     const message = (correlation: number): Message =>
@@ -119,15 +120,6 @@ export class Others implements LinksWatcher {
       this.alarms.defer(() =>
         done(new ConcordError('OVERLOADED', `too many file chunks are waiting to be sent to ${node}`), null),
       );
-  }
-
-  #outgoingTo(node: string): Outgoing {
-    let outgoing = this.#outgoing.get(node);
-    if (outgoing === undefined) {
-      outgoing = { sending_bytes: 0, waiting_bytes: 0, waiting: [] };
-      this.#outgoing.set(node, outgoing);
-    }
-    return outgoing;
   }
 
   #sendNext(outgoing: Outgoing): void {

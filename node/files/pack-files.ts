@@ -1,7 +1,7 @@
 /** Packs as numbered files in one folder: written once, read, and removed. */
 import { makeDurableFolder } from '../storage/folder.js';
 import { SegmentFiles } from '../storage/segment-files.js';
-import { someAtATime } from '../world/done.js';
+import { atOnce, fileError, someAtATime } from '../world/done.js';
 import type { Done, FileError, Files, OpenOptions } from '../world/world.js';
 import { type Bytes, type Packed, readHead, writeHead } from './pack.js';
 
@@ -110,13 +110,7 @@ export class PackFiles {
     const look = () =>
       this.#files.room(this.#folder, (error, room) => {
         const isFull = error === null && room < RESERVE_BYTES && !useReserve;
-        done(
-          isFull
-            ? Object.assign(new Error('the remaining disk space is reserved for the write-ahead log'), {
-                code: 'ENOSPC',
-              })
-            : null,
-        );
+        done(isFull ? fileError('ENOSPC', 'the remaining disk space is reserved for the write-ahead log') : null);
       });
     if (this.#hasFolder) look();
     else
@@ -131,10 +125,7 @@ export class PackFiles {
   #create(path: string, options: OpenOptions, chunks: readonly Bytes[], done: Done<readonly Packed[]>): void {
     const head = writeHead(chunks);
     this.#files.open(path, options, (openError, file) => {
-      if (openError) {
-        done(openError, []);
-        return;
-      }
+      if (openError) return done(openError, []);
       let end = 0;
       const write = (data: Buffer, next: Done) => {
         const offset = end;
@@ -147,12 +138,8 @@ export class PackFiles {
           if (error) next(error);
           else file.sync(next);
         });
-      const name = (next: Done) => this.syncNames(next);
-      someAtATime(
-        [bytes, name],
-        2,
-        (make, next: Done) => make(next),
-        (error) => file.close(() => done(error, error ? [] : (readHead(head) ?? []))),
+      atOnce([bytes, (next) => this.syncNames(next)], (error) =>
+        file.close(() => done(error, error ? [] : (readHead(head) ?? []))),
       );
     });
   }

@@ -1,4 +1,5 @@
 /** Where each chunk is on the disk of this node. A chunk that has grown is stored in pieces: its own, and the beginnings of other chunks. */
+import { addCount } from '../../protocol/maps.js';
 import type { ChunkName } from './chunks.js';
 import type { Growth, Packed } from './pack.js';
 import { type Pack, Packs } from './packs.js';
@@ -56,10 +57,7 @@ export class Places {
 
   /** Counts one more chunk, or one less, that has grown out of `growth.before`. */
   use(growth: Growth | null, by: 1 | -1): void {
-    if (growth === null) return;
-    const users = (this.#users.get(growth.before) ?? 0) + by;
-    if (users === 0) this.#users.delete(growth.before);
-    else this.#users.set(growth.before, users);
+    if (growth !== null) addCount(this.#users, growth.before, by);
   }
 
   isUsed(chunk: ChunkName): boolean {

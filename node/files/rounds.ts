@@ -1,8 +1,7 @@
 /** The regular work on the chunks of a node: removing those that nobody needs, and checking that the others are here and undamaged. */
 import { type Alarms, Reminder } from '../../protocol/alarms.js';
-import type { Files } from '../services/files/files.js';
 import { type Checking, Findings, type Pause } from './checking.js';
-import type { Collecting } from './collecting.js';
+import type { Collecting, CollectingHost } from './collecting.js';
 import { ABSENCE_SHARE } from './settings.js';
 
 /** How often it is checked whether a removal is due, per time for which a chunk stays. */
@@ -19,11 +18,7 @@ const DEEP_MS = 7 * LIGHT_MS;
 const PAUSE_TIMES = 10;
 const PAUSE_MS_MIN = 2;
 
-export interface RoundsHost {
-  names(): Files | null;
-  /** Cluster time as of the last entry that was applied here, ms. */
-  time(): number;
-}
+type RoundsHost = Pick<CollectingHost, 'names' | 'time'>;
 
 export class Rounds {
   /** What all checks have found together. */

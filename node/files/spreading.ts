@@ -25,6 +25,7 @@ export interface SpreadingHost {
   readonly self: string;
   /** Members that are to stay in the cluster. */
   members(): readonly string[];
+  /** The copies that a new file needs among `members`. */
   quorumOf(members: readonly string[]): CopyQuorum;
   time(): number;
 }
@@ -187,10 +188,7 @@ export class Spreading {
         return;
       }
       this.#have(node, some, (error, time, flags) => {
-        if (error !== null) {
-          done(error, 0);
-          return;
-        }
+        if (error !== null) return done(error, 0);
         since = Math.min(since, time);
         for (const [i, chunk] of some.entries())
           if (flags[i] === true) this.#copies.add(chunk, node, time);

@@ -1,5 +1,4 @@
 /** Reads chunks that are to be moved. Those that stand one behind the other in a pack are read at once: a read for each small one keeps a node busy. */
-
 import { someAtATime } from '../world/done.js';
 import type { Done } from '../world/world.js';
 import { type Bytes, isPacked } from './pack.js';

@@ -9,7 +9,7 @@ import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
 import type { ChunkStore } from './chunk-store.js';
-import { type ChunkName, chunksIn, hasIndex } from './chunks.js';
+import { CHUNK_BYTES, type ChunkName, chunksIn, hasIndex } from './chunks.js';
 import type { Fetching } from './fetching.js';
 import type { Others } from './others.js';
 
@@ -27,7 +27,6 @@ const AGAIN_MS = 5000;
 /** Delay before the other nodes are told news, and before they are told only that this node has looked at further versions, ms. */
 const TELL_MS = 1000;
 const TELL_SAME_MS = 60_000;
-const CHUNK_BYTES = FILES.limits.chunk_bytes_max.value;
 const MISSING_MAX = FILES.limits.missing_max.value;
 
 export interface UpkeepHost {

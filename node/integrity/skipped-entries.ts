@@ -56,12 +56,13 @@ function keyOf(entry: SkippedEntry): string {
 function withinLimit(entries: readonly SkippedEntry[]): SkippedEntry[] {
   const counts = new Map<string, number>();
   const ranked = entries
-    .toSorted((a, b) => b[1] - a[1])
+    .toSorted(([, a], [, b]) => b - a)
     .map((entry) => {
-      const rank = counts.get(entry[0]) ?? 0;
-      counts.set(entry[0], rank + 1);
-      return { entry, rank };
+      const [group] = entry;
+      const rank = counts.get(group) ?? 0;
+      counts.set(group, rank + 1);
+      return { entry, group, rank };
     });
-  ranked.sort((a, b) => a.rank - b.rank || (a.entry[0] < b.entry[0] ? -1 : 1));
+  ranked.sort((a, b) => a.rank - b.rank || (a.group < b.group ? -1 : 1));
   return ranked.slice(0, SKIPPED_ENTRIES_MAX).map(({ entry }) => entry);
 }

@@ -6,6 +6,7 @@
  * admitted, and before every later command. The entry can be lost with its leader. A new leader therefore proposes
  * nothing until it has applied its log and compared all claims with the current permissions.
  */
+import { getOrInsert } from '../../protocol/maps.js';
 import { proposalOf, type Replica } from '../replicas/replica.js';
 import { type Revocation, revokeEntries } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
@@ -80,11 +81,7 @@ export class Revoker {
     const ended: number[] = [];
     for (const id of machine.sessions()) {
       const user = sessions.userOf(id);
-      if (user !== '')
-        byUser
-          .set(user, byUser.get(user) ?? [])
-          .get(user)
-          ?.push(id);
+      if (user !== '') getOrInsert(byUser, user, () => []).push(id);
       else if (id <= coordination.known && !sessions.alive(id)) ended.push(id);
     }
     const current = [...byUser].map(([user, ids]) => ({ rights: users.find(user)?.rights ?? [], sessions: ids }));

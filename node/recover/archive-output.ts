@@ -10,6 +10,7 @@ import { isBackup } from '../../protocol/backup.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/standard-paths.js';
 import { systemMessage } from '../../protocol/system-message.js';
+import { usage } from '../startup/own-identity.js';
 
 const HEAD_BYTES = 16;
 
@@ -24,7 +25,7 @@ export class ArchiveOutput {
     this.#path = path;
     this.isStandardOutput = isStandardOutput(path);
     const found = this.isStandardOutput ? undefined : statSync(path, { throwIfNoEntry: false });
-    if (found?.isDirectory()) throw new ConcordError('USAGE', `--output must name a file, but ${path} is a directory`);
+    if (found?.isDirectory()) throw usage(`--output must name a file, but ${path} is a directory`);
     if (this.isStandardOutput || found?.isFile() === false) this.file = null;
     else this.file = found === undefined ? join(realpathSync(dirname(path)), basename(path)) : realpathSync(path);
   }
@@ -41,15 +42,12 @@ export class ArchiveOutput {
     const isInside = (directory: string) => relative(realpathSync(directory), scratch).split(sep)[0] !== '..';
     const around = dataDirectories.find((directory) => existsSync(`${directory}/identity.json`) && isInside(directory));
     if (around !== undefined)
-      throw new ConcordError(
-        'USAGE',
-        `recover does not write to the data directory ${around}: choose another --output`,
-      );
+      throw usage(`recover does not write to the data directory ${around}: choose another --output`);
     if (this.file === null || !existsSync(this.file)) return;
     const handle = await open(this.file);
     const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEAD_BYTES)).finally(() => handle.close());
     if (bytesRead > 0 && !isBackup(buffer))
-      throw new ConcordError('USAGE', `${this.#path} exists and is not a backup: choose another --output`);
+      throw usage(`${this.#path} exists and is not a backup: choose another --output`);
   }
 
   /** `scratch`: a directory in `scratchParent`. @throws ConcordError LOCAL_FILE */
@@ -79,5 +77,5 @@ export class ArchiveOutput {
 }
 
 function terminalError(): ConcordError {
-  return new ConcordError('USAGE', 'a backup cannot be written to a terminal: name a file, or redirect the output');
+  return usage('a backup cannot be written to a terminal: name a file, or redirect the output');
 }

@@ -1,10 +1,10 @@
 /** The subcommands of `concord-node` that start no node: `recover`, and `verify-backup` for `concord backup --verify`. */
-
 import { mkdtempSync, rmSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
+import { usage } from '../startup/own-identity.js';
 import { realWorld } from '../world-real.js';
 import { ArchiveOutput } from './archive-output.js';
 import { ClusterRecovery, type RecoveredGroup } from './recovery.js';
@@ -68,7 +68,7 @@ function parse(program: Command, words: readonly string[]): Command {
     .configureOutput({ writeErr: () => {} })
     .exitOverride((error) => {
       if (error.exitCode === 0) process.exit(0);
-      throw new ConcordError('USAGE', `${error.message.replace(/^error: /, '')}: see \`${program.name()} --help\``);
+      throw usage(`${error.message.replace(/^error: /, '')}: see \`${program.name()} --help\``);
     })
     .parse([...words], { from: 'user' });
 }

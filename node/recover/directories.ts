@@ -1,8 +1,8 @@
 /** Checks the directories that an operator has named for a recovery. */
 import { statSync } from 'node:fs';
-import { ConcordError } from '../../protocol/errors.js';
 import { isFolderLocked } from '../../protocol/folder-lock.js';
 import { called } from '../startup/join.js';
+import { usage } from '../startup/own-identity.js';
 import { type Identity, readIdentity } from '../storage/identity.js';
 import type { FileError } from '../world/world.js';
 import { readOnlyFiles } from './read-only-files.js';
@@ -24,7 +24,7 @@ export async function identifyDirectories(
   const members: DataDirectory[] = [];
   for (const directory of new Set(directories)) {
     if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true)
-      throw new ConcordError('USAGE', `${directory} is not a directory`);
+      throw usage(`${directory} is not a directory`);
     await requireStopped(directory);
     let identity: Identity | null;
     try {
@@ -34,14 +34,13 @@ export async function identifyDirectories(
       warn(`${directory} is not used, because its cluster is unknown: ${(error as Error).message}`);
       continue;
     }
-    if (identity === null)
-      throw new ConcordError('USAGE', `${directory} is not the data directory of a node: it has no identity.json`);
+    if (identity === null) throw usage(`${directory} is not the data directory of a node: it has no identity.json`);
     if (identity.bootstrapped) members.push({ directory, identity });
     else warn(`${directory} is not used: its node has never been a member of a cluster`);
   }
   if (new Set(members.map(({ identity }) => identity.cluster)).size > 1) {
     const list = members.map(({ directory, identity }) => `${directory} (${identity.cluster})`).join(', ');
-    throw new ConcordError('USAGE', `the directories belong to different clusters: ${list}. Name those of one cluster`);
+    throw usage(`the directories belong to different clusters: ${list}. Name those of one cluster`);
   }
   return members;
 }
@@ -53,5 +52,5 @@ export async function requireStopped(directory: string): Promise<void> {
     if (error.code === 'EACCES' || error.code === 'EROFS') return false;
     throw error;
   });
-  if (isRunning) throw new ConcordError('USAGE', `${directory} is in use by a running node: stop that node first`);
+  if (isRunning) throw usage(`${directory} is in use by a running node: stop that node first`);
 }

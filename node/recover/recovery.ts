@@ -1,5 +1,4 @@
 /** Builds a backup from the data directories of stopped nodes, for a cluster that has lost its majority. */
-
 import { BackupWriter, KIND } from '../../protocol/backup.js';
 import { readChunks } from '../../protocol/backup-chunks.js';
 import { encode } from '../../protocol/codec.js';
@@ -151,7 +150,10 @@ interface Candidate {
   readonly checkpoint: { readonly index: number };
 }
 
-/** Sorts by Raft's election rule, the most recent log first. Of equal logs, the one with least to replay is first. */
+/**
+ * Ranks the surviving replicas of a Raft group, whose logs are never merged. The most recent log by Raft's election
+ * rule comes first; of equal logs, the one with the least to replay.
+ */
 export function rankReplicas<C extends Candidate>(replicas: readonly C[]): C[] {
   return replicas.toSorted(
     (a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || b.checkpoint.index - a.checkpoint.index,

@@ -8,7 +8,7 @@ import { groupsOf } from '../../protocol/groups.js';
 import { describeRun, type FoundRun } from '../groups/group-core.js';
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';
-import { called } from '../startup/join.js';
+import { called, required } from '../startup/join.js';
 import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
 import { StorageError } from '../storage/errors.js';
 import type { Identity } from '../storage/identity.js';
@@ -156,7 +156,7 @@ export class Survivor {
       if (!(await readdir(folder)).some((name) => parseSegmentName(name)?.finished))
         throw new StorageError('ROT', folder, 0, 'the log is empty');
       const options = { files: readOnlyFiles, scheduler, folder, checkpoints, describe: describeRun };
-      const log = (await called<Recovery<FoundRun> | null>((done) => recover(options, done))) as Recovery<FoundRun>;
+      const log = await required<Recovery<FoundRun>>((done) => recover(options, done));
       for (const segment of [log.current, log.spare])
         if (segment !== null) await called<void>((done) => segment.file.close(done));
       return log.recovered;

@@ -6,7 +6,7 @@ import { COORDINATION } from '../../protocol/groups.js';
 import { fileRoots } from '../checkpoints/backups.js';
 import { errorText } from '../replicas/stop.js';
 import { hashText } from '../services/files/rows.js';
-import { called } from '../startup/join.js';
+import { required } from '../startup/join.js';
 import { restoreBackup } from '../startup/restore-backup.js';
 import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
@@ -18,7 +18,7 @@ import { OfflineMachine } from './offline-machine.js';
 export async function trialRestore(world: World, from: string, data: string): Promise<BackupContents> {
   const restored = await restoreBackup(world, { id: 'n1', cluster: 'trial', address: '127.0.0.1:1', data, from });
   if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
-  const store = (await called<StateStore | null>((done) => world.stores.open(`${data}/base`, done))) as StateStore;
+  const store = await required<StateStore>((done) => world.stores.open(`${data}/base`, done));
   try {
     const heads = headsOf(store);
     const counts = { queues: 0, messages: 0, keys: 0, files: 0, users: 0 };

@@ -81,12 +81,12 @@ export class Blocks<K, V> {
         row = 0;
         continue;
       }
-      const found = rowAt(block, row);
-      if (to !== undefined && this.compare(found[0], to) >= 0) return;
+      const key = block.keys[row] as K;
+      if (to !== undefined && this.compare(key, to) >= 0) return;
       const { moves } = this;
-      yield found;
+      yield rowAt(block, row);
       row++;
-      if (moves !== this.moves) [at, row] = this.behind(found[0]);
+      if (moves !== this.moves) [at, row] = this.behind(key);
     }
   }
 

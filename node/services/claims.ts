@@ -2,7 +2,6 @@
  * What sessions have in a Raft group beyond the request that was checked: waiting commands and holds. Each needs a
  * permission for as long as it lasts. Services only list their claims; group-machine.ts ends the forbidden ones.
  */
-
 import { type Need, needText, type Right } from '../../protocol/rights.js';
 import type { Revocation } from './entry.js';
 import { type Effects, type Outcome, type Position, refusal } from './machine.js';
@@ -32,6 +31,7 @@ export interface ClaimSource {
   holdClaims?(sessions: ReadonlySet<number>): Iterable<HoldClaim>;
 }
 
+/** Finds the claims that users' permissions no longer cover, for a leader's checks and when a revocation is applied. */
 export class RevocationCheck {
   readonly sessions: ReadonlySet<number>;
   readonly #rights = new Map<number, readonly Right[]>();

@@ -55,7 +55,8 @@ export class Dates {
 
   /** Index of the last entry that set dates forward, beyond the counted time, or 0. */
   get moved(): number {
-    return this.line?.[4] ?? 0;
+    const [, , , , moved = 0] = this.line ?? [];
+    return moved;
   }
 
   /** The date at a counted time, ms, which must not be before that of the last entry. */
@@ -86,7 +87,8 @@ export class Dates {
 
   /** The date at a counted time when the clocks of a majority say `wall` (0: not known). `last`: counted time of the last entry, as in `tell`. */
   now(time: number, last: number, wall: number, spread = 0): number {
-    return this.next(wall, spread, false, time, last)[0];
+    const [date] = this.next(wall, spread, false, time, last);
+    return date;
   }
 
   /**

@@ -81,10 +81,10 @@ export class StateDigest {
     const { table, backlog, base, row } = this.#page;
     this.#page = undefined;
     let at = 0;
-    const visit = (slot: number, ...state: [bits: number, due: number, holder: number, end: number]) => {
+    const visit = (slot: number, bits: number, ...state: [due: number, holder: number, end: number]) => {
       const body = row.bodies.subarray(at, at + row.length(slot));
       at += body.length;
-      if (state[0] !== GONE) this.#hash(table, encodeBorrowed([backlog, base + row.offset(slot), ...state]), body);
+      if (bits !== GONE) this.#hash(table, encodeBorrowed([backlog, base + row.offset(slot), bits, ...state]), body);
     };
     if (states !== undefined) eachState(states, row.count, visit);
     else for (let slot = 0; slot < row.count; slot++) visit(slot, NEW, 0, 0, 0);

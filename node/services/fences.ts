@@ -7,7 +7,7 @@ import { type Fence, fenceText } from '../../protocol/fence.js';
 import { stringKey, tupleKey } from './keys.js';
 import { type Holdings, type Outcome, refusal } from './machine.js';
 import { numberRow } from './stored-table.js';
-import { type Index, makeIndex, type Table } from './table.js';
+import { earliest, type Index, makeIndex, type Table } from './table.js';
 import type { Tables } from './tables.js';
 
 /** Most locks whose tokens a group remembers. Beyond that, fenced commands for other locks are refused with LOCK_LIMIT until some are forgotten. */
@@ -56,7 +56,7 @@ export class Fences {
 
   /** The lowest remembered token, or Infinity. */
   get lowest(): number {
-    return this.byToken.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return earliest(this.byToken);
   }
 
   /** Lower tokens than this are refused for every lock. */
@@ -98,10 +98,12 @@ export class Fences {
 
   private forget(floor: number, count_max: number): void {
     for (let count = 0; count < count_max; count++) {
-      const first = this.byToken.first();
-      if (first === undefined || first[0][0] >= floor) return;
-      this.byToken.delete(first[0]);
-      this.seen.delete(first[0][1]);
+      const [mark] = this.byToken.first() ?? [];
+      if (mark === undefined) return;
+      const [token, lock] = mark;
+      if (token >= floor) return;
+      this.byToken.delete(mark);
+      this.seen.delete(lock);
     }
   }
 }

@@ -22,7 +22,7 @@ export class RowsInMemory implements RowsBelow {
   }
 
   *behind(after: Buffer): IterableIterator<readonly [Buffer, Buffer]> {
-    for (const row of this.rows.scan(after)) if (Buffer.compare(row[0], after) !== 0) yield row;
+    for (const [key, value] of this.rows.scan(after)) if (!key.equals(after)) yield [key, value];
   }
 
   keep(key: Buffer, value: Buffer | null): void {

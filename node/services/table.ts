@@ -72,3 +72,9 @@ class MemoryIndex<K, V> implements Index<K, V> {
     return this.rows.scan(from, to);
   }
 }
+
+/** The first key element of the first row, such as the earliest deadline. Infinity if the index is empty. */
+export function earliest<K extends readonly [number, ...unknown[]]>(index: Index<K, unknown>): number {
+  // Runs several times per log entry, so it avoids the iterators that destructuring would create.
+  return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+}

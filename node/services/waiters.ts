@@ -1,7 +1,8 @@
 /** Commands that wait for a queue or a semaphore, in a line for each name. First come, first served; each gives up at its own deadline in cluster time. */
+import { addCount } from '../../protocol/maps.js';
 import { comparePairs, type KeyOf, tupleKey } from './keys.js';
 import type { RowForm } from './stored-table.js';
-import { type Index, makeIndex, type Table } from './table.js';
+import { earliest, type Index, makeIndex, type Table } from './table.js';
 import type { Tables } from './tables.js';
 
 /** A command in a line. */
@@ -74,9 +75,7 @@ export class Waiters<W extends Waiter = Waiter> {
     this.lines.delete([name, place]);
     this.byDeadline.delete([deadline, place]);
     this.byCommand.delete([session, lane]);
-    const left = this.lengthOf(name) - 1;
-    if (left === 0) this.lengths.delete(name);
-    else this.lengths.set(name, left);
+    addCount(this.lengths, name, -1);
   }
 
   /** Removes a command and returns it; undefined when it is in no line. */
@@ -93,12 +92,14 @@ export class Waiters<W extends Waiter = Waiter> {
 
   /** Takes out and returns the waiter with the earliest deadline, if that is `time` or before. */
   shiftExpired(time: number): W | undefined {
-    return this.deadline() <= time ? this.removed(this.byDeadline.first()?.[1]) : undefined;
+    if (this.deadline() > time) return undefined;
+    const [, waiter] = this.byDeadline.first() ?? [];
+    return this.removed(waiter);
   }
 
   /** The earliest deadline in all lines, or Infinity. */
   deadline(): number {
-    return this.byDeadline.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return earliest(this.byDeadline);
   }
 
   /** The line of that name, in order. It may change during the loop. */

@@ -1,9 +1,9 @@
 /** The data directory as setup and reset see it. It can be a mount point that also holds files of others. */
 import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { ConcordError } from '../../protocol/errors.js';
 import { isFolderLocked } from '../../protocol/folder-lock.js';
 import { called } from '../startup/join.js';
+import { usage } from '../startup/own-identity.js';
 import { restoreMarkerPath } from '../startup/restore-marker.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
 import { realFiles } from '../world/real-files.js';
@@ -23,7 +23,7 @@ export function readStoredIdentity(data: string): Promise<Identity | null> {
 /** @throws ConcordError USAGE if a node is using the directory */
 export async function checkStopped(data: string): Promise<void> {
   if (existsSync(data) && (await isFolderLocked(data, 'node')))
-    throw new ConcordError('USAGE', `a node is running on ${data}: stop it, and run this again`);
+    throw usage(`a node is running on ${data}: stop it, and run this again`);
 }
 
 /**
@@ -38,7 +38,7 @@ export function checkUnused(data: string): void {
     return name !== LOST_AND_FOUND && !OTHER.test(name);
   })?.name;
   if (conflict !== undefined)
-    throw new ConcordError('USAGE', `${data} already contains ${conflict}: name a new or empty directory with --data`);
+    throw usage(`${data} already contains ${conflict}: name a new or empty directory with --data`);
 }
 
 /** Gives the directory and the node's files in it to `owner`. */

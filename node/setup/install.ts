@@ -1,13 +1,12 @@
 /** Writes the data directory, the certificate and the settings of a planned node. A failure leaves nothing behind. */
 import { accessSync, constants, existsSync, mkdirSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { ConcordError } from '../../protocol/errors.js';
 import { NODE_FILE } from '../../protocol/settings.js';
 import { systemMessage } from '../../protocol/system-message.js';
 import type { NodeConfig } from '../config.js';
 import { clusterName } from '../network/bootstrap.js';
 import { called } from '../startup/join.js';
-import { keepIdentity, type Own, ownIdentity } from '../startup/own-identity.js';
+import { keepIdentity, type Own, ownIdentity, usage } from '../startup/own-identity.js';
 import { restoreBackup, restoredText } from '../startup/restore-backup.js';
 import type { Identity } from '../storage/identity.js';
 import { realWorld } from '../world-real.js';
@@ -29,8 +28,7 @@ export async function install({ config, settings, certificate }: Plan, from: str
   const stored = await readStoredIdentity(data);
   if (stored === null) checkUnused(data);
   else if (!isFirst || from !== undefined || !isAlone(stored, config))
-    throw new ConcordError(
-      'USAGE',
+    throw usage(
       `${data} holds node ${stored.node} of cluster ${clusterName(stored.cluster)}: name an empty directory with --data`,
     );
 
@@ -77,11 +75,11 @@ async function restore({ id, cluster, advertise: address, data }: NodeConfig, ba
 
 function checkWritable(directory: string): void {
   const existing = nearestExisting(directory);
-  if (!statSync(existing).isDirectory()) throw new ConcordError('USAGE', `${existing} is not a directory`);
+  if (!statSync(existing).isDirectory()) throw usage(`${existing} is not a directory`);
   try {
     accessSync(existing, constants.W_OK);
   } catch (error) {
-    throw new ConcordError('USAGE', `setup must write to ${directory}, but cannot: ${systemMessage(error)}`);
+    throw usage(`setup must write to ${directory}, but cannot: ${systemMessage(error)}`);
   }
 }
 

@@ -1,6 +1,6 @@
 /** The command line of `concord-node setup`. */
 import { Command } from 'commander';
-import { ConcordError } from '../../protocol/errors.js';
+import { usage } from '../startup/own-identity.js';
 
 export const DEFAULT_PORT = 7101;
 export const DEFAULT_DATA = '/var/lib/concord';
@@ -37,7 +37,7 @@ export function readOptions(words: readonly string[]): SetupOptions {
 export function parseCommand<Options extends object>(command: Command, words: readonly string[]): Options {
   command.configureOutput({ writeErr: () => {} }).exitOverride((error) => {
     if (error.exitCode === 0) process.exit(0);
-    throw new ConcordError('USAGE', error.message.replace(/^error: /, ''));
+    throw usage(error.message.replace(/^error: /, ''));
   });
   return command.parse([...words], { from: 'user' }).opts() as Options;
 }

@@ -15,6 +15,7 @@ import { selfSigned } from '../../protocol/tls/self-signed.js';
 import { type NodeConfig, readConfig, surroundings } from '../config.js';
 import type { Given } from '../requests/invited.js';
 import { INVITED } from '../requests/needs.js';
+import { usage } from '../startup/own-identity.js';
 import { CERTIFICATES, type NodeSettings } from './files.js';
 import { DEFAULT_DATA, DEFAULT_PORT, flagsOf, type SetupOptions } from './options.js';
 
@@ -174,8 +175,4 @@ async function localHostTowards(address: string): Promise<string> {
 function portError(address: string, flag: string, error: Error | null): ConcordError {
   const advice = `free the port, or name another address with ${flag}`;
   return new ConcordError('PORT_TAKEN', `cannot listen on ${address} (${error?.message}): ${advice}`);
-}
-
-function usage(message: string): ConcordError {
-  return new ConcordError('USAGE', message);
 }

@@ -5,12 +5,12 @@ import { Command } from 'commander';
 import { parse } from 'yaml';
 import { connect } from '../../protocol/client/index.js';
 import { listMembers } from '../../protocol/client/listings.js';
-import { ConcordError } from '../../protocol/errors.js';
 import { NODE_FILE } from '../../protocol/settings.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type NodeConfig, readConfig, surroundings } from '../config.js';
+import { usage } from '../startup/own-identity.js';
 import { checkStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
 import { caller, forgetOperator } from './operator.js';
@@ -89,8 +89,4 @@ async function isStillMember(config: NodeConfig, nodes: string[], incarnation: s
   await using cluster = await connect({ nodes, env, timeout_ms: ASK_MS });
   const { rows } = await listMembers(cluster);
   return rows.some(([, , known, state]) => known === incarnation && state !== 'removed');
-}
-
-function usage(message: string): ConcordError {
-  return new ConcordError('USAGE', message);
 }

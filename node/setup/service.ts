@@ -6,6 +6,7 @@ import { parseAddress } from '../../protocol/address.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { NODE_FILE } from '../../protocol/settings.js';
 import type { NodeConfig } from '../config.js';
+import { usage } from '../startup/own-identity.js';
 import { CERTIFICATES, type Owner, replaceFile } from './files.js';
 import { findUser } from './operator.js';
 import { renderUnit } from './unit.js';
@@ -42,7 +43,7 @@ function checkAccess([node = '', main = '']: readonly string[], directories: rea
   const { uid, gid } = findUser(SERVICE_USER) ?? NOBODY;
   const run = (program: string, words: string[], cwd = '/') =>
     spawnSync(program, words, { uid, gid, cwd, env: {}, encoding: 'utf8', stdio: ['ignore', 'ignore', 'pipe'] });
-  const refuse = (what: string) => new ConcordError('USAGE', `the service user ${SERVICE_USER} cannot ${what}`);
+  const refuse = (what: string) => usage(`the service user ${SERVICE_USER} cannot ${what}`);
   const { error, status, stderr } = run(node, [main, '--version']);
   if (error !== undefined)
     throw refuse(

@@ -21,6 +21,7 @@ import { type NodeConfig, readTold, surroundings } from '../config.js';
 import { isComplete } from '../network/bootstrap.js';
 import { readCertificates } from '../startup/certificate-files.js';
 import { checkBootstrap, lostDataError } from '../startup/founding.js';
+import { usage } from '../startup/own-identity.js';
 import { checkStopped, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
 import { install } from './install.js';
@@ -50,7 +51,7 @@ export async function setUp(words: readonly string[], run: RunNode): Promise<voi
   if (options.updateService) return updateService();
   const record = readRecord();
   if (isSetUp() && !isUnfinished(record)) return await keepSetup(options, run);
-  if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: run it with sudo');
+  if (process.getuid?.() !== 0) throw usage('setup writes to /etc: run it with sudo');
   // The service user must be able to read the settings, whatever the umask of the caller.
   process.umask(0o022);
   checkOperator(caller());
@@ -100,7 +101,7 @@ function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
   const name = SETTING_OPTIONS.find((one) => options[one] !== undefined && requested[one] !== config[one]);
   if (name === undefined) return;
   const advice = `omit --${name} to finish that setup, or run \`concord-node reset --yes\` to start again`;
-  throw new ConcordError('USAGE', `an unfinished setup has set ${name} to "${config[name]}": ${advice}`);
+  throw usage(`an unfinished setup has set ${name} to "${config[name]}": ${advice}`);
 }
 
 /** Handles a machine that is set up already. */
@@ -136,8 +137,7 @@ async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
   if (invitation === '') return false;
   // Without root, the certificate is unreadable.
   if (!(await isFromOtherCluster(invitation).catch(() => false))) return true;
-  throw new ConcordError(
-    'USAGE',
+  throw usage(
     `the invitation was ignored: this machine is set up for another or a former cluster, see ${NODE_FILE}. To join, ` +
       `first ${RESET_ADVICE}. To keep this machine's node, run setup without the invitation`,
   );
@@ -150,9 +150,9 @@ async function isFromOtherCluster(invitation: string): Promise<boolean> {
 }
 
 function updateService(): void {
-  if (process.getuid?.() !== 0) throw new ConcordError('USAGE', 'setup writes to /etc: run it with sudo');
+  if (process.getuid?.() !== 0) throw usage('setup writes to /etc: run it with sudo');
   if (!isSetUp() || !existsSync(UNIT))
-    throw new ConcordError('USAGE', 'this machine has no service to update: run `concord-node setup` without the flag');
+    throw usage('this machine has no service to update: run `concord-node setup` without the flag');
   writeUnit(planService(readSettings().config));
   say(`✓ ${UNIT} is up to date. It applies from the next start: sudo systemctl restart ${SERVICE}`);
 }
@@ -190,10 +190,7 @@ async function invitationIn(input: NodeJS.ReadStream): Promise<string> {
   const line = decodeText(bytes).trim().split(/\r?\n/)[0] ?? '';
   // `echo $INVITATION` with an unset variable must not start a new cluster.
   if (line === '' && bytes.length > 0)
-    throw new ConcordError(
-      'USAGE',
-      'the invitation on standard input is blank. To start a new cluster, add </dev/null',
-    );
+    throw usage('the invitation on standard input is blank. To start a new cluster, add </dev/null');
   return line;
 }
 

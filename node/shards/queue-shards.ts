@@ -68,7 +68,8 @@ function whyApart({ group, name }: Destination, body: Buffer, shards: number): C
 /** The messages that an acknowledgement produces. Empty for a malformed argument, which the shard refuses itself. */
 function productsIn(body: Buffer) {
   try {
-    return ACK.argument.check(decode(body))[1];
+    const [, products] = ACK.argument.check(decode(body));
+    return products;
   } catch {
     return [];
   }

@@ -211,10 +211,7 @@ export class SnapshotReceiver {
       incoming.write.commit({ group, bytes: encodeHead(head) }, (error) => {
         if (incoming.over) return;
         this.#incoming.delete(group);
-        if (error !== null) {
-          this.#host.fatal(error);
-          return;
-        }
+        if (error !== null) return this.#host.fatal(error);
         this.installed++;
         this.#host.installed(group, head, incoming.term, incoming.receivedBytes, incoming.since);
         this.#tell(incoming.from, incoming, SNAPSHOT_STATE.installed, false);

@@ -3,12 +3,9 @@ import { basename } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { groupsOf } from '../../protocol/groups.js';
 import type { Damage } from '../../protocol/node-state.js';
-import type { Budgets } from '../checkpoints/checkpoints.js';
-import type { FaultInjection } from '../faults/injection.js';
 import { isComplete } from '../network/bootstrap.js';
 import { Node } from '../node.js';
-import type { NodeHandlers } from '../node-options.js';
-import type { RaftSettings } from '../raft/types.js';
+import type { NodeHandlers, NodeOptions } from '../node-options.js';
 import { OlderCopyError } from '../storage/errors.js';
 import { type Identity, readIdentity, writeIdentity } from '../storage/identity.js';
 import type { Opening } from '../storage/opening-guard.js';
@@ -19,31 +16,14 @@ import { openData } from './open-data.js';
 import { type Own, ownIdentity, startError } from './own-identity.js';
 
 /** Everything that a node is told when it starts. */
-export interface BootOptions {
-  readonly id: string;
+export interface BootOptions extends Omit<NodeOptions, 'identity' | 'firstMembers'> {
   readonly cluster: string;
-  readonly listen: string;
-  /** The address at which others reach the node; default or '': where it listens. */
-  readonly advertise?: string;
-  /** Most connections at a time; default: `connections_max`. */
-  readonly connections?: number;
-  /** Absolute path of the data folder. */
-  readonly data: string;
-  /** Addresses of all first members, this node's own among them; empty for a node that joins a cluster. */
+  /** The addresses of all initial members, including this node. Empty for a node that joins a cluster. */
   readonly members: ReadonlyMap<string, string>;
-  /** Number of shards of a new cluster. */
+  /** The number of shards of a new cluster. */
   readonly shards: number;
-  /** As in NodeOptions. */
-  readonly copies: number;
-  readonly replace_ms: number;
-  readonly compare_ms?: number;
-  readonly raft: RaftSettings;
   /** Length of a log segment, bytes. */
   readonly segment_bytes: number;
-  readonly budgets: Budgets;
-  readonly version: string;
-  readonly pid: number;
-  readonly faults?: FaultInjection;
   /** What was found damaged by an earlier node in this process. */
   readonly damaged?: readonly Damage[];
 }
@@ -60,10 +40,7 @@ export interface BootHandlers extends Pick<NodeHandlers, 'event'> {
 /** Opens the data folder and makes the node, which still has to be started. Fails when the folder cannot be used. */
 export function boot(world: World, options: BootOptions, handlers: BootHandlers, done: Done<Node | null>): void {
   ownIdentity(world, options, (identityError, own) => {
-    if (identityError !== null || own === null) {
-      done(identityError, null);
-      return;
-    }
+    if (identityError !== null || own === null) return done(identityError, null);
     const wrong = wrongFirstMembers(own.stored ?? own.identity, options);
     if (wrong === null) openNode(world, options, own, handlers, done);
     else done(wrong, null);
@@ -91,10 +68,7 @@ function openNode(world: World, options: BootOptions, own: Own, handlers: BootHa
   };
   const keeper = new IdentityKeeper(world, data, { event, fatal });
   openData(world, own, { data, segment_bytes, event, fatal }, (openError, opened) => {
-    if (openError !== null || opened === null) {
-      done(openError, null);
-      return;
-    }
+    if (openError !== null || opened === null) return done(openError, null);
     const { identity } = opened;
     opening = opened.opening;
     const remember: NodeHandlers['remember'] = (newest, kept) => keeper.remember(newest, kept);
@@ -138,17 +112,11 @@ function forgetIfDamaged(
     return;
   }
   readIdentity(world.files, data, (readError, identity) => {
-    if (readError !== null || identity === null || Object.keys(identity.members).length === 0) {
-      done(null);
-      return;
-    }
+    if (readError !== null || identity === null || Object.keys(identity.members).length === 0) return done(null);
     const isOlder = error instanceof OlderCopyError;
     const starts = isOlder ? startsOfRefilled(identity.starts, world.random) : identity.starts;
     writeIdentity(world.files, data, { ...identity, starts, repairing: groupsOf(identity.shards) }, (writeError) => {
-      if (writeError !== null) {
-        done(null);
-        return;
-      }
+      if (writeError !== null) return done(null);
       // Everything in an older copy is true; only later data is missing.
       if (isOlder) {
         event('damaged', { part: 'folder', error: error.message });
@@ -156,10 +124,7 @@ function forgetIfDamaged(
         return;
       }
       world.stores.setAside(`${data}/base`, (_, aside) => {
-        if (aside === null) {
-          done(null);
-          return;
-        }
+        if (aside === null) return done(null);
         event('damaged', { part: 'base', error: error.message, aside });
         done({ part: 'base', aside: basename(aside) });
       });

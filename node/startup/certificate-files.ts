@@ -2,7 +2,6 @@
  * The certificate files of a node. They are read again every minute, because they are renewed by replacing the files one after the other. Until the new files
  * fit together, the old ones stay in use. Where the cluster has made its certificate itself, the node replaces the files too, when an operator renews it.
  */
-
 import { randomBytes } from 'node:crypto';
 import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';

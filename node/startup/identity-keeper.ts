@@ -1,17 +1,13 @@
 /** Saves the identity of a running node whenever it changes: one write after the other, waiting for room when the disk is full. */
 import type { Timer } from '../../protocol/env.js';
+import type { NodeHandlers } from '../node-options.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
-import { type FileError, isFull, type World } from '../world/world.js';
+import { isFull, type World } from '../world/world.js';
 
 /** Delay before another attempt while the disk is full, ms. */
 const RETRY_MS = 1000;
 
-/** Events for the owner. */
-export interface IdentityKeeperHandlers {
-  event(event: string, facts: Readonly<Record<string, unknown>>): void;
-  /** The disk failed for another reason than being full. */
-  fatal(error: FileError): void;
-}
+type IdentityKeeperHandlers = Pick<NodeHandlers, 'event' | 'fatal'>;
 
 export class IdentityKeeper {
   readonly #world: World;

@@ -32,8 +32,7 @@ export interface JoinOptions extends OwnOptions {
  * @throws ConcordError START_FAILED, or the reason why the cluster refuses it
  */
 export async function join(world: World, options: JoinOptions): Promise<void> {
-  const own = await called<Own | null>((done) => ownIdentity(world, options, done));
-  if (own === null) throw new ConcordError('START_FAILED', `${options.data} has no node identity`);
+  const own = await required<Own>((done) => ownIdentity(world, options, done));
   // Save the identity before others learn of it.
   const found = own.stored ?? own.identity;
   if (own.stored === null) await called<Identity | null>((done) => keepIdentity(world.files, options.data, own, done));
@@ -84,4 +83,9 @@ function admitted(found: Identity, value: unknown): Identity {
 /** The result of a call with a callback. */
 export function called<T>(call: (done: (error: Error | null, value: T) => void) => void): Promise<T> {
   return new Promise((resolve, reject) => call((error, value) => (error === null ? resolve(value) : reject(error))));
+}
+
+/** Like `called`, for a call whose value is null only if it fails. */
+export function required<T>(call: (done: (error: Error | null, value: T | null) => void) => void): Promise<T> {
+  return called(call) as Promise<T>;
 }

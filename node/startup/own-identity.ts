@@ -78,6 +78,11 @@ export function startError(message: string): ConcordError {
   return new ConcordError('START_FAILED', message);
 }
 
+/** An error in the arguments of `concord-node setup`, `reset` or `recover`. */
+export function usage(message: string): ConcordError {
+  return new ConcordError('USAGE', message);
+}
+
 function mismatch(found: Identity, { id, cluster, data }: OwnOptions): Error | null {
   if (found.node !== id)
     return new ConcordError(

@@ -18,6 +18,7 @@ import { type Recovery, recover } from '../storage/recover.js';
 import { versionOfStart } from '../storage/starts.js';
 import type { StateStore } from '../world/state-store.js';
 import type { Done, FileError, World } from '../world/world.js';
+import { called, required } from './join.js';
 import type { Own } from './own-identity.js';
 
 /** The newest version of entries of the releases that quarantined undecodable rows. */
@@ -53,13 +54,13 @@ class Reinstatement {
 
   /** The first rename records the decision. After a crash, the next start finds that name and does the other steps. */
   async run(): Promise<boolean> {
-    const listed = await call<string[]>((done) => this.#world.files.list(this.#data, done));
+    const listed = await called<string[]>((done) => this.#world.files.list(this.#data, done));
     const names = new Set(listed);
     const numbers = listed.map((name) => Number(/^base\.damaged-(\d+)$/.exec(name)?.[1] ?? 0));
     const store = `base.damaged-${Math.max(0, ...numbers)}`;
     const rename = async (from: string, to: string) => {
-      await call<void>((done) => this.#world.files.rename(this.#path(from), this.#path(to), done));
-      await call<void>((done) => this.#world.files.syncFolder(this.#data, done));
+      await called<void>((done) => this.#world.files.rename(this.#path(from), this.#path(to), done));
+      await called<void>((done) => this.#world.files.syncFolder(this.#data, done));
       names.delete(from);
       names.add(to);
     };
@@ -96,8 +97,8 @@ class Reinstatement {
   /** Returns null if the store is corrupt. A missing store is created empty. */
   async #readHeads(name: string): Promise<Heads | null> {
     const { stores } = this.#world;
-    if (!(await call<boolean>((done) => stores.inspect(this.#path(name), done)))) return null;
-    const store = (await call<StateStore | null>((done) => stores.open(this.#path(name), done))) as StateStore;
+    if (!(await called<boolean>((done) => stores.inspect(this.#path(name), done)))) return null;
+    const store = await required<StateStore>((done) => stores.open(this.#path(name), done));
     try {
       return headsOf(store);
     } finally {
@@ -109,17 +110,13 @@ class Reinstatement {
   async #readLog(name: string, checkpoints: Heads): Promise<Recovery<FoundRun>> {
     const { files, scheduler } = this.#world;
     const options = { files, scheduler, folder: this.#path(name), checkpoints, describe: describeRun };
-    const recovery = (await call<Recovery<FoundRun> | null>((done) => recover(options, done))) as Recovery<FoundRun>;
+    const recovery = await required<Recovery<FoundRun>>((done) => recover(options, done));
     for (const segment of [recovery.current, recovery.spare])
-      if (segment !== null) await call<void>((done) => segment.file.close(done));
+      if (segment !== null) await called<void>((done) => segment.file.close(done));
     return recovery;
   }
 
   #path(name: string): string {
     return `${this.#data}/${name}`;
   }
-}
-
-function call<T>(start: (done: Done<T>) => void): Promise<T> {
-  return new Promise((resolve, reject) => start((error, value) => (error === null ? resolve(value) : reject(error))));
 }

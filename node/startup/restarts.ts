@@ -60,10 +60,7 @@ export class Restarts {
     };
     boot(this.#world, { ...this.#options, damaged }, handlers, (error, node) => {
       if (this.#stopping) return;
-      if (error !== null || node === null) {
-        this.#handlers.fatal(error ?? new Error('the node did not start'));
-        return;
-      }
+      if (error !== null || node === null) return this.#handlers.fatal(error ?? new Error('the node did not start'));
       this.#node = node;
       node.start((listenError, address) => {
         if (listenError !== null) this.#handlers.portFailed(listenError);

@@ -22,7 +22,7 @@ import { eachPackedRow, RowPacker } from '../world/packed-rows.js';
 import type { StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
 import { BackupSource } from './backup-source.js';
-import { called } from './join.js';
+import { called, required } from './join.js';
 import { changesFor, emptyShardRows, firstRows, LEAP, type NewCluster, newHead, type Row } from './new-cluster.js';
 import { drawIncarnation, startError } from './own-identity.js';
 import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
@@ -146,8 +146,7 @@ async function fill(
   users: string[],
 ): Promise<Map<string, CheckpointHead>> {
   const heads = new Map<string, CheckpointHead>();
-  const store = await called<StateStore | null>((done) => world.stores.open(`${data}/base`, done));
-  if (store === null) throw startError(`${data} has no state store`);
+  const store = await required<StateStore>((done) => world.stores.open(`${data}/base`, done));
   const chunks = new ChunkStore(world.files, `${data}/files`, world.scheduler);
   const writes = new Set<Promise<void>>();
   let group: GroupWriter | null = null;
@@ -250,11 +249,9 @@ async function beginLog(
     fail = reject;
   });
   const options = { files, scheduler, folder: `${data}/log`, checkpoints: new Map(), describe: describeRun };
-  const opened = await called<OpenedLog<FoundRun> | null>((done) =>
+  const { log } = await required<OpenedLog<FoundRun>>((done) =>
     openLog({ ...options, fatal: (error) => fail(error) }, done),
   );
-  if (opened === null) throw startError(`${data} has no log`);
-  const { log } = opened;
   const all = [...heads];
   const states = all.map(([group, { term }]) => ({ group, term, vote: '' }));
   const starts = all.map(([group, { index, term }]) => ({ group, index, term }));

@@ -5,7 +5,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';
 import type { StateStore } from '../world/state-store.js';
-import { StorageError } from './errors.js';
+import { formatError, StorageError } from './errors.js';
 
 /** What describes a checkpoint besides its rows. */
 export interface CheckpointHead {
@@ -35,13 +35,8 @@ export function encodeHead({ space, index, term, time, configuration, rows }: Ch
 /** @throws StorageError FORMAT for a head of another version, ROT for bytes that are no head */
 export function decodeHead(bytes: Buffer): CheckpointHead {
   const value: unknown = decode(bytes);
-  if (Array.isArray(value) && value[0] !== FORMAT_VERSION)
-    throw new StorageError(
-      'FORMAT',
-      'checkpoint',
-      0,
-      `the checkpoint has format ${value[0]}, but this version reads format ${FORMAT_VERSION}`,
-    );
+  const [format] = Array.isArray(value) ? value : [FORMAT_VERSION];
+  if (format !== FORMAT_VERSION) throw formatError('checkpoint', 0, 'checkpoint', format, FORMAT_VERSION);
   const [, space, index, term, time, [voters, outgoing, learners], rows] = HEAD.check(value);
   const { oldest, newest } = ROWS_VERSION;
   if (rows < oldest || rows > newest)

@@ -25,6 +25,16 @@ export class StorageError extends Error implements FileError {
   }
 }
 
+/** The error for a file whose format version this release does not read. `what` is the subject: "log", "identity". */
+export function formatError(path: string, offset: number, what: string, found: unknown, read: number): StorageError {
+  return new StorageError(
+    'FORMAT',
+    path,
+    offset,
+    `the ${what} has format ${found}, but this version reads format ${read}`,
+  );
+}
+
 /** The error for reading a part of the log that was removed: a checkpoint replaces its entries. */
 export class ReleasedError extends Error implements FileError {
   override readonly name = 'ReleasedError';

@@ -5,7 +5,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
 import { inOrder } from '../world/done.js';
 import type { Done, Files } from '../world/world.js';
-import { StorageError } from './errors.js';
+import { formatError, StorageError } from './errors.js';
 import { STARTS_MAX } from './starts.js';
 
 /** What a node must remember about itself and the other members. */
@@ -137,13 +137,7 @@ function decode(bytes: Buffer, path: string): Identity | StorageError {
     return version === VERSION
       ? identity
       : rot(`the identity's version field is ${version}, but its contents and checksum are those of format ${VERSION}`);
-  if (version !== VERSION)
-    return new StorageError(
-      'FORMAT',
-      path,
-      0,
-      `the identity has format ${version}, but this version reads format ${VERSION}`,
-    );
+  if (version !== VERSION) return formatError(path, 0, 'identity', version, VERSION);
   return rot(identity instanceof FieldError ? identity.message : 'the identity fails its checksum');
 }
 

@@ -2,6 +2,7 @@
  * Knows what each segment of the log holds: the groups, and up to which entry of each. It is told of records once they are durable, in order: first by
  * recovery, then by the log. So it knows which segments nobody needs any more, with a few bytes for each segment and group.
  */
+import { getOrInsert } from '../../protocol/maps.js';
 import { Extent } from './extent.js';
 import type { Mark, RunHead, Start, WrittenStart } from './record.js';
 
@@ -53,12 +54,7 @@ export class Inventory {
 
   /** Where the log of a group begins and ends, as far as records have told. */
   extent(group: string): Extent {
-    let extent = this.extents.get(group);
-    if (extent === undefined) {
-      extent = new Extent();
-      this.extents.set(group, extent);
-    }
-    return extent;
+    return getOrInsert(this.extents, group, () => new Extent());
   }
 
   /** Where the log of each group ends. */

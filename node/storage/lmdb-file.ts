@@ -4,7 +4,7 @@
  */
 import { atOnce } from '../world/done.js';
 import type { Done, File, FileError, Files } from '../world/world.js';
-import { StorageError } from './errors.js';
+import { formatError, StorageError } from './errors.js';
 import { DATA_FILE } from './lmdb.js';
 
 /** The file that LMDB maps to coordinate readers and writers. If it had a hole and the disk were full, writing to it would end the process too. */
@@ -62,13 +62,7 @@ function faultOf(head: Buffer, path: string): StorageError | null {
     if (page.readUInt32LE(ROOT_PAGE.magic) !== MAGIC)
       return new StorageError('ROT', path, at, 'the file is not an LMDB database');
     const version = page.readUInt32LE(ROOT_PAGE.version) & 0xffff;
-    if (version !== VERSION)
-      return new StorageError(
-        'FORMAT',
-        path,
-        at,
-        `the database has format ${version}, but this version reads format ${VERSION}`,
-      );
+    if (version !== VERSION) return formatError(path, at, 'database', version, VERSION);
     if (page_bytes < PAGE_BYTES_MIN || page_bytes > PAGE_BYTES_MAX)
       return new StorageError('ROT', path, at, `invalid page size of ${page_bytes} bytes`);
   }

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import type { Head, RowReader, StateStore, StateStores, StoredRow, StoreWrite } from '../world/state-store.js';
 import type { Done, FileError, Files } from '../world/world.js';
 import { isCopyOnWrite, withLockInMemory } from './copy-on-write.js';
-import { StorageError } from './errors.js';
+import { formatError, StorageError } from './errors.js';
 import { makeDurableFolder, setAside } from './folder.js';
 import { DATA_FILE, errorOf, failureOf, isPanic, type Lmdb, openLmdb, SharedView } from './lmdb.js';
 import { prepareFiles } from './lmdb-file.js';
@@ -316,13 +316,7 @@ function checkFormat(db: Lmdb, path: string): void {
   if (sealed === undefined) throw new StorageError('ROT', path, 0, 'the state store has no format version');
   const version = unseal(FORMAT_KEY, sealed, path);
   const found = version.length === 4 ? version.readUInt32BE() : 'unknown';
-  if (found !== STORE_FORMAT)
-    throw new StorageError(
-      'FORMAT',
-      path,
-      0,
-      `the state store has format ${found}, but this version reads format ${STORE_FORMAT}`,
-    );
+  if (found !== STORE_FORMAT) throw formatError(path, 0, 'state store', found, STORE_FORMAT);
 }
 
 /** @throws StorageError */

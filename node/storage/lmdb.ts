@@ -12,6 +12,7 @@ import { randomBytes } from 'node:crypto';
 import fs, { statSync } from 'node:fs';
 import os from 'node:os';
 import { open, type RootDatabase } from 'lmdb';
+import { fileError } from '../world/done.js';
 import type { FileError } from '../world/world.js';
 import { StorageError } from './errors.js';
 
@@ -163,7 +164,7 @@ export function failureOf(error: unknown): Failure {
 /** The error that a caller gets for a failure of the state store in `folder`. */
 export function errorOf({ code, message }: Failure, folder: string): FileError {
   if (code === 'ROT' || code === 'FORMAT') return new StorageError(code, `${folder}/${DATA_FILE}`, 0, message);
-  return Object.assign(new Error(`The state store in ${folder} cannot be used: ${message}`), { code });
+  return fileError(code, `The state store in ${folder} cannot be used: ${message}`);
 }
 
 function errnoName(code: number): string | undefined {

@@ -17,7 +17,7 @@
  */
 import type { Scheduler, Timer } from '../../protocol/env.js';
 import { Durations } from '../counts/histogram.js';
-import { type Done, type FileError, type Files, isFull } from '../world/world.js';
+import { type Done, type FileError, isFull } from '../world/world.js';
 import { ReleasedError, StorageError } from './errors.js';
 import type { Inventory, Pin } from './inventory.js';
 import {
@@ -33,9 +33,9 @@ import {
   type WrittenBatch,
   wholeSectors,
 } from './record.js';
-import { type Recovery, recover } from './recover.js';
+import { type RecoverOptions, type Recovery, recover } from './recover.js';
 import { Removal } from './removal.js';
-import type { CheckpointEntry, Recovered } from './replay.js';
+import type { Recovered } from './replay.js';
 import { createSegment, HEADER_BYTES, type Segment, segmentPath } from './segment.js';
 import { SegmentFiles } from './segment-files.js';
 import { Spare } from './spare.js';
@@ -59,19 +59,9 @@ const WRITE_RETRY_MS = 100;
 /** `space` returns 'full' after this many failures of one write. Until then, deleting the next segment may still help. */
 const WRITE_FAILURES_UNTIL_FULL = 4;
 
-export interface LogOptions<Head extends RunHead> {
-  readonly files: Files;
-  readonly scheduler: Scheduler;
-  /** The log's own folder, an absolute path; made when it is missing. */
-  readonly folder: string;
+export interface LogOptions<Head extends RunHead> extends RecoverOptions<Head> {
   /** Length of new segments; default SEGMENT_BYTES. */
   readonly segment_bytes?: number;
-  /** The entries up to which checkpoints replace the log: recovery returns only runs behind them. The log must reach back to them. */
-  readonly checkpoints: ReadonlyMap<string, CheckpointEntry>;
-  /** Reads the head of a run, and what else recovery should return of it. Must not keep the bytes. May throw. */
-  readonly describe: (bytes: Buffer) => Head;
-  /** Called once if recovery has to wait for free space. */
-  readonly onWaitForSpace?: () => void;
   /** Called at most once, when the disk failed: nothing more becomes durable and the process has to end. */
   readonly fatal: (error: FileError) => void;
 }
@@ -81,36 +71,6 @@ export interface LogOptions<Head extends RunHead> {
  * to it keep failing. Both states end by themselves when there is free space again.
  */
 export type Space = 'ok' | 'low' | 'full';
-
-export interface Log {
-  /** Durations of writes. Each write is a sync too. */
-  readonly syncs: Durations;
-  /** Number of runs that were read. */
-  readonly reads: number;
-  /**
-   * Makes a batch durable, then calls `done` with the places of its runs, in order. The next append may start inside `done`, not before. Runs must not change
-   * until then. If the disk has no space for the batch, the append waits. After `fatal`, `done` is never called; after `close`, only for an append
-   * that was being written.
-   */
-  append(batch: Batch, done: (places: LogPlace[]) => void): void;
-  /**
-   * Reads the run at `place`. Fails with StorageError ROT when its bytes are damaged, and with ReleasedError when its segment was removed before the read
-   * began.
-   */
-  read(place: LogPlace, done: Done<Buffer>): void;
-  space(): Space;
-  /**
-   * Entries of the group up to `index` are no longer needed: a durable checkpoint replaces them, and nobody is going to read them. Removes, in the background,
-   * the oldest segments that no group needs. Has to be called anew after a start.
-   */
-  release(group: string, index: number): void;
-  /** The group, and its entry, that keep the oldest remaining segment from being removed; null when that segment is the one being written to. */
-  pinned(): Pin | null;
-  /** Bytes of log in all segments, without the segment made in advance. */
-  bytes(): number;
-  /** Waits for a running append, removal and reads, then closes all files. Nothing may be read after this call. */
-  close(done: () => void): void;
-}
 
 /** The result of `openLog`. */
 export interface OpenedLog<Head extends RunHead> {
@@ -123,7 +83,7 @@ export function openLog<Head extends RunHead>(options: LogOptions<Head>, done: D
   recover(options, (error, recovery) => {
     if (error || recovery === null) return done(error, null);
     const opened = (current: Segment, position: number) => {
-      const log = new SegmentedLog(options, recovery, current, position);
+      const log = new Log(options, recovery, current, position);
       done(null, { log, recovered: recovery.recovered });
     };
     if (recovery.current !== null) return opened(recovery.current, recovery.position);
@@ -135,8 +95,10 @@ export function openLog<Head extends RunHead>(options: LogOptions<Head>, done: D
   });
 }
 
-class SegmentedLog implements Log {
+export class Log {
+  /** Durations of writes. Each write is a sync too. */
   readonly syncs = new Durations();
+  /** Number of runs that were read. */
   reads = 0;
   private readonly scheduler: Scheduler;
   private readonly folder: string;
@@ -183,6 +145,11 @@ class SegmentedLog implements Log {
     this.spare.prepare();
   }
 
+  /**
+   * Makes a batch durable, then calls `done` with the places of its runs, in order. The next append may start inside `done`, not before. Runs must not change
+   * until then. If the disk has no space for the batch, the append waits. After `fatal`, `done` is never called; after `close`, only for an append
+   * that was being written.
+   */
   append(batch: Batch, done: (places: LogPlace[]) => void): void {
     if (this.failed || this.closed || this.closing !== null) return;
     if (this.appending !== 'no') throw new Error('a log append began while another was in progress');
@@ -194,6 +161,10 @@ class SegmentedLog implements Log {
     else this.writeToNext(this.first(batch), done);
   }
 
+  /**
+   * Reads the run at `place`. Fails with StorageError ROT when its bytes are damaged, and with ReleasedError when its segment was removed before the read
+   * began.
+   */
   read(place: LogPlace, done: Done<Buffer>): void {
     const { segment, offset, length } = place;
     this.reads++;
@@ -218,19 +189,26 @@ class SegmentedLog implements Log {
     return this.appending === 'waiting' || this.current.size - this.position < reserve ? 'full' : 'low';
   }
 
+  /**
+   * Entries of the group up to `index` are no longer needed: a durable checkpoint replaces them, and nobody is going to read them. Removes, in the background,
+   * the oldest segments that no group needs. Has to be called anew after a start.
+   */
   release(group: string, index: number): void {
     this.inventory.release(group, index);
     this.giveBack();
   }
 
+  /** The group, and its entry, that keep the oldest remaining segment from being removed; null when that segment is the one being written to. */
   pinned(): Pin | null {
     return this.inventory.pin(this.position);
   }
 
+  /** Bytes of log in all segments, without the segment made in advance. */
   bytes(): number {
     return this.inventory.sealed_bytes + this.position;
   }
 
+  /** Waits for a running append, removal and reads, then closes all files. Nothing may be read after this call. */
   close(done: () => void): void {
     this.closing = done;
     this.#writeRetry?.cancel();

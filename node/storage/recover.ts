@@ -1,6 +1,6 @@
 /** Reads the log when a node starts: all segments in order, checked to the last byte, and what they hold of each group. */
 import type { Scheduler } from '../../protocol/env.js';
-import type { Step } from '../world/done.js';
+import { type Step, someAtATime } from '../world/done.js';
 import { type Done, type FileError, type Files, isFull } from '../world/world.js';
 import { StorageError } from './errors.js';
 import { makeDurableFolder } from './folder.js';
@@ -32,10 +32,14 @@ export interface Recovery<Head extends RunHead> {
 export interface RecoverOptions<Head extends RunHead> {
   readonly files: Files;
   readonly scheduler: Scheduler;
+  /** The absolute path of the log's directory, which is created if it is missing. */
   readonly folder: string;
-  /** For each group, the last entry that a checkpoint replaces, with its term. Groups without one need all of their log. */
+  /**
+   * The last entry that each Raft group's checkpoint replaces. The log must reach back to that entry, or to the start if
+   * the group has no checkpoint. Recovery returns only later entry batches.
+   */
   readonly checkpoints: ReadonlyMap<string, CheckpointEntry>;
-  /** Reads the head of a run. May throw: then the log is refused. */
+  /** Decodes what recovery returns of an entry batch. Must not retain `bytes`. If it throws, the log is rejected. */
   readonly describe: (bytes: Buffer) => Head;
   /** Called once if recovery has to wait for free space. */
   readonly onWaitForSpace?: () => void;
@@ -75,22 +79,13 @@ class Reader<Head extends RunHead> {
     const list = this.step(() => files.list(folder, tidy));
     const tidy = this.step((names: string[]) => {
       const found = names.map(parseSegmentName).filter((name) => name !== null);
+      // These segments were being created when the node stopped.
       const left = found.filter(({ finished }) => !finished).map(({ id }) => segmentPath(folder, id, 'tmp'));
       const ids = found.filter(({ finished }) => finished).map(({ id }) => id);
-      this.removeAll(left, () => this.readAll(ids.sort((a, b) => a - b)));
+      const read = this.step<void>(() => this.readAll(ids.sort((a, b) => a - b)));
+      someAtATime(left, 1, (path, next: Done) => files.remove(path, next), read);
     });
     makeDurableFolder(files, folder, list);
-  }
-
-  /** Removes segments that were being made when the node stopped. */
-  private removeAll(paths: readonly string[], next: () => void): void {
-    const [path, ...others] = paths;
-    if (path === undefined) next();
-    else
-      this.options.files.remove(
-        path,
-        this.step(() => this.removeAll(others, next)),
-      );
   }
 
   /** Reads the segments in order. They are removed only from the front, one after the other, so no number may be missing. */

@@ -1,4 +1,5 @@
 /** Replays the records of a log in order: the result is the hard state of each group, and the runs behind its checkpoint. */
+import { getOrInsert } from '../../protocol/maps.js';
 import { StorageError } from './errors.js';
 import { Inventory } from './inventory.js';
 import {
@@ -151,12 +152,7 @@ export class Replay<Head extends RunHead> {
   }
 
   private groupOf(name: string): RecoveredGroup<Head> {
-    let group = this.recovered.get(name);
-    if (group === undefined) {
-      group = { term: 0, vote: '', runs: [] };
-      this.recovered.set(name, group);
-    }
-    return group;
+    return getOrInsert(this.recovered, name, () => ({ term: 0, vote: '', runs: [] }));
   }
 }
 

@@ -87,8 +87,8 @@ export class SegmentFiles {
       done();
       return;
     }
-    this.entries.delete(first[0]);
-    const { file } = first[1];
+    const [segment, { file }] = first;
+    this.entries.delete(segment);
     if (file === null) this.closeAll(done);
     else file.close(() => this.closeAll(done));
   }

@@ -7,8 +7,9 @@
  */
 import { crc32 } from 'node:zlib';
 import type { Scheduler } from '../../protocol/env.js';
+import { fileError } from '../world/done.js';
 import type { Done, File, Files } from '../world/world.js';
-import { StorageError } from './errors.js';
+import { formatError, StorageError } from './errors.js';
 import { SECTOR_BYTES, zeros } from './record.js';
 
 /** An open segment. Writes to its file are durable when they end. */
@@ -122,7 +123,7 @@ export function writeZeros(file: File, from: number, to: number, pace: Pace, don
     return;
   }
   if (pace.cancelled?.()) {
-    done(Object.assign(new Error('the preallocation of the log segment was cancelled'), { code: 'ECANCELED' }));
+    done(fileError('ECANCELED', 'the preallocation of the log segment was cancelled'));
     return;
   }
   const slice = zeros(Math.min(SLICE_BYTES, to - from));
@@ -166,13 +167,7 @@ function decodeHeader(bytes: Buffer, path: string, id: number): number | Storage
   if (!MAGIC.equals(bytes.subarray(0, 8))) return rot('the file is not a log segment');
   if (bytes.readUInt32BE(12) !== crc32(bytes.subarray(0, 12))) return rot('the segment header is corrupt');
   const version = bytes.readUInt32BE(8);
-  if (version !== FORMAT_VERSION)
-    return new StorageError(
-      'FORMAT',
-      path,
-      8,
-      `the log has format ${version}, but this version reads format ${FORMAT_VERSION}`,
-    );
+  if (version !== FORMAT_VERSION) return formatError(path, 8, 'log', version, FORMAT_VERSION);
   if (bytes.readUInt32BE(HEADER_BYTES - 4) !== crc32(bytes.subarray(0, HEADER_BYTES - 4)))
     return rot('the segment header is corrupt');
   if (bytes.readUInt32BE(16) !== id) return rot(`expected log segment ${id}, but found ${bytes.readUInt32BE(16)}`);

@@ -1,5 +1,4 @@
 /** The messages between the main thread and the thread that writes a state store. */
-
 import os from 'node:os';
 import type { Failure } from './lmdb.js';
 

@@ -11,6 +11,10 @@ export interface FileError extends Error {
   readonly errno?: number | undefined;
 }
 
+export function fileError(code: string, message: string): FileError {
+  return Object.assign(new Error(message), { code });
+}
+
 /** Errors that pass: the disk or the user's quota is full, or the process or the machine has no descriptor left. */
 const FULL: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE']);
 
@@ -27,7 +31,7 @@ export function isFull(error: Pick<FileError, 'code' | 'errno'> | null): boolean
 export function someAtATime<T, E>(
   items: readonly T[],
   most: number,
-  work: (item: T, over: (error: E | null) => void) => void,
+  work: (item: T, over: (error?: E | null) => void) => void,
   done: (error: E | null) => void,
 ): void {
   let next = 0;
@@ -35,7 +39,7 @@ export function someAtATime<T, E>(
   let failed: E | null = null;
   let isLooping = false;
   let isOver = false;
-  const over = (error: E | null) => {
+  const over = (error: E | null = null) => {
     busy--;
     failed ??= error;
     go();
@@ -60,18 +64,10 @@ export type Step = (done: Done) => void;
 
 /** Runs steps one after the other, until one fails. */
 export function inOrder(steps: readonly Step[], done: Done): void {
-  const [step, ...others] = steps;
-  if (step === undefined) done(null);
-  else step((error) => (error ? done(error) : inOrder(others, done)));
+  someAtATime(steps, 1, (step, over) => step(over), done);
 }
 
 /** Runs steps at the same time. Calls `done` when all have ended, with the first error if there was one. */
 export function atOnce(steps: readonly Step[], done: Done): void {
-  let left = steps.length;
-  let failed: FileError | null = null;
-  for (const step of steps)
-    step((error) => {
-      failed ??= error;
-      if (--left === 0) done(failed);
-    });
+  someAtATime(steps, steps.length, (step, over) => step(over), done);
 }

@@ -1,6 +1,7 @@
 /** The file system of this machine. */
 import fs from 'node:fs';
 import { DirectFile } from './direct-file.js';
+import { fileError } from './done.js';
 import type { Done, File, FileError, Files, OpenOptions } from './world.js';
 
 /** Only the user of the node may read or write its files. */
@@ -128,8 +129,7 @@ class RealFile implements File {
   }
 
   private opened<T>(done: Done<T>): number | null {
-    if (this.fd === null)
-      setImmediate(() => fail(done, Object.assign(new Error('the file is closed'), { code: 'EBADF' })));
+    if (this.fd === null) setImmediate(() => fail(done, fileError('EBADF', 'the file is closed')));
     return this.fd;
   }
 }

@@ -62,7 +62,8 @@ async function readPages<Row extends readonly [string, ...unknown[]]>(
 ): Promise<Listing<Row[]>> {
   const rows: Row[] = [];
   for (;;) {
-    const receipt = await readPage(rows.at(-1)?.[0] ?? after);
+    const [last = after] = rows.at(-1) ?? [];
+    const receipt = await readPage(last);
     const [page, hasMore] = receipt.value as [Row[], boolean];
     rows.push(...page);
     if (!hasMore) return { rows, receipt };

@@ -33,7 +33,7 @@ export async function listSecrets(cluster: Cluster, options?: CallOptions): Prom
   const users: UserSecrets[] = [];
   try {
     for (;;) {
-      const after = users.at(-1)?.[0] ?? '';
+      const [after = ''] = users.at(-1) ?? [];
       const { value } = await cluster.read('user.authorities', [after, USERS.limits.user_rows_max.value], options);
       const [rows, hasMore] = value as ResultOf<'user.authorities'>;
       for (const [user, ids] of rows) users.push([user, ids.map((id) => id && Buffer.from(id).toString('hex'))]);

@@ -234,10 +234,10 @@ export const CACHE = {
       result: list(flag, lines_per_command_max.value),
       meaning:
         "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. Argument: one item `[key, grant, state to keep, backup, record]` per key, all of the same shard. Result: a success flag per item. `grant` and `backup` are as in `line.take`, and an item fails if its grant is not the current one. The state to keep is 0 (none), 1 (shared) or 2 (exclusive). `record` has the value and its version, or is nil if the shard already has the value. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry.",
-      text: (lines) =>
-        lines.length === 1
-          ? `give ${lines[0]?.[0]}, keep ${letterOf(HELD, lines[0]?.[2])}`
-          : `give ${lines.length} lines`,
+      text: (lines) => {
+        const [key, , keep] = lines[0] ?? [];
+        return lines.length === 1 ? `give ${key}, keep ${letterOf(HELD, keep)}` : `give ${lines.length} lines`;
+      },
     }),
     'line.recover': command(82, {
       since: 2,
@@ -280,10 +280,11 @@ export const CACHE = {
       meaning:
         "Writes a cache key through the Raft log. Argument: `[value or nil to delete the key, TTL in ms or 0 for none, condition]`. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
       text: ([written, expire_ms, condition], name) => {
-        const iff = condition?.[0] === 'version' ? ` --if-version ${condition[1]}` : '';
-        const from = condition?.[0] === 'value' ? ` ${textOf(condition[1])}` : '';
+        const [kind, expected] = condition ?? [];
+        const iff = kind === 'version' ? ` --if-version ${expected}` : '';
+        const from = kind === 'value' ? ` ${textOf(expected)}` : '';
         const to = written === null ? '' : ` ${valueText(written)}`;
-        const word = condition?.[0] === 'value' ? 'cas' : written === null ? 'del' : 'write';
+        const word = kind === 'value' ? 'cas' : written === null ? 'del' : 'write';
         return `${word} ${name}${from}${to}${iff}${flagText('expire', expire_ms)}`;
       },
     }),

@@ -110,8 +110,15 @@ const FOUND = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
 
 const stagedBy = ([path, root, size, , , , nodes]: Held<typeof PUT>): StagedFile => ({ path, root, size, nodes });
 
-const conditionText = (iff: readonly ['version', number] | null): string =>
-  iff === null ? '' : ` --if-version ${iff[1]}`;
+type Condition = readonly ['version', number] | null;
+
+/** The version that a conditional command expects, or undefined if the command has no condition. */
+export function expectedVersion(condition: Condition): number | undefined {
+  const [, version] = condition ?? [];
+  return version;
+}
+
+const conditionText = (iff: Condition): string => (iff === null ? '' : ` --if-version ${expectedVersion(iff)}`);
 
 const LIST = read(118, {
   since: 2,

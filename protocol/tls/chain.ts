@@ -5,7 +5,6 @@
  * intermediate alone is trusted, without its root and the root's other intermediates. Next to its root, it is trusted
  * only while the root is valid.
  */
-
 import { createHash, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import { anchorPem } from './dialer.js';

@@ -63,7 +63,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
     return createHash('sha256').update(key).digest('hex').slice(0, 32);
   }
 
-  /** As `sentBy` in sent-chain.ts. */
+  /** As `sentBy` in chain.ts. */
   function chainOf(socket: tlsModule.TLSSocket): Certificate[] {
     const chain: Certificate[] = [];
     for (let one = socket.getPeerCertificate(true); one?.raw !== undefined; one = one.issuerCertificate) {

@@ -7,7 +7,7 @@ import { X509Certificate } from 'node:crypto';
 import type net from 'node:net';
 import tls from 'node:tls';
 import { formatAddress, isAddress } from '../address.js';
-import type { Meeting, Network, Socket, SocketHandlers, Trust } from '../env.js';
+import type { Meeting, Network, Socket, SocketHandlers } from '../env.js';
 import { ConcordError } from '../errors.js';
 import { FrameWriter } from '../frame.js';
 import { LIMITS } from '../limits.js';
@@ -132,15 +132,6 @@ export class TlsNetwork implements Network {
   }
 }
 
-/** The network of a client without a certificate, which trusts nodes because of their authority. */
-export function networkKnowing({ name, ca }: Trust): Network {
-  const context = contextOf({ ca });
-  return {
-    connect: (address, handlers) => connectTo(address, name, context, handlers),
-    listen: (...asked) => realNetwork().listen(...asked),
-  };
-}
-
 function idOf(certificate: X509Certificate): string {
   return rootOf(certificate).toString('hex');
 }
@@ -178,7 +169,12 @@ export function clientOptions(name: string, secureContext: tls.SecureContext): t
   };
 }
 
-function connectTo(address: string, name: string, secureContext: tls.SecureContext, handlers: SocketHandlers): Socket {
+export function connectTo(
+  address: string,
+  name: string,
+  secureContext: tls.SecureContext,
+  handlers: SocketHandlers,
+): Socket {
   // The plain network reports an invalid address through the handlers.
   if (!isAddress(address)) return realNetwork().connect(address, handlers);
   const socket = tls.connect({ ...destinationOf(address, handlers), ...clientOptions(name, secureContext) });

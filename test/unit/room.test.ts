@@ -1,5 +1,4 @@
 /** Room for more, as seen by whoever has to write. */
-
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -4,10 +4,11 @@ import { expect } from 'chai';
 import type { Listener, Network, Socket, SocketHandlers } from '../../protocol/env.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { credentialsOf } from '../../protocol/tls/credentials.js';
-import { networkKnowing, TlsNetwork } from '../../protocol/tls/network.js';
+import { TlsNetwork } from '../../protocol/tls/network.js';
 import { selfSigned } from '../../protocol/tls/self-signed.js';
 import { Authority } from '../authority.js';
 import { envCompliance } from './env-compliance.js';
+import { networkKnowing } from './trusting-network.js';
 
 const own = credentialsOf(selfSigned('concord'));
 

@@ -41,7 +41,7 @@ export function readAsked({ operation, body }: Pick<Request, 'operation' | 'body
 
 /** What the caches that are in the way of a request have to give back. */
 export function wantedBy(asked: Asked): number {
-  return 'write' in asked || 'expiry' in asked || ('take' in asked && asked.take[0] === TAKE.X)
+  return 'write' in asked || 'expiry' in asked || ('take' in asked && modeOf(asked.take) === TAKE.X)
     ? RECALL.give
     : RECALL.share;
 }
@@ -58,4 +58,8 @@ export function hasToGive(line: Line, session: number, by: number, asked: Asked)
 /** What a cache may keep of a recalled line. */
 export function kept(recall: number): number {
   return recall === RECALL.share ? HELD.S : HELD.I;
+}
+
+export function modeOf([mode]: ArgumentOf<'line.take'>): number {
+  return mode;
 }

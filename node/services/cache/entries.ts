@@ -8,7 +8,7 @@ import { counterOf, Floor } from '../message-ids.js';
 import { Messages } from '../messages/messages.js';
 import { ROWS_VERSION } from '../part.js';
 import { numberRow } from '../stored-table.js';
-import type { Index, Table } from '../table.js';
+import { earliest, type Index, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { ENTRY_ROW, type Entry, NO_WRITERS, VERSION_ROW, type Writers } from './rows.js';
 
@@ -89,7 +89,7 @@ export class Entries {
 
   /** Keys and their entries in order: those behind `after`, and none before `from`. */
   *behind(after: string, from: string): IterableIterator<[string, Entry]> {
-    for (const row of this.table.scan(after < from ? from : after)) if (row[0] !== after) yield row;
+    for (const [key, entry] of this.table.scan(after < from ? from : after)) if (key !== after) yield [key, entry];
   }
 
   /** The greatest version that the key can have had. */
@@ -157,7 +157,12 @@ export class Entries {
 
   /** The key whose value expires next, and when. */
   next(): readonly [date: number, key: string] | undefined {
-    return this.expiring.first()?.[0];
+    const [key] = this.expiring.first() ?? [];
+    return key;
+  }
+
+  get nextExpiry(): number {
+    return earliest(this.expiring);
   }
 
   private append(key: string, value: Buffer): number {

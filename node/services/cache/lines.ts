@@ -34,10 +34,10 @@ import { Scope } from '../scope.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { writeInteger } from '../values.js';
-import { type Asked, hasToGive, kept, readAsked, type Write, wantedBy, writeOfUpdate } from './asked.js';
+import { type Asked, hasToGive, kept, modeOf, readAsked, type Write, wantedBy, writeOfUpdate } from './asked.js';
 import { type Entries, Values, type Written } from './entries.js';
 import { Listing } from './listing.js';
-import { EXPIRY, holdOf, type Line, NO_WRITERS, RECALL } from './rows.js';
+import { EXPIRY, holdOf, type Line, NO_WRITERS, RECALL, type Writers } from './rows.js';
 import { LineState } from './state.js';
 
 /** The limits for the lines of a shard. Tests may set lower ones. */
@@ -146,7 +146,7 @@ export class Lines implements Service<typeof CACHE> {
     if (line === undefined || holdOf(line, session)?.grant !== grant || line.orphan) return false;
     const isOwner = line.owner === session;
     if (keep === HELD.E && !isOwner) return false;
-    const isNews = record !== null && record[1] > (this.state.saved.get(key) ?? 0);
+    const isNews = record !== null && versionIn(record) > (this.state.saved.get(key) ?? 0);
     if (isOwner && isNews) this.write(key, record, at);
     this.lines.touch(key);
     if (keep === HELD.E) {
@@ -188,7 +188,8 @@ export class Lines implements Service<typeof CACHE> {
     const written: string[] = [];
     for (const [key, record] of records) {
       const line = this.lines.get(key);
-      if (line === undefined || !isKeptBy(line, backup, owner) || record[1] <= this.entries.versionOf(key)) continue;
+      if (line === undefined || !isKeptBy(line, backup, owner) || versionIn(record) <= this.entries.versionOf(key))
+        continue;
       this.write(key, record, at);
       written.push(key);
     }
@@ -310,8 +311,8 @@ export class Lines implements Service<typeof CACHE> {
     const before = entry === undefined ? null : entries.valueOf(key, entry);
     const version = entry?.version ?? entries.versionOf(key);
     const present = before === null ? 0 : version;
-    const holds =
-      condition === null || (condition[0] === 'version' ? condition[1] === present : isSame(condition[1], before));
+    const [kind, expected] = condition ?? [];
+    const holds = kind === undefined || (kind === 'version' ? expected === present : isSame(expected, before));
     if (!holds) {
       const details = { version: present, value: before === null ? null : Buffer.from(before) };
       return refusal('CONFLICT', `${key} has ${before === null ? 'no value' : 'another value or version'}`, details);
@@ -338,7 +339,7 @@ export class Lines implements Service<typeof CACHE> {
         const { session, lane } = request;
         const asked = sessions.has(session) ? readAsked(request) : undefined;
         if (asked === undefined) continue;
-        const isWrite = 'write' in asked || ('take' in asked && asked.take[0] !== TAKE.S);
+        const isWrite = 'write' in asked || ('take' in asked && modeOf(asked.take) !== TAKE.S);
         yield { session, lane, need: isWrite ? writes('key', key) : reads('key', key) };
       }
   }
@@ -471,14 +472,16 @@ export class Lines implements Service<typeof CACHE> {
   advance(at: Position, effects: Effects): void {
     for (let i = 0; i < EXPIRED_MAX; i++) {
       const next = this.entries.next();
-      if (next === undefined || next[0] > at.date) return;
-      this.expireIfDue(next[1], at, effects);
-      this.state.rest(next[1]);
+      if (next === undefined) return;
+      const [date, key] = next;
+      if (date > at.date) return;
+      this.expireIfDue(key, at, effects);
+      this.state.rest(key);
     }
   }
 
   dateDeadline(): number {
-    return this.entries.next()?.[0] ?? Number.POSITIVE_INFINITY;
+    return this.entries.nextExpiry;
   }
 
   /**
@@ -520,7 +523,7 @@ export class Lines implements Service<typeof CACHE> {
   }
 }
 
-function isSameExpiry(writers: LineRecord[3]): boolean {
+function isSameExpiry(writers: Writers): boolean {
   return writers.length === 1 && SAME_EXPIRY.every((number, i) => writers[0]?.[i] === number);
 }
 
@@ -535,4 +538,8 @@ function endOf(left_ms: number, { date }: Position): number {
 
 function isSame(one: Buffer | null, other: Buffer | null): boolean {
   return one === null || other === null ? one === other : one.equals(other);
+}
+
+function versionIn([, version]: LineRecord): number {
+  return version;
 }

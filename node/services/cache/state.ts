@@ -96,7 +96,7 @@ export class LineState {
     for (;;) {
       const [next] = this.orphans.scan([last + 1, '']);
       if (next === undefined) return;
-      last = next[0][0];
+      [[last]] = next;
       yield last;
     }
   }

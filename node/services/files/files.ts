@@ -8,7 +8,7 @@ import { pathProblem } from '../../../protocol/file-path.js';
 import type { RecentFile } from '../../../protocol/node-state.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/operations.js';
 import { fileQuorumOf, isFileQuorum, NO_ZONES, REPLICAS_DEFAULT, type ZoneOf } from '../../../protocol/replication.js';
-import { FILES } from '../../../protocol/services/files.js';
+import { expectedVersion, FILES } from '../../../protocol/services/files.js';
 import type { Member } from '../cluster/members.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../keys.js';
 import {
@@ -23,7 +23,7 @@ import {
 import { Page } from '../paging.js';
 import { Scope } from '../scope.js';
 import { numberRow } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { earliest, type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../values.js';
 import {
@@ -112,7 +112,10 @@ export class Files implements Service<typeof FILES> {
   private readonly forgotten: Forgotten;
   readonly #replication: Replication;
   readonly handlers: Handlers<typeof FILES> = {
-    'file.put': (argument, _command, at) => this.put(argument, at, this.descriptionOf(argument[7]?.[1] ?? 0)),
+    'file.put': (argument, _command, at) => {
+      const [, , , , , , , condition] = argument;
+      return this.put(argument, at, this.descriptionOf(expectedVersion(condition) ?? 0));
+    },
     'file.describe': ([argument, description], _command, at) => this.put(argument, at, description),
     'file.remove': (argument, _command, at) => this.remove(argument, at),
     'file.move': (argument, _command, at) => this.move(argument, at),
@@ -121,7 +124,8 @@ export class Files implements Service<typeof FILES> {
     'file.find': (argument, _asked, { date }) => result(encode(this.find(argument, date) ?? null)),
     'file.look': (argument, _asked, { date }) => {
       const found = this.find(argument, date);
-      return result(encode(found === undefined ? null : [found, this.descriptionOf(found[0])]));
+      const [number] = found ?? [];
+      return result(encode(number === undefined ? null : [found, this.descriptionOf(number)]));
     },
     'file.list': (argument, _asked, { date }) => this.list(argument, date),
     'file.list_scoped': ([patterns, argument], _asked, { date }) => this.list(argument, date, new Scope(patterns)),
@@ -181,7 +185,7 @@ export class Files implements Service<typeof FILES> {
 
   /** The next file behind that path, including files that were removed lately. */
   fileAfter(after: string): [path: string, file: FileRow] | undefined {
-    for (const row of this.rows.scan(after)) if (row[0] !== after) return row;
+    for (const [path, file] of this.rows.scan(after)) if (path !== after) return [path, file];
     return undefined;
   }
 
@@ -228,7 +232,7 @@ export class Files implements Service<typeof FILES> {
     const { last } = this;
     for (let number = last; number > Math.max(0, last - RECENT_CHANGES) && files.length < RECENT_MAX; number--) {
       const path = this.paths.get(number);
-      const newest = path === undefined ? undefined : this.present(path)?.versions[0];
+      const newest = path === undefined ? undefined : this.newest(path);
       if (path === undefined || newest?.number !== number) continue;
       const on = this.nodesWith(newest);
       files.push({ path, version: number, size: newest.size, on, missing: this.without(on) });
@@ -323,8 +327,8 @@ export class Files implements Service<typeof FILES> {
   }
 
   private conflict(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
-    const now = this.present(path)?.versions[0]?.number ?? 0;
-    if (condition === null || condition[1] === now) return undefined;
+    const now = this.newest(path)?.number ?? 0;
+    if ((expectedVersion(condition) ?? now) === now) return undefined;
     const message =
       now === 0
         ? `file ${path} does not exist`
@@ -436,8 +440,9 @@ export class Files implements Service<typeof FILES> {
   advance({ date }: Position): void {
     for (let i = 0; i < FORGOTTEN_MAX; i++) {
       const [next] = this.removed.first() ?? [];
-      if (next === undefined || next[0] > date) return;
-      const [, path] = next;
+      if (next === undefined) return;
+      const [due, path] = next;
+      if (due > date) return;
       this.removed.delete(next);
       const versions = this.rows.get(path)?.versions ?? [];
       this.rows.delete(path);
@@ -451,7 +456,7 @@ export class Files implements Service<typeof FILES> {
   }
 
   dateDeadline(): number {
-    return this.removed.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return earliest(this.removed);
   }
 
   holdings(): Holdings {

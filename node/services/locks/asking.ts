@@ -189,7 +189,7 @@ function wrongIn(locks: readonly (readonly [string, number])[]): string | undefi
     if (!isMode(mode)) return MODE_RULE;
     const problem = lockNameProblem(name);
     if (problem !== undefined) return problem;
-    for (let j = 0; j < i; j++) if (locks[j]?.[0] === name) return `lock ${name} appears twice in the request`;
+    if (i > 0 && locks.findIndex(([other]) => other === name) < i) return `lock ${name} appears twice in the request`;
   }
   return undefined;
 }

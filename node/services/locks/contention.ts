@@ -31,14 +31,19 @@ export class Contention {
 
   /** The locks with the longest waiting times, the longest first. */
   top(): Contended[] {
-    const all = [...this.rows].map(([lock, { waits, wait_ms }]) => ({ lock, waits, wait_ms }));
-    return all.sort((a, b) => b.wait_ms - a.wait_ms || b.waits - a.waits).slice(0, CONTENDED_TOLD_MAX);
+    return this.#all()
+      .sort((a, b) => b.wait_ms - a.wait_ms || b.waits - a.waits)
+      .slice(0, CONTENDED_TOLD_MAX);
+  }
+
+  #all(): Contended[] {
+    return [...this.rows].map(([lock, { waits, wait_ms }]) => ({ lock, waits, wait_ms }));
   }
 
   private add(lock: string): { waits: number; wait_ms: number } {
     let row = { waits: 0, wait_ms: 0 };
     if (this.rows.size >= NAMES_MAX) {
-      const [least] = [...this.rows].reduce((a, b) => (b[1].wait_ms < a[1].wait_ms ? b : a));
+      const { lock: least } = this.#all().reduce((a, b) => (b.wait_ms < a.wait_ms ? b : a));
       row = this.rows.get(least) ?? row;
       this.rows.delete(least);
     }

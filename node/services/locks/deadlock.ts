@@ -10,6 +10,7 @@
  * direction comes to an end, there is no cycle. So neither a lock with thousands of waiting requests nor an owner with thousands of holds makes the search long
  * by itself. If there is a cycle, the search forward finds a shortest one.
  */
+import { getOrInsert } from '../../../protocol/maps.js';
 import { CONFLICTS, EXCLUSIVE, type Mode } from './modes.js';
 import type { Hold, Item, Lock, Owner, Request } from './rows.js';
 
@@ -101,11 +102,7 @@ class Seen {
 
   /** Returns how many items of one mode were looked at, from one end of the lock's queue, and notes that `count` of them are now. */
   inLine(lock: Lock, mode: Mode, count: number): number {
-    let counts = this.lines.get(lock);
-    if (counts === undefined) {
-      counts = { 1: 0, 2: 0, 3: 0 };
-      this.lines.set(lock, counts);
-    }
+    const counts = getOrInsert(this.lines, lock, () => ({ 1: 0, 2: 0, 3: 0 }));
     const before = counts[mode];
     counts[mode] = Math.max(before, count);
     return before;

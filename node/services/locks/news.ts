@@ -2,11 +2,12 @@
 import { encode } from '../../../protocol/codec.js';
 import { text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import { addCount } from '../../../protocol/maps.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { comparePairs, numberKey, pairKey, stringKey } from '../keys.js';
 import { type CommandId, type Effects, NO_ROOM, type Outcome, PENDING, result, TOO_MANY_PENDING } from '../machine.js';
 import { numberRow, type RowForm } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { earliest, type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import type { Moment } from './granting.js';
 import type { LockLimits, Owner } from './rows.js';
@@ -76,7 +77,7 @@ export class News {
 
   /** Rebuilds the derived fields after the rows were read back. */
   restored(): void {
-    for (const [[session]] of this.rows.scan()) this.count(session, 1);
+    for (const [[session]] of this.rows.scan()) addCount(this.counts, session, 1);
     for (const [session, { deadline }] of this.listeners.scan()) this.byDeadline.put([deadline, session], null);
   }
 
@@ -103,7 +104,7 @@ export class News {
     const seq = (this.numbers.get(NUMBERED) ?? 0) + 1;
     this.numbers.put(NUMBERED, seq);
     this.rows.put([session, seq], { kind, owner: number, lock, token, ms });
-    this.count(session, 1);
+    addCount(this.counts, session, 1);
     if (this.listeners.get(session) !== undefined) this.told.push(session);
   }
 
@@ -141,12 +142,10 @@ export class News {
 
   /** Answers listeners whose deadline has passed. */
   expire(time: number, effects: Effects): void {
-    for (;;) {
-      const first = this.byDeadline.first();
-      if (first === undefined || first[0][0] > time) return;
-      const [, session] = first[0];
+    for (const [[deadline, session]] of this.byDeadline.scan()) {
+      if (deadline > time) return;
       const listener = this.listeners.get(session);
-      this.byDeadline.delete(first[0]);
+      this.byDeadline.delete([deadline, session]);
       this.listeners.delete(session);
       if (listener !== undefined) effects.settle(session, listener.lane, NO_NEWS);
     }
@@ -169,7 +168,7 @@ export class News {
 
   /** The earliest deadline of a listener, in cluster time, or Infinity. */
   deadline(): number {
-    return this.byDeadline.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return earliest(this.byDeadline);
   }
 
   private newsOf(session: number): Outcome {
@@ -185,13 +184,8 @@ export class News {
   }
 
   private forget(key: Pair): void {
-    if (this.rows.delete(key)) this.count(key[0], -1);
-  }
-
-  private count(session: number, more: number): void {
-    const count = (this.counts.get(session) ?? 0) + more;
-    if (count === 0) this.counts.delete(session);
-    else this.counts.set(session, count);
+    const [session] = key;
+    if (this.rows.delete(key)) addCount(this.counts, session, -1);
   }
 }
 

@@ -1,5 +1,4 @@
 /** The data of the locks: locks, owners, holds and requests. Only the state (state.ts) changes them. */
-
 import { LIMITS } from '../../../protocol/limits.js';
 import { isPrintable } from '../../../protocol/printable.js';
 import { LOCKS } from '../../../protocol/services/locks.js';

@@ -1,12 +1,13 @@
 /** The tables of the locks, and what is derived from them. All rows are changed here; granting.ts decides who may have a lock. */
-import { compareStrings } from '../keys.js';
+import { addCount } from '../../../protocol/maps.js';
+import { compareStrings, pairKey, stringKey, tupleKey } from '../keys.js';
 import { RecentNames } from '../recent-names.js';
 import type { Table } from '../table.js';
 import { BadRow, type Tables } from '../tables.js';
 import { EXCLUSIVE, type Mode, SHARED, UPDATE } from './modes.js';
 import { LockQueue } from './queue.js';
 import { type Hold, type Lock, NO_REQUESTS, newLock, newOwner, type Owner, placeOf, type Request } from './rows.js';
-import { type HoldKey, openHolds, openLocks, openOwners, openRequests } from './tables.js';
+import { HOLD_ROW, type HoldKey, LOCK_ROW, OWNER_ROW, REQUEST_ROW } from './tables.js';
 import { Timetable } from './timetable.js';
 import { Tokens } from './tokens.js';
 
@@ -43,10 +44,10 @@ export class LockState {
   private unwritten: Lock[] = [];
 
   constructor(tables: Tables) {
-    this.locks = openLocks(tables);
-    this.holdRows = openHolds(tables);
-    this.owners = openOwners(tables);
-    this.requests = openRequests(tables);
+    this.locks = tables.open('locks', stringKey, LOCK_ROW);
+    this.holdRows = tables.open('locks.holds', tupleKey('number', 'number', 'string'), HOLD_ROW);
+    this.owners = tables.open('locks.owners', pairKey, OWNER_ROW);
+    this.requests = tables.open('locks.requests', pairKey, REQUEST_ROW);
   }
 
   /** Links the rows to each other after they were read back, and rebuilds everything that is derived. @throws BadRow when a row is missing */
@@ -257,7 +258,7 @@ export class LockState {
     }
     owner.requests = owner.requests.length === 1 ? NO_REQUESTS : owner.requests.filter((one) => one !== request);
     this.asked -= items.length;
-    this.claim(session, -items.length);
+    addCount(this.claims, session, -items.length);
     this.dropOwner(owner);
   }
 
@@ -284,7 +285,7 @@ export class LockState {
     if (owner.first !== undefined) owner.first.previous = hold;
     owner.first = hold;
     this.byMode[mode]++;
-    this.claim(owner.session, 1);
+    addCount(this.claims, owner.session, 1);
   }
 
   private unlink(hold: Hold): void {
@@ -295,7 +296,7 @@ export class LockState {
     else previous.next = next;
     if (next !== undefined) next.previous = previous;
     this.byMode[hold.mode]--;
-    this.claim(owner.session, -1);
+    addCount(this.claims, owner.session, -1);
   }
 
   private line(request: Request): void {
@@ -307,13 +308,7 @@ export class LockState {
       item.lock.queue.add(item);
     }
     this.asked += items.length;
-    this.claim(session, items.length);
-  }
-
-  private claim(session: number, more: number): void {
-    const claims = this.claimedBy(session) + more;
-    if (claims === 0) this.claims.delete(session);
-    else this.claims.set(session, claims);
+    addCount(this.claims, session, items.length);
   }
 }
 

@@ -2,10 +2,7 @@
 import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { LOCKS } from '../../../protocol/services/locks.js';
-import { pairKey, stringKey, tupleKey } from '../keys.js';
 import type { RowForm } from '../stored-table.js';
-import type { Table } from '../table.js';
-import type { Tables } from '../tables.js';
 import { isMode, type Mode } from './modes.js';
 import { type Hold, type Item, type Lock, newLock, newOwner, type Owner, type Request } from './rows.js';
 
@@ -13,26 +10,6 @@ type Pair = readonly [number, number];
 
 /** The key of a hold. Holds of one owner are next to each other, so that a lock that thousands share is as quick as any other. */
 export type HoldKey = readonly [session: number, owner: number, lock: string];
-
-/** Locks by name. */
-export function openLocks(tables: Tables): Table<string, Lock> {
-  return tables.open('locks', stringKey, LOCK_ROW);
-}
-
-/** Holds of all locks. */
-export function openHolds(tables: Tables): Table<HoldKey, Hold> {
-  return tables.open('locks.holds', tupleKey('number', 'number', 'string'), HOLD_ROW);
-}
-
-/** Owners with holds or requests, by (session, number). */
-export function openOwners(tables: Tables): Table<Pair, Owner> {
-  return tables.open('locks.owners', pairKey, OWNER_ROW);
-}
-
-/** Waiting requests by (session, lane). */
-export function openRequests(tables: Tables): Table<Pair, Request> {
-  return tables.open('locks.requests', pairKey, REQUEST_ROW);
-}
 
 const NAME = text(LIMITS.name_length_max);
 const NOTE = text(LOCKS.limits.note_length_max.value);
@@ -49,7 +26,7 @@ export const LOCK_ROW: RowForm<string, Lock> = {
   },
 };
 
-const HOLD_ROW: RowForm<HoldKey, Hold> = {
+export const HOLD_ROW: RowForm<HoldKey, Hold> = {
   pack: ({ mode, count, since, end, revoked, delay_ms, note }) => [mode, count, since, end, revoked, delay_ms, note],
   unpack(packed, [session, number, name]) {
     const [mode, count, since, end, revoked, delay_ms, note] = HOLD.check(packed);
@@ -59,12 +36,14 @@ const HOLD_ROW: RowForm<HoldKey, Hold> = {
   },
 };
 
-const OWNER_ROW: RowForm<Pair, Owner> = {
+/** An owner with holds or requests, by (session, number). */
+export const OWNER_ROW: RowForm<Pair, Owner> = {
   pack: ({ birth }) => birth,
   unpack: (packed, [session, number]) => newOwner(session, number, u53.check(packed)),
 };
 
-const REQUEST_ROW: RowForm<Pair, Request> = {
+/** A waiting request, by (session, lane). */
+export const REQUEST_ROW: RowForm<Pair, Request> = {
   pack({ owner, place, since, deadline, form, items, hold_ms, delay_ms, note }) {
     const asked = items.map(({ lock, mode, order, covered }) => [lock.name, mode, order, covered]);
     return [owner.number, place, since, deadline, form === 'convert', asked, hold_ms, delay_ms, note];

@@ -1,6 +1,6 @@
 /** Everything among locks that is due at some cluster time: ends of holds, ends of delays, and deadlines of requests. */
 import { comparePairs, tupleKey } from '../keys.js';
-import { type Index, makeIndex } from '../table.js';
+import { earliest, type Index, makeIndex } from '../table.js';
 import type { Hold, Lock, Request } from './rows.js';
 
 /** Something that is due. */
@@ -50,22 +50,19 @@ export class Timetable {
 
   /** The next cluster time at which something is due, ms, or Infinity. */
   next(): number {
-    const end = this.ends.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
-    const delay = this.delays.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
-    const deadline = this.deadlines.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
-    return Math.min(end, delay, deadline);
+    return Math.min(earliest(this.ends), earliest(this.delays), earliest(this.deadlines));
   }
 
   /** The first thing that is due by that cluster time. At the same time, holds end first, then delays, and only then requests. */
   due(time: number): Due | undefined {
     const next = this.next();
     if (next > time) return undefined;
-    const end = this.ends.first();
-    if (end?.[0][0] === next) return { what: 'end', hold: end[1] };
-    const delay = this.delays.first();
-    if (delay?.[0][0] === next) return { what: 'delay', lock: delay[1] };
-    const deadline = this.deadlines.first();
-    return deadline && { what: 'give up', request: deadline[1] };
+    const [, hold] = this.ends.first() ?? [];
+    if (hold !== undefined && earliest(this.ends) === next) return { what: 'end', hold };
+    const [, lock] = this.delays.first() ?? [];
+    if (lock !== undefined && earliest(this.delays) === next) return { what: 'delay', lock };
+    const [, request] = this.deadlines.first() ?? [];
+    return request && { what: 'give up', request };
   }
 }
 

@@ -77,7 +77,8 @@ const USER_ROW: RowForm<string, User> = {
   unpack(packed) {
     const hasAuthorities = Array.isArray(packed) && packed.length === 4;
     const [rights, secrets, ends] = ROW.check(hasAuthorities ? packed.slice(0, 3) : packed);
-    const ids = hasAuthorities ? AUTHORITIES.check(packed[3]) : [];
+    const [, , , authorities] = hasAuthorities ? packed : [];
+    const ids = hasAuthorities ? AUTHORITIES.check(authorities) : [];
     return {
       rights: unpackRights(rights),
       ...packSecrets(secrets.map((hash, i) => copySecret(hash, ids[i] ?? null))),

@@ -609,7 +609,7 @@ function mayHaveExpired({ until_ms, latest_ms }: LineRecord, now_ms: number): bo
 
 function holds(condition: Condition | null, { value, version }: LineRecord): boolean {
   if (condition === null) return true;
-  if (condition[0] === 'version') return condition[1] === (value === null ? 0 : version);
-  const expected = condition[1];
+  const [kind, expected] = condition;
+  if (kind === 'version') return expected === (value === null ? 0 : version);
   return expected === null || value === null ? expected === value : expected.equals(value);
 }

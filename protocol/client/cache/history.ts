@@ -1,4 +1,5 @@
 /** What has happened to the lines of a cache, for people who watch it. */
+import { deleteOldest } from '../../maps.js';
 import type { Cause, LineEvent, LineState } from '../../services/cache.js';
 import type { Line } from './line.js';
 import { TRANSITIONS } from './transitions.js';
@@ -60,19 +61,14 @@ export class History {
     this.transitions.set(name, (this.transitions.get(name) ?? 0) + 1);
     this.lost.delete(key);
     if (cause === 'invalidate') this.lost.add(key);
-    if (this.lost.size > LOST_MAX) dropFirst(this.lost);
+    if (this.lost.size > LOST_MAX) deleteOldest(this.lost);
     this.#changes.delete(key);
     this.#changes.set(key, { key, state, version, cause, at_ms });
-    if (this.#changes.size > CHANGES_MAX) dropFirst(this.#changes);
+    if (this.#changes.size > CHANGES_MAX) deleteOldest(this.#changes);
   }
 
   /** What changed last, newest first. */
   get changes(): LineChange[] {
     return [...this.#changes.values()].reverse();
   }
-}
-
-function dropFirst(from: Set<string> | Map<string, unknown>): void {
-  const [first] = from.keys();
-  if (first !== undefined) from.delete(first);
 }

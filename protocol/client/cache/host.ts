@@ -8,6 +8,7 @@ import type { CloseReason } from '../../connection.js';
 import type { Env } from '../../env.js';
 import { ConcordError } from '../../errors.js';
 import { COORDINATION } from '../../groups.js';
+import { getOrInsert } from '../../maps.js';
 import { CACHE_TTL_MS, type LineState } from '../../services/cache.js';
 import { OF_CACHE } from '../../services/sessions.js';
 import { groupOfShard, groupsOfShards, shardOf } from '../../shards.js';
@@ -224,12 +225,7 @@ export class CacheHost<R> implements Service {
     done: () => void,
   ): void {
     const groups = new Map<string, [key: string, record: LineRecord][]>();
-    for (const record of kept) {
-      const group = this.#groupOf(record[0]);
-      const records = groups.get(group);
-      if (records === undefined) groups.set(group, [record]);
-      else records.push(record);
-    }
+    for (const [key, record] of kept) getOrInsert(groups, this.#groupOf(key), () => []).push([key, record]);
     const next = (group: string, records: [key: string, record: LineRecord][]) => {
       const some = records.splice(0, fitting(records));
       if (some.length === 0) {
@@ -259,7 +255,8 @@ export class CacheHost<R> implements Service {
     const take = () => {
       for (const [key, { version }] of records) written(key, version);
     };
-    const task: Task = { ...what, body: what.bodyAt(this.alarms.now()), name: records[0]?.[0] ?? '', fence: '', take };
+    const [name = ''] = records[0] ?? [];
+    const task: Task = { ...what, body: what.bodyAt(this.alarms.now()), name, fence: '', take };
     this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, ended);
   }
 
@@ -270,22 +267,28 @@ export class CacheHost<R> implements Service {
 
   /** Runs a command of `c` in this session, for the node. `done` gets the result, or undefined when the command was not done or nobody knows. */
   order(operation: number, body: Buffer, done: (value: unknown) => void): void {
-    let result: unknown;
-    const take = ({ value }: { readonly value: unknown }) => {
-      result = value;
-    };
-    const task: Task = { operation, name: '', body, fence: '', steadfast: true, take };
-    this.#connection.lane(COORDINATION).submitOwn(task, Number.POSITIVE_INFINITY, () => done(result));
+    this.#submit(COORDINATION, { operation, body, steadfast: true }, done);
   }
 
   /** Sends `line.reclaim` to a shard. `done` gets the number of lines, which is 0 if the command failed. */
   reclaim(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void {
-    let lines = 0;
-    const take = ({ value }: { readonly value: unknown }) => {
-      lines = Number(value);
+    this.#submit(group, { operation: LINE.reclaim, body: encode([session, asBackup]) }, (lines) =>
+      done(Number(lines ?? 0)),
+    );
+  }
+
+  /** Runs a command with no timeout. `done` receives its result, or undefined if it failed. */
+  #submit(
+    group: string,
+    command: Pick<Task, 'operation' | 'body' | 'steadfast'>,
+    done: (value: unknown) => void,
+  ): void {
+    let result: unknown;
+    const take = ({ value }: { value: unknown }) => {
+      result = value;
     };
-    const task: Task = { operation: LINE.reclaim, name: '', body: encode([session, asBackup]), fence: '', take };
-    this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, () => done(lines));
+    const task: Task = { ...command, name: '', fence: '', take };
+    this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, () => done(result));
   }
 
   /** Gives all lines back, ends the session, and closes the connections. If nobody waits for the session of a node, it is left to expire. */
@@ -394,7 +397,7 @@ export class CacheHost<R> implements Service {
     if (this.links.shards === 0) return;
     const gives = new Map<string, Give[]>();
     for (const action of this.controller.take()) {
-      if (action.do === 'give') this.#gather(gives, action);
+      if (action.do === 'give') getOrInsert(gives, this.#groupOf(action.key), () => []).push(action);
       else if (action.do === 'take') {
         const group = this.#groupOf(action.key);
         // Keep the order of the controller: a line is given back before it is asked for again.
@@ -468,13 +471,6 @@ export class CacheHost<R> implements Service {
         this.do((controller, now_ms) => controller.unanswered(key, now_ms));
       else for (const request of this.controller.refused(key)) this.#handlers.failed(request, error);
     });
-  }
-
-  #gather(gives: Map<string, Give[]>, give: Give): void {
-    const group = this.#groupOf(give.key);
-    const list = gives.get(group);
-    if (list === undefined) gives.set(group, [give]);
-    else list.push(give);
   }
 
   #give(group: string, all: Map<string, Give[]>): void {

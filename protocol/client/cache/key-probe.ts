@@ -33,7 +33,8 @@ export class KeyProbe {
       const { value: reply } = await this.#read(key, asking, flags);
       if (!Array.isArray(reply)) return;
       unknown.delete(key);
-      if (reply[0] !== null) existing.add(key);
+      const [value] = reply;
+      if (value !== null) existing.add(key);
     };
     const timeout_ms = Math.min(PROBE_MS, terms.timeout_ms);
     for (const node of this.#candidates()) {

@@ -4,7 +4,7 @@ import { types } from 'node:util';
 import { type Alarm, UNSET } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import { CACHE_CLIENT, type LineState } from '../../services/cache.js';
-import { onAbort } from '../session/abort.js';
+import { cancelled, onAbort } from '../session/abort.js';
 import { invalid, nameOf, needFunction, optionsOf, ownName, shown } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { givenUp } from '../session/ending.js';
@@ -219,8 +219,7 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
   async #load(key: string, options: CallOptions | undefined): Promise<LineRecord> {
     nameOf('the key', key);
     const { timeout_ms, signal } = this.#connection.check(CACHE_OPTIONS.get.check(options));
-    if (signal?.aborted === true)
-      throw new ConcordError('CANCELLED', 'the call was cancelled before it was sent', { definite: true });
+    if (signal?.aborted === true) throw cancelled('the call was cancelled before it was sent');
     const giveUp = (error: ConcordError) => {
       if (this.#leave(waiting)) waiting.reject(error);
     };

@@ -18,7 +18,7 @@ class Chain<R> {
   newest: Line<R> | undefined;
   oldest: Line<R> | undefined;
 
-  link(line: Line<R>): void {
+  add(line: Line<R>): void {
     line.older = this.newest;
     line.newer = undefined;
     if (this.newest === undefined) this.oldest = line;
@@ -28,7 +28,7 @@ class Chain<R> {
     this.size++;
   }
 
-  unlink(line: Line<R>): void {
+  remove(line: Line<R>): void {
     const { newer, older } = line;
     if (newer === undefined) this.newest = older;
     else newer.older = older;
@@ -42,29 +42,15 @@ class Chain<R> {
 }
 
 /** Exact LRU. */
-export class Lru<R> implements Policy<R> {
-  readonly #chain = new Chain<R>();
-
-  get size(): number {
-    return this.#chain.size;
-  }
-
-  add(line: Line<R>): void {
-    this.#chain.link(line);
-  }
-
+export class Lru<R> extends Chain<R> implements Policy<R> {
   touch(line: Line<R>): void {
-    if (this.#chain.newest === line || !line.listed) return;
-    this.#chain.unlink(line);
-    this.#chain.link(line);
-  }
-
-  remove(line: Line<R>): void {
-    this.#chain.unlink(line);
+    if (this.newest === line || !line.listed) return;
+    this.remove(line);
+    this.add(line);
   }
 
   victim(): Line<R> | undefined {
-    return this.#chain.oldest;
+    return this.oldest;
   }
 }
 
@@ -72,33 +58,28 @@ export class Lru<R> implements Policy<R> {
  * SIEVE (Zhang and others, NSDI 2024): a hit leaves a mark and moves nothing. A hand goes from old to new, takes marks away, and stops at the
  * first line without one. So a line that is read once goes soon, and a line that is read again stays.
  */
-export class Sieve<R> implements Policy<R> {
-  readonly #chain = new Chain<R>();
+export class Sieve<R> extends Chain<R> implements Policy<R> {
   #hand: Line<R> | undefined;
 
-  get size(): number {
-    return this.#chain.size;
-  }
-
-  add(line: Line<R>): void {
+  override add(line: Line<R>): void {
     line.used = false;
-    this.#chain.link(line);
+    super.add(line);
   }
 
   touch(line: Line<R>): void {
     line.used = true;
   }
 
-  remove(line: Line<R>): void {
+  override remove(line: Line<R>): void {
     if (this.#hand === line) this.#hand = line.newer;
-    this.#chain.unlink(line);
+    super.remove(line);
   }
 
   victim(): Line<R> | undefined {
-    let line = this.#hand ?? this.#chain.oldest;
+    let line = this.#hand ?? this.oldest;
     while (line?.used) {
       line.used = false;
-      line = line.newer ?? this.#chain.oldest;
+      line = line.newer ?? this.oldest;
     }
     this.#hand = line;
     return line;

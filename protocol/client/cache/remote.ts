@@ -274,18 +274,16 @@ function storedOf({ value: answer, node }: CallResponse): Stored {
   throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
 }
 
-function entryOf<V>({ value: answer, node }: CallResponse): CacheEntry<V> | undefined {
-  const [value, version, state = 'I', source = 'miss'] = Array.isArray(answer) ? (answer as unknown[]) : [];
+function entryOf<V>(response: CallResponse): CacheEntry<V> | undefined {
+  const { value, version } = storedOf(response);
   if (value === null) return undefined;
-  if (!Buffer.isBuffer(value) || typeof version !== 'number')
-    throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
-  return {
-    value: decodeStored(value) as V,
-    version,
-    state: state as CacheEntry<V>['state'],
-    source: source as CacheEntry<V>['source'],
-    node,
-  };
+  const [, , state = 'I', source = 'miss'] = response.value as [
+    Buffer,
+    number,
+    CacheEntry<V>['state']?,
+    CacheEntry<V>['source']?,
+  ];
+  return { value: decodeStored(value) as V, version, state, source, node: response.node };
 }
 
 /** The answer to a write. A shard tells only the version. */

@@ -77,10 +77,7 @@ export class Watch {
         }),
         answered: (answer, link) => {
           const value = answer.kind === 'reply' ? readReply(answer, link.node) : undefined;
-          if (value === undefined || value instanceof ConcordError) {
-            failed();
-            return;
-          }
+          if (value === undefined || value instanceof ConcordError) return failed();
           this.#asking = false;
           this.#link = link;
           this.#epoch = epoch;

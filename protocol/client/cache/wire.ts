@@ -1,5 +1,4 @@
 /** How messages between a cache and the shards are encoded. */
-
 import { bodyValue } from '../../body-value.js';
 import { decode, encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';

@@ -111,12 +111,13 @@ export class Appending {
   ): Promise<StoredFile | Overtaken> {
     const { path, terms, options } = order;
     const row = await this.#naming.find(path, 0, options);
+    const [version = 0] = row ?? [];
     const { hashes, rest, whole } = await this.#beginning(row, terms);
     // The first bytes that are sent are those of the old end of the file.
     const sent = (bytes: number) => tell(Math.max(0, bytes - rest.length));
     const staged = await new Upload(this.#nodes(), terms, whole, hashes, sent).send(behind(rest, pieces));
     try {
-      return await this.#naming.commit(order, staged, row?.[0] ?? 0);
+      return await this.#naming.commit(order, staged, version);
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;
       return { hashes: staged.hashes.slice(hashes.length), skipped: rest.length, error };
@@ -132,11 +133,11 @@ export class Appending {
   async #beginning(row: FoundFile | undefined, terms: ChunkTerms): Promise<Beginning> {
     const nodes = this.#nodes();
     const all = row === undefined ? [] : await hashesOf(nodes, row, terms);
-    const size = row?.[2] ?? 0;
+    const [, , size = 0, , state = null] = row ?? [];
     const hashes = all.slice(0, Math.floor(size / CHUNK_BYTES));
     const [last] = all.slice(hashes.length);
     const rest = last === undefined ? Buffer.alloc(0) : (await fetch(nodes, last, terms)).bytes;
-    const state = row?.[4] ?? null;
+
     if (state !== null)
       return { hashes, rest, whole: growingHash(new GrowingHash(state, hashes.length * CHUNK_BYTES)) };
     const whole = growingHash();

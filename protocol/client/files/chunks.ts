@@ -8,7 +8,7 @@ import { promisify, types } from 'node:util';
 import { ConcordError } from '../../errors.js';
 import { FILES, HASH_BYTES } from '../../services/files.js';
 import { systemMessage } from '../../system-message.js';
-import { onAbort } from '../session/abort.js';
+import { cancelled, onAbort } from '../session/abort.js';
 import { invalid, shown } from '../session/arguments.js';
 import type { FileSource } from './types.js';
 
@@ -236,8 +236,7 @@ export async function begun(
   const next = await chunks.next().catch((error: unknown) => {
     if (!signal.aborted) throw error;
   });
-  if (signal.aborted)
-    throw new ConcordError('CANCELLED', 'the upload was cancelled before the file was stored', { definite: true });
+  if (signal.aborted) throw cancelled('the upload was cancelled before the file was stored');
   return { first: next?.value ?? Buffer.alloc(0), others: chunks };
 }
 

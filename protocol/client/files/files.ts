@@ -55,11 +55,11 @@ export class RemoteFiles implements Files, Service {
       // Find out what may be wrong before any bytes are sent.
       let { description } = order;
       if (!this.#naming.isKnown || ifVersion !== undefined) {
-        const found = await this.#naming.look(path, 0, options);
-        const [version = 0] = found?.[0] ?? [];
+        const [row, previous] = (await this.#naming.look(path, 0, options)) ?? [];
+        const [version = 0] = row ?? [];
         if (ifVersion !== undefined && version !== ifVersion) throw conflict(path, version, ifVersion);
         // The write succeeds only if the file still has this version, so the merged description cannot be stale.
-        if (ifVersion !== undefined) description = descriptionOf(options, found?.[1]);
+        if (ifVersion !== undefined) description = descriptionOf(options, previous);
       }
       const tell = (bytes: number) => onProgress?.({ bytes, total });
       const staged = await new Upload(this.#chunkNodes, order.terms, plainHash(), [], tell).send(pieces);
@@ -75,8 +75,8 @@ export class RemoteFiles implements Files, Service {
       const options: PutOptions = optionsOf(FILE_OPTIONS.append.check(given));
       const order = this.#orderOf(path, options, total);
       // `AppendOptions` has no description, but JavaScript callers can pass one. The part that they omit must be kept.
-      const found = order.description && (await this.#naming.look(path, 0, options));
-      return await this.#appending.append({ ...order, description: descriptionOf(options, found?.[1]) }, pieces);
+      const [, previous] = (order.description && (await this.#naming.look(path, 0, options))) ?? [];
+      return await this.#appending.append({ ...order, description: descriptionOf(options, previous) }, pieces);
     } finally {
       close();
     }
@@ -122,7 +122,7 @@ export class RemoteFiles implements Files, Service {
       for (const [path, version, size, sha256, age_ms, on] of rows)
         yield { path, version, size, sha256: sha256.toString('hex'), on, missing: this.#naming.without(on), age_ms };
       if (rows.length === 0) return;
-      after = rows.at(-1)?.[0] ?? '';
+      [after = ''] = rows.at(-1) ?? [];
     }
   }
 

@@ -1,6 +1,5 @@
 /** A line for work: only `most` pieces of work run at a time, the others wait for their turns in order. */
-import { ConcordError } from '../../errors.js';
-import { onAbort } from '../session/abort.js';
+import { cancelled, onAbort } from '../session/abort.js';
 
 export class Line {
   readonly #most: number;
@@ -38,11 +37,7 @@ export class Line {
       };
       const giveUp = () => {
         if (this.#waiting.delete(begin))
-          reject(
-            new ConcordError('CANCELLED', 'the file operation was cancelled while it was queued in the client', {
-              definite: true,
-            }),
-          );
+          reject(cancelled('the file operation was cancelled while it was queued in the client'));
       };
       const unlisten = onAbort(signal, giveUp);
       this.#waiting.add(begin);

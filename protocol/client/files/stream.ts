@@ -1,7 +1,7 @@
 /** Reads files: some chunks ahead of the program. */
 import { Readable } from 'node:stream';
 import { ConcordError } from '../../errors.js';
-import { onAbort } from '../session/abort.js';
+import { cancelled, onAbort } from '../session/abort.js';
 import { CHUNK_BYTES, hashesIn, hashOf } from './chunks.js';
 import type { FoundFile } from './naming.js';
 import type { ChunkNodes, ChunkTerms } from './nodes.js';
@@ -64,10 +64,7 @@ export class ChunkStream extends Readable implements FileStream {
   /** `find` gets a signal that is aborted when the stream ends. */
   constructor(find: (signal: AbortSignal) => Promise<Found>, signal: AbortSignal | undefined) {
     super();
-    const giveUp = () =>
-      this.destroy(
-        new ConcordError('CANCELLED', 'the download was cancelled before the end of the file', { definite: true }),
-      );
+    const giveUp = () => this.destroy(cancelled('the download was cancelled before the end of the file'));
     this.#unlisten = onAbort(signal, giveUp);
     this.#found = find(this.#stop.signal);
     this.file = this.#found.then(({ file }) => file);

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILES } from '../../services/files.js';
-import { onAbort } from '../session/abort.js';
+import { cancelled, onAbort } from '../session/abort.js';
 import { CHUNK_BYTES, cut, hashOf, rootOf, until } from './chunks.js';
 import type { ChunkNodes, ChunkTerms } from './nodes.js';
 import { GrowingHash } from './sha256.js';
@@ -100,8 +100,7 @@ export class Upload {
         .finally(() => under.delete(one));
       under.add(one);
     };
-    const giveUp = () =>
-      fail(new ConcordError('CANCELLED', 'the upload was cancelled before the file was stored', { definite: true }));
+    const giveUp = () => fail(cancelled('the upload was cancelled before the file was stored'));
     const unlisten = onAbort(signal, giveUp);
     if (signal?.aborted === true) giveUp();
     const release = this.#nodes.hold(this.#hashes, this.#stop.signal);

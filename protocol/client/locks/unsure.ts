@@ -4,7 +4,7 @@
  */
 import { type Alarms, Reminder } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
-import { onAbort } from '../session/abort.js';
+import { cancelled, onAbort } from '../session/abort.js';
 
 interface Grant {
   sure(): void;
@@ -58,11 +58,7 @@ export class Unsure {
       this.#alarms.set(late, until_ms - this.#alarms.now());
       ignore = onAbort(signal, () =>
         giveUp(
-          new ConcordError(
-            'CANCELLED',
-            'the call was cancelled, and the client released the lock or permits that it had been granted',
-            { definite: true },
-          ),
+          cancelled('the call was cancelled, and the client released the lock or permits that it had been granted'),
         ),
       );
     });

@@ -1,4 +1,5 @@
 /** Signals that end calls. All calls under one signal share a single listener: Node takes more than ten listeners for a leak. */
+import { ConcordError } from '../../errors.js';
 
 /** All that is to be called when one signal is aborted. */
 class Audience {
@@ -23,4 +24,9 @@ export function onAbort(signal: AbortSignal | undefined, told: () => void): () =
     if (audience.members.delete(member) && audience.members.size === 0)
       signal.removeEventListener('abort', audience.tell);
   };
+}
+
+/** The error for a call that was aborted before it had any effect. */
+export function cancelled(message: string): ConcordError {
+  return new ConcordError('CANCELLED', message, { definite: true });
 }

@@ -9,6 +9,7 @@ import type { MessageOf } from '../../messages.js';
 import { hashedPart } from '../../shards.js';
 import type { Answer, Link } from '../links/link.js';
 import type { Links } from '../links/links.js';
+import { cancelled } from './abort.js';
 import type { Terms } from './arguments.js';
 import { Arrivals } from './arrivals.js';
 import { Call, type GivenUp, type Keeper, type Task } from './call.js';
@@ -67,9 +68,7 @@ export class Lane implements Keeper {
     this.#announce(task.name);
     const mayRefuse = task.steadfast !== true;
     if (mayRefuse && signal?.aborted === true)
-      return Promise.reject(
-        new ConcordError('CANCELLED', 'the call was cancelled before it was sent', { definite: true }),
-      );
+      return Promise.reject(cancelled('the call was cancelled before it was sent'));
     if (mayRefuse && (this.#pipeline.waiting.full(task.body.length) || this.#pipeline.pending.size >= PENDING_MAX))
       return Promise.reject(
         new ConcordError('OVERLOADED', `this client has too many pending commands for Raft group ${this.group}`),

@@ -2,7 +2,7 @@
 import { ConcordError } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
 import type { Link } from '../links/link.js';
-import { onAbort } from './abort.js';
+import { cancelled, onAbort } from './abort.js';
 import type { Terms } from './arguments.js';
 import { Ask, type Question, type Questions } from './ask.js';
 import { rejecter } from './failing.js';
@@ -21,10 +21,7 @@ export function question(
   follow: boolean,
   message: Question['message'],
 ): Promise<CallResponse> {
-  if (signal?.aborted === true)
-    return Promise.reject(
-      new ConcordError('CANCELLED', 'the call was cancelled before it was sent', { definite: true }),
-    );
+  if (signal?.aborted === true) return Promise.reject(cancelled('the call was cancelled before it was sent'));
   if (questions.underWay.size >= WAITING_CALLS_MAX)
     return Promise.reject(
       new ConcordError(

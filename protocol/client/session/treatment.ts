@@ -1,5 +1,4 @@
 /** What the library does about a refusal, by its code. */
-
 import { decode } from '../../codec.js';
 import { CODES, ConcordError, detailsIn, type ErrorCode, isErrorCode } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';

@@ -41,7 +41,9 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
       title: 'keeps that also when nothing else comes of the owner',
     },
     source: 'our model of the cache',
-    edits: [{ file: LINES, before: 'record[1] > (this.state.saved.get(key) ?? 0)', after: 'record[1] > 0' }],
+    edits: [
+      { file: LINES, before: 'versionIn(record) > (this.state.saved.get(key) ?? 0)', after: 'versionIn(record) > 0' },
+    ],
   },
   {
     name: 'memory-of-a-minority',
@@ -199,7 +201,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
     mistake: 'What a backup has of a dead owner is written though the row is newer: acknowledged writes are undone.',
     test: shownBy('when the log has more than its backup'),
     source: 'our model of the cache',
-    edits: [{ file: LINES, before: ' || record[1] <= this.entries.versionOf(key)', after: '' }],
+    edits: [{ file: LINES, before: ' || versionIn(record) <= this.entries.versionOf(key)', after: '' }],
   },
   {
     name: 'cache-write-done-again',

@@ -40,7 +40,7 @@ export const FILE_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: NAMES,
-        before: 'if (condition === null || condition[1] === now) return undefined;',
+        before: 'if ((expectedVersion(condition) ?? now) === now) return undefined;',
         after: 'if (condition === null || now > 0) return undefined;',
       },
     ],

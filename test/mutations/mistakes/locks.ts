@@ -309,8 +309,8 @@ const TOKENS: readonly Mutation[] = [
     edits: [
       {
         file: FENCES,
-        before: 'if (first === undefined || first[0][0] >= floor) return;',
-        after: 'if (first === undefined || floor < 0) return;',
+        before: 'if (token >= floor) return;',
+        after: 'if (token < 0 || floor < 0) return;',
       },
     ],
   },
