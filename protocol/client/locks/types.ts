@@ -2,6 +2,9 @@
 import type { LockMode } from '../../services/locks.js';
 import type { CallOptions } from '../session/types.js';
 
+/** The default `wait_ms` of lock and semaphore requests: 30,000 milliseconds. */
+export const WAIT_MS = 30_000;
+
 /** Options for acquiring a lock. */
 export interface AcquireOptions extends CallOptions {
   /**
@@ -161,6 +164,3 @@ export type LockNews = LockEvent;
 
 /** @deprecated Use `Hold`. */
 export type Held = Hold;
-
-/** The default `wait_ms` of lock and semaphore requests: 30,000 milliseconds. */
-export const WAIT_MS = 30_000;
