@@ -15,7 +15,7 @@ import type { Cluster, ConnectOptions } from './types.js';
 export { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
 export type * from '../node-state.js';
 export type { ArgumentOf, OperationName } from '../operations.js';
-export { WAIT_MS } from './locks/types.js';
+export { WAIT_MS } from './locks/defaults.js';
 export type * from './types.js';
 
 const TTL_MS = 10_000;

@@ -10,7 +10,7 @@ const SECTIONS: Readonly<Record<string, readonly string[]>> = {
   Connection: ['protocol/client/index', 'protocol/client/types', 'protocol/client/links/member'],
   'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/operations'],
   Queues: ['protocol/client/queues/types'],
-  'Locks and semaphores': ['protocol/client/locks/types', 'protocol/services/locks'],
+  'Locks and semaphores': ['protocol/client/locks/types', 'protocol/services/locks', 'protocol/client/locks/defaults'],
   'Key-value cache': ['protocol/client/cache/types'],
   'File storage': ['protocol/client/files/types'],
   Errors: ['protocol/errors'],

@@ -3,13 +3,15 @@
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf } from '../../operations.js';
-import { LOCK_MODES, type LockMode, lockModeName } from '../../services/locks.js';
+import type { LockMode } from '../../services/locks.js';
+import { LOCK_MODES, lockModeName } from '../../services/locks.js';
 import { invalid, nameOf, optionsOf, shown, spanOf, waitOf } from '../session/arguments.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import type { Claims } from './claims.js';
+import { WAIT_MS } from './defaults.js';
 import { Handle, type HandleOwner, type Hold } from './lock.js';
 import { LOCK_OPTIONS } from './options.js';
-import { type AcquireOptions, type Lock, type LockContext, WAIT_MS } from './types.js';
+import type { AcquireOptions, Lock, LockContext } from './types.js';
 
 /** Longest time that messages can carry, ms. */
 const SPAN_MS_MAX = 2 ** 32 - 1;

@@ -2,9 +2,10 @@
 import { invalid, nameOf, optionsOf, promised, shown, waitOf } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { Claim, Claims } from './claims.js';
+import { WAIT_MS } from './defaults.js';
 import { Life } from './life.js';
 import { LOCK_OPTIONS } from './options.js';
-import { type Permits, type Semaphore, WAIT_MS } from './types.js';
+import type { Permits, Semaphore } from './types.js';
 
 /** Greatest number of permits that messages can carry. */
 const PERMITS_MAX = 2 ** 32 - 1;

@@ -2,9 +2,6 @@
 import type { LockMode } from '../../services/locks.js';
 import type { CallOptions } from '../session/types.js';
 
-/** The default `wait_ms` of lock and semaphore requests: 30,000 milliseconds. */
-export const WAIT_MS = 30_000;
-
 /** Options for acquiring a lock. */
 export interface AcquireOptions extends CallOptions {
   /**
