@@ -11,10 +11,10 @@ import { requestCodeOf } from '../../protocol/fields.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import type { CacheState } from '../../protocol/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/services/cache.js';
+import { SETTINGS } from '../../protocol/settings.js';
 import { type Client, fail, failureOf } from '../network/client.js';
 import { type CachePeers, Keeping, type Word } from './keeping.js';
 import { cacheState, orderOf } from './orders.js';
-import type { CacheSettings } from './settings.js';
 import { type Outcome, Writers } from './writers.js';
 
 /** How long this node tries to end a session of its former process, ms: after that, the session has expired anyway. */
@@ -73,6 +73,22 @@ export interface NodeCacheHost {
   /** True when the disks of this node and of all others are nearly full. */
   lacksSpace(): boolean;
 }
+
+/** The capacity, eviction policy and flush delay of a node's cache. */
+export interface CacheSettings {
+  readonly lines_max: number;
+  readonly bytes_max: number;
+  readonly policy: 'lru' | 'sieve';
+  /** How long the shard may lack what two nodes have in memory, ms. */
+  readonly flush_ms: number;
+}
+
+export const CACHE_SETTINGS: CacheSettings = {
+  lines_max: SETTINGS.cache_lines.default,
+  bytes_max: SETTINGS.cache_bytes.default,
+  policy: 'lru',
+  flush_ms: SETTINGS.cache_flush_ms.default,
+};
 
 export class NodeCache implements HostHandlers<Request> {
   readonly host: CacheHost<Request>;
@@ -158,24 +174,18 @@ export class NodeCache implements HostHandlers<Request> {
       this.failed(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
     else if (known === undefined) this.host.write(key, change, request);
     else if (known === 'full')
-      this.#answer(request, {
-        kind: 'failure',
-        correlation,
-        ...failureOf(
-          new ConcordError(
-            'RETRY',
-            'the write was not executed: this node tracks too many unconfirmed writes; retry shortly',
-          ),
+      this.#fail(
+        request,
+        new ConcordError(
+          'RETRY',
+          'the write was not executed: this node tracks too many unconfirmed writes; retry shortly',
         ),
-      });
+      );
     else if (known === null)
-      this.#answer(request, {
-        kind: 'failure',
-        correlation,
-        ...failureOf(
-          new ConcordError('LANE_FORGOTTEN', 'the outcome of this write is no longer stored: read the key to check it'),
-        ),
-      });
+      this.#fail(
+        request,
+        new ConcordError('LANE_FORGOTTEN', 'the outcome of this write is no longer stored: read the key to check it'),
+      );
     else if ('kind' in known) this.#answer(request, known);
     else this.#leave(known);
   }
@@ -342,7 +352,12 @@ export class NodeCache implements HostHandlers<Request> {
       error = this.host.isSure()
         ? new ConcordError('DEADLINE', 'timed out waiting for the current value of the key')
         : outOfTouch();
-    this.#answer(request, { kind: 'failure', correlation: 0, ...failureOf(error) });
+    this.#fail(request, error);
+  }
+
+  /** Unlike `failed`, does not record the error as the outcome of a write. */
+  #fail(request: Request, error: ConcordError): void {
+    this.#answer(request, { kind: 'failure', correlation: request.correlation, ...failureOf(error) });
   }
 }
 

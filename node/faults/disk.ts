@@ -1,6 +1,7 @@
 /** Wraps the file system of a node, so that tests and drills can fill its disk or slow its syncs. */
 import type { Scheduler } from '../../protocol/env.js';
-import type { Done, File, FileError, Files, OpenOptions } from '../world/world.js';
+import { atOnce, fileError } from '../world/done.js';
+import type { Done, File, Files, OpenOptions } from '../world/world.js';
 
 /** A file system that can be made to fail. */
 export class FaultyFiles implements Files {
@@ -70,24 +71,41 @@ export class FaultyFiles implements Files {
 
   /** Syncs, and waits until at least `sync_ms` have passed. */
   #sync(sync: (ended: Done) => void, done: Done): void {
-    if (this.sync_ms === 0) {
-      sync(done);
-      return;
-    }
-    let left = 2;
-    let failed: FileError | null = null;
-    const end = (error: FileError | null) => {
-      failed = error ?? failed;
-      if (--left === 0) done(failed);
-    };
-    this.#scheduler.after(this.sync_ms, () => end(null));
-    sync(end);
+    const delay = (ended: Done) => this.#scheduler.after(this.sync_ms, () => ended(null));
+    if (this.sync_ms === 0) sync(done);
+    else atOnce([delay, sync], done);
   }
 
   #refuse(done: Done): void {
-    const error = Object.assign(new Error('ENOSPC: no space left on device (injected fault)'), {
-      code: 'ENOSPC',
-    });
+    const error = fileError('ENOSPC', 'ENOSPC: no space left on device (injected fault)');
     this.#scheduler.defer(() => done(error));
   }
+}
+
+/** The byte before and after. */
+export interface Flipped {
+  readonly before: number;
+  readonly after: number;
+}
+
+/** Simulates bit rot by durably flipping `bit` (0, the lowest, to 7) of the byte at `offset`, which must exist. */
+export function flipBit(files: Files, path: string, offset: number, bit: number, done: Done<Flipped>): void {
+  files.open(path, {}, (openError, file) => {
+    if (openError) return done(openError, NONE);
+    flip(file, offset, bit, (error, flipped) => file.close((closeError) => done(error ?? closeError, flipped)));
+  });
+}
+
+const NONE: Flipped = { before: 0, after: 0 };
+
+function flip(file: File, offset: number, bit: number, done: Done<Flipped>): void {
+  file.read(offset, 1, (readError, bytes) => {
+    const [before] = readError ? [] : bytes;
+    if (before === undefined) return done(readError ?? new Error('the offset is past the end of the file'), NONE);
+    const after = before ^ (1 << bit);
+    file.write(offset, Buffer.from([after]), (writeError) => {
+      if (writeError) return done(writeError, NONE);
+      file.sync((error) => done(error, { before, after }));
+    });
+  });
 }

@@ -5,11 +5,11 @@
  */
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
+import { someAtATime } from '../world/done.js';
 import { chunksIn, hasIndex } from './chunks.js';
 import { HashFilter } from './hash-filter.js';
 import type { OwnChunks } from './own-chunks.js';
 import { ABSENCE_SHARE } from './settings.js';
-import { someAtATime } from './some-at-a-time.js';
 import type { Touched } from './touched.js';
 
 /** Versions that are noted in one turn, and chunks that are checked in one turn. */
@@ -64,10 +64,7 @@ export class Collecting {
     const noted = new HashFilter(Math.min(BITS_MAX, bits), this.#times++ % 8);
     const go = (from: number) => {
       const names = this.#host.names();
-      if (names === null) {
-        done(null);
-        return;
-      }
+      if (names === null) return done(null);
       const long: Version[] = [];
       let last = from;
       let count = 0;
@@ -109,10 +106,7 @@ export class Collecting {
     let unneeded = 0;
     const go = () => {
       const time = this.#host.time();
-      if (time > until) {
-        done(null);
-        return;
-      }
+      if (time > until) return done(null);
       for (let i = 0; i < CHUNKS_MAX && left > 0; i++, left--) {
         const { value: chunk } = names.next();
         if (chunk === undefined) left = 0;

@@ -7,11 +7,11 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { FILES } from '../../protocol/services/files.js';
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
+import { someAtATime } from '../world/done.js';
 import type { ChunkStore } from './chunk-store.js';
-import { type ChunkName, chunksIn, hasIndex } from './chunks.js';
+import { CHUNK_BYTES, type ChunkName, chunksIn, hasIndex } from './chunks.js';
 import type { Fetching } from './fetching.js';
 import type { Others } from './others.js';
-import { someAtATime } from './some-at-a-time.js';
 
 /**
  * `CHUNKS_MAX`: chunks of one version that are fetched at a time. `BUSY_BYTES_MAX`: bytes of all versions that are worked on at a time, where each version
@@ -27,7 +27,6 @@ const AGAIN_MS = 5000;
 /** Delay before the other nodes are told news, and before they are told only that this node has looked at further versions, ms. */
 const TELL_MS = 1000;
 const TELL_SAME_MS = 60_000;
-const CHUNK_BYTES = FILES.limits.chunk_bytes_max.value;
 const MISSING_MAX = FILES.limits.missing_max.value;
 
 export interface UpkeepHost {

@@ -7,17 +7,16 @@ import { X509Certificate } from 'node:crypto';
 import type net from 'node:net';
 import tls from 'node:tls';
 import { formatAddress, isAddress } from '../address.js';
-import type { Meeting, Network, Socket, SocketHandlers, Trust } from '../env.js';
+import type { Meeting, Network, Socket, SocketHandlers } from '../env.js';
 import { ConcordError } from '../errors.js';
 import { FrameWriter } from '../frame.js';
 import { LIMITS } from '../limits.js';
 import { destinationOf, listenAt, realNetwork, tell, wrap } from '../tcp.js';
 import { addMessage } from '../wire.js';
 import { Accepted } from './accepted.js';
-import { rootOf, trustOptions } from './chain.js';
+import { rootOf, sentBy, trustOptions } from './chain.js';
 import { type Credentials, certificatesIn, isFor, type PemFiles } from './credentials.js';
 import { FirstCome } from './first-come.js';
-import { sentBy } from './sent-chain.js';
 
 /** The first byte of a TLS connection, and that of an unencrypted frame. */
 const BEGINS_TLS = 0x16;
@@ -133,15 +132,6 @@ export class TlsNetwork implements Network {
   }
 }
 
-/** The network of a client without a certificate, which trusts nodes because of their authority. */
-export function networkKnowing({ name, ca }: Trust): Network {
-  const context = contextOf({ ca });
-  return {
-    connect: (address, handlers) => connectTo(address, name, context, handlers),
-    listen: (...asked) => realNetwork().listen(...asked),
-  };
-}
-
 function idOf(certificate: X509Certificate): string {
   return rootOf(certificate).toString('hex');
 }
@@ -179,7 +169,12 @@ export function clientOptions(name: string, secureContext: tls.SecureContext): t
   };
 }
 
-function connectTo(address: string, name: string, secureContext: tls.SecureContext, handlers: SocketHandlers): Socket {
+export function connectTo(
+  address: string,
+  name: string,
+  secureContext: tls.SecureContext,
+  handlers: SocketHandlers,
+): Socket {
   // The plain network reports an invalid address through the handlers.
   if (!isAddress(address)) return realNetwork().connect(address, handlers);
   const socket = tls.connect({ ...destinationOf(address, handlers), ...clientOptions(name, secureContext) });

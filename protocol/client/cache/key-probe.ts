@@ -6,7 +6,7 @@ import { READ_FLAGS } from '../../services/cache.js';
 import type { Terms } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
-import { forEach } from './concurrency.js';
+import { forEach } from './keys.js';
 
 /** A node that does not reply within this time is skipped for the rest of the listing. */
 const PROBE_MS = 1000;
@@ -33,7 +33,8 @@ export class KeyProbe {
       const { value: reply } = await this.#read(key, asking, flags);
       if (!Array.isArray(reply)) return;
       unknown.delete(key);
-      if (reply[0] !== null) existing.add(key);
+      const [value] = reply;
+      if (value !== null) existing.add(key);
     };
     const timeout_ms = Math.min(PROBE_MS, terms.timeout_ms);
     for (const node of this.#candidates()) {

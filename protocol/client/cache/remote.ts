@@ -10,14 +10,13 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
 import { same, valueIn } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { forEach } from './concurrency.js';
 import { KeyProbe } from './key-probe.js';
-import { keysIn } from './keys.js';
+import { forEach, keysIn } from './keys.js';
 import type { Condition } from './line.js';
 import { CACHE_OPTIONS } from './options.js';
-import { bytesOf, decodeStored, withDecodedValue } from './stored-value.js';
 import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, WriteResult } from './types.js';
 import { type Stored, Updates, type UpdateTarget } from './updates.js';
+import { bytesOf, decodeStored, withDecodedValue } from './wire.js';
 
 /** The reads of the near cache. They are used while the program listens to changes. */
 export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;
@@ -275,18 +274,16 @@ function storedOf({ value: answer, node }: CallResponse): Stored {
   throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
 }
 
-function entryOf<V>({ value: answer, node }: CallResponse): CacheEntry<V> | undefined {
-  const [value, version, state = 'I', source = 'miss'] = Array.isArray(answer) ? (answer as unknown[]) : [];
+function entryOf<V>(response: CallResponse): CacheEntry<V> | undefined {
+  const { value, version } = storedOf(response);
   if (value === null) return undefined;
-  if (!Buffer.isBuffer(value) || typeof version !== 'number')
-    throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
-  return {
-    value: decodeStored(value) as V,
-    version,
-    state: state as CacheEntry<V>['state'],
-    source: source as CacheEntry<V>['source'],
-    node,
-  };
+  const [, , state = 'I', source = 'miss'] = response.value as [
+    Buffer,
+    number,
+    CacheEntry<V>['state']?,
+    CacheEntry<V>['source']?,
+  ];
+  return { value: decodeStored(value) as V, version, state, source, node: response.node };
 }
 
 /** The answer to a write. A shard tells only the version. */

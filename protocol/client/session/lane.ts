@@ -9,15 +9,15 @@ import type { MessageOf } from '../../messages.js';
 import { hashedPart } from '../../shards.js';
 import type { Answer, Link } from '../links/link.js';
 import type { Links } from '../links/links.js';
+import { cancelled } from './abort.js';
 import type { Terms } from './arguments.js';
 import { Arrivals } from './arrivals.js';
 import { Call, type GivenUp, type Keeper, type Task } from './call.js';
 import { endingOf, lentTo, toldOf } from './ending.js';
 import type { Hops } from './hops.js';
 import { Pipeline } from './pipeline.js';
-import { readReply } from './reply.js';
 import type { Session } from './session.js';
-import { failureError, isPermanent, leavesNumber, treatmentOf } from './treatment.js';
+import { failureError, isPermanent, leavesNumber, readReply, treatmentOf } from './treatment.js';
 import type { CallResponse } from './types.js';
 
 /** Commands that are pending in one lane. */
@@ -68,9 +68,7 @@ export class Lane implements Keeper {
     this.#announce(task.name);
     const mayRefuse = task.steadfast !== true;
     if (mayRefuse && signal?.aborted === true)
-      return Promise.reject(
-        new ConcordError('CANCELLED', 'the call was cancelled before it was sent', { definite: true }),
-      );
+      return Promise.reject(cancelled('the call was cancelled before it was sent'));
     if (mayRefuse && (this.#pipeline.waiting.full(task.body.length) || this.#pipeline.pending.size >= PENDING_MAX))
       return Promise.reject(
         new ConcordError('OVERLOADED', `this client has too many pending commands for Raft group ${this.group}`),
