@@ -4,7 +4,7 @@ import { ConcordError } from '../protocol/errors.js';
 import type { Message } from '../protocol/messages.js';
 import type { NodeState } from '../protocol/node-state.js';
 import { isOfCaches } from './cache/keeping.js';
-import { CACHE_SETTINGS, type NodeCache } from './cache/node-cache.js';
+import type { NodeCache } from './cache/node-cache.js';
 import type { NodeFiles } from './files/node-files.js';
 import type { Found } from './groups/group-core.js';
 import type { Groups } from './groups/groups.js';

@@ -2,10 +2,9 @@
 import { encode } from '../protocol/codec.js';
 import type { ConcordError } from '../protocol/errors.js';
 import { FILES } from '../protocol/services/files.js';
-import { NodeCache } from './cache/node-cache.js';
+import { CACHE_SETTINGS, NodeCache } from './cache/node-cache.js';
 import { RecallLimit } from './cache/recall-limit.js';
 import { RenewalGate } from './cache/renewal-gate.js';
-import { CACHE_SETTINGS } from './cache/settings.js';
 import { StateKeeper } from './checkpoints/state-keeper.js';
 import { NodeFiles } from './files/node-files.js';
 import { FILE_SETTINGS, limitsFor } from './files/settings.js';
