@@ -6,7 +6,7 @@ import type { NodeOptions } from '../node-options.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { Messages } from '../services/messages/messages.js';
 import { FAILURE_CAUSES } from '../services/queues/counts.js';
-import { SHOWN } from '../services/queues/stock.js';
+import { SHOWN } from '../services/queues/state-names.js';
 import type { Metrics } from './metrics.js';
 import { QueueSelection } from './queue-selection.js';
 

@@ -4,12 +4,26 @@
  * A message is *ready*; *delayed*, until its time has come; *taken* by a worker; or *dead*: it has failed too often, or was rejected. Each time it is
  * given to somebody is a *delivery*; (id, number of the delivery) is the receipt with which a worker says what has become of it.
  */
+
 import { clamped, encoded, identifier, opaque, quantity, ranged } from '../bounds.js';
 import { between, either, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
 import { READ_ALL, reads, writes } from '../rights.js';
+import {
+  cliNameOf,
+  formatSetting,
+  fromPositional,
+  NAMED_SETTINGS,
+  POSITIONAL_SETTINGS,
+  QUEUE_DEFAULTS,
+  QUEUE_SETTINGS,
+  SETTING_CHANGES,
+  SETTING_ENTRIES,
+  type SettingsChange,
+  toPositional,
+} from './queue-settings.js';
 import { scoped } from './scoped.js';
 import { command, limit, type Naming, read } from './service.js';
 import { durationText, flagText, valueText } from './text.js';
@@ -56,10 +70,10 @@ const limits = {
     'Deduplication IDs of recurring messages in a shard. While a node of an earlier release is a member, all deduplication IDs count.',
   ),
   visibility_ms_max: limit(
-    43_200_000,
+    QUEUE_SETTINGS.visibility_ms.max,
     'Longest visibility timeout: 12 hours. A worker that needs longer must extend it.',
   ),
-  max_deliver_max: limit(255, 'Highest `max_deliver` setting of a queue.'),
+  max_deliver_max: limit(QUEUE_SETTINGS.max_deliver.max, 'Highest `max_deliver` setting of a queue.'),
   reason_length_max: limit(255, 'Length of the failure reason of a dead letter.'),
   reasons_max: limit(10_000, 'Failure reasons that a shard stores. Further dead letters have no reason.'),
   stack_length_max: limit(2000, 'Length of the stack trace that a worker reports with a failure.'),
@@ -76,19 +90,10 @@ const limits = {
     10_000,
     'Message groups of a shard that wait for the handler of a removed job. At the limit, a removal unblocks its message group immediately.',
   ),
-  rate_max: limit(100_000, 'Highest rate limit of a queue, in messages per second.'),
+  rate_max: limit(QUEUE_SETTINGS.rate.max, 'Highest rate limit of a queue, in messages per second.'),
   schedules_max: limit(10_000, 'Schedules of all queues in a shard.'),
   stacks_max: limit(2000, 'Stack traces that a shard stores. Further dead letters have no stack trace.'),
 };
-
-/** What a queue does when nothing else was set. */
-export const QUEUE_DEFAULTS = {
-  concurrency: limits.queue_messages_max.value,
-  max_deliver: 5,
-  visibility_ms: 30_000,
-  dedup_window_ms: 300_000,
-  paused: false,
-} as const;
 
 /** Of a message: 9 comes first. */
 export const PRIORITY = { lowest: 0, normal: 4, highest: 9 } as const;
@@ -147,13 +152,16 @@ const moved = tuple(u53, u53);
 /** [[body, delay_ms, priority, dedup id, expire_ms]...]. */
 const PRODUCTS = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), many.value);
 
-/** [concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]. */
-export const QUEUE_SETTINGS = tuple(u32, u32, u32, u32, flag);
-
 /** [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
-const SUMMARY = [u32, u32, u32, u32, u53, u32, QUEUE_SETTINGS] as const;
+const SUMMARY = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
 const BLOCKED_NOTE =
   'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
+
+const SETTINGS_REFERENCE = SETTING_ENTRIES.map(([name, setting]) => {
+  const values = setting.type === 'flag' ? 'true or false' : `${setting.min} to ${setting.max}`;
+  const off = setting.off ? `; ${setting.off.value}: ${setting.off.meaning}` : '';
+  return `\`${name}\`: ${setting.help} (${values}${off}; default: ${setting.default}).`;
+}).join(' ');
 
 const LIST = read(31, {
   since: 2,
@@ -362,9 +370,7 @@ export const QUEUES = {
       meaning:
         'Acknowledges delivered messages, and can add follow-up messages in the same atomic step. Argument: `[[receipt...], [follow-up...]]`. A receipt is `[id, delivery number]`, and a follow-up is `[queue, body, delay_ms, priority]`. Result: `[status, current delivery number]` for each receipt. Status 0: acknowledged. Status 1: acknowledged late (the message was requeued but not yet redelivered, or is already gone). Status 2: stale (the message was redelivered, and stays in the queue). Status 3: unknown delivery. If there are follow-ups, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if the queue of a follow-up is full, or is in another shard (`INVALID`).',
       text: ([receipts, effects], queue) => {
-        const [first] = receipts;
-        const what =
-          first !== undefined && receipts.length === 1 ? `${first[0]}.${first[1]}` : `${receipts.length} messages`;
+        const what = receipts.length === 1 ? receipts.flat().join('.') : `${receipts.length} messages`;
         const more = effects.map(([to, value]) => ` --produce ${to} ${valueText(value)}`).join('');
         return `${of(queue)}ack ${what}${more}`;
       },
@@ -443,15 +449,29 @@ export const QUEUES = {
         orNull(quantity('dedup_window_ms', u32)),
         orNull(flag),
       ),
-      result: named('settings', QUEUE_SETTINGS),
-      meaning: `Changes the settings of a queue. Argument: \`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\`, where nil leaves a setting unchanged. Result: the resulting settings. Defaults: \`${JSON.stringify(Object.values(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. \`concurrency\` limits the messages in flight across all workers. \`max_deliver\` is the number of failures after which a message becomes a dead letter (0: never). \`visibility_ms\` is the time that a worker has to acknowledge a message. \`dedup_window_ms\` is how long a deduplication ID is retained (0 also discards the retained IDs). A paused queue delivers no messages.`,
-      text: (given, queue) => {
-        const names = ['concurrency', 'max-deliver', 'visibility', 'dedup-window', 'paused'];
-        const shown = given.map((value, i) =>
-          value === null ? '' : ` ${names[i]}=${i === 2 || i === 3 ? durationText(Number(value)) : value}`,
-        );
-        return `${of(queue)}set${shown.join('')}`;
-      },
+      result: named('settings', POSITIONAL_SETTINGS),
+      meaning: `Changes the settings of a queue. Argument: \`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\`, where nil leaves a setting unchanged. Result: the resulting settings. Defaults: \`${JSON.stringify(toPositional(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. \`concurrency\` limits the messages in flight across all workers. \`max_deliver\` is the number of failures after which a message becomes a dead letter (0: never). \`visibility_ms\` is the time that a worker has to acknowledge a message. \`dedup_window_ms\` is how long a deduplication ID is retained (0 also discards the retained IDs). A paused queue delivers no messages.`,
+      text: (given, queue) => settingsText(fromPositional(given), queue),
+    }),
+    'queue.configure': command(183, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_WRITE,
+      argument: tuple(SETTING_CHANGES),
+      takes: 'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
+      result: NAMED_SETTINGS,
+      meaning: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. Result: all settings, as from \`queue.settings\`. ${SETTINGS_REFERENCE}`,
+      text: ([changes], queue) => settingsText(Object.fromEntries(changes), queue),
+    }),
+    'queue.settings': read(184, {
+      since: 4,
+      about: QUEUE,
+      needs: TO_READ,
+      argument: tuple(),
+      result: NAMED_SETTINGS,
+      meaning:
+        'Returns all settings of a queue, which `queue.configure` describes. Argument: `[]`. Result: `[[name, value]...]`. A client must ignore names that it does not know.',
+      text: (_, queue) => `${of(queue)}queue.settings`,
     }),
     'queue.look': read(30, {
       since: 2,
@@ -503,7 +523,7 @@ export const QUEUES = {
       result: u53,
       meaning:
         'Sets how long a queue retains job events and results. Argument: `[retention period in ms]`. Result: the new period. Default: 0 (not retained).',
-      text: ([keep_ms], queue) => `${of(queue)}set keep=${durationText(keep_ms)}`,
+      text: ([keep_ms], queue) => settingsText({ keep_ms }, queue),
     }),
     'queue.finish': command(100, {
       since: 3,
@@ -579,7 +599,7 @@ export const QUEUES = {
       result: u32,
       meaning:
         'Sets the rate limit of a queue. Argument: `[deliveries per second across all workers]`. Result: the new limit. Default: 0 (unlimited). Deliveries are paced evenly, with bursts of at most a tenth of the rate.',
-      text: ([rate], queue) => `${of(queue)}set rate=${rate}`,
+      text: ([rate], queue) => settingsText({ rate }, queue),
     }),
     'queue.line': command(108, {
       since: 3,
@@ -689,6 +709,14 @@ export function producesMore(acknowledgement: Buffer): boolean {
 /** Other queues than the default one are named. */
 function of(queue: string): string {
   return queue === '' || queue === DEFAULT_QUEUE ? '' : `${queue}: `;
+}
+
+function settingsText(change: SettingsChange, queue: string): string {
+  const shown = SETTING_ENTRIES.map(([name, setting]) => {
+    const value = change[name];
+    return value === undefined ? '' : ` ${cliNameOf(name)}=${formatSetting(setting, value)}`;
+  });
+  return `${of(queue)}set${shown.join('')}`;
 }
 
 function dequeueText([wait_ms]: readonly [number], queue: string): string {

@@ -71,6 +71,7 @@ describe('entries in words', () => {
     expect(said('queue.extend', [42, 1, 30_000])).to.equal('jobs: extend 42.1 30s');
     expect(said('queue.reject', [42, 1, 'no such id'])).to.equal('jobs: reject 42.1 "no such id"');
     expect(said('queue.set', [3, null, 60_000, null, null])).to.equal('jobs: set concurrency=3 visibility=1m');
+    expect(said('queue.configure', [[['keep_ms', 60_000]]])).to.equal('jobs: set keep=1m');
     expect(said('queue.purge', ['gone'] as never)).to.equal('jobs: queue.purge (malformed)');
   });
 

@@ -8,6 +8,9 @@ import { type Asked, code, contextOf, FakeCluster, reply, result } from './termi
 
 const SETTINGS = [1_000_000, 5, 30_000, 300_000, false];
 const FOUND = [0, 0, 0, 0, 0, 0, SETTINGS, 0, 0];
+/** The responses about a queue with default settings. */
+const CONFIGURED = { 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.configure': [], 'queue.settings': [] };
+const configure = (change: object) => ['queue.configure', [Object.entries(change)]];
 
 describe('the words of work queues', () => {
   /** What the cluster was asked by `line`: operation, argument, queue. */
@@ -68,7 +71,12 @@ describe('the words of work queues', () => {
   });
 
   it('queue jobs delete takes away messages, settings and the ids by which producers called them', async () => {
-    const answers = { 'queue.clear': [3, 0], 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.list': [] };
+    const custom = { concurrency: 3, max_deliver: 1, visibility_ms: 1, dedup_window_ms: 0, paused: true };
+    const answers = {
+      ...CONFIGURED,
+      'queue.clear': [3, 0],
+      'queue.configure': Object.entries({ ...custom, keep_ms: 1, rate: 1 }),
+    };
     expect(
       (await asked('queue jobs delete --yes', { ...answers, 'queue.schedules': [] })).map(([name, argument]) => [
         name,
@@ -78,15 +86,19 @@ describe('the words of work queues', () => {
       ['queue.schedules', ['', 1000]],
       ['queue.clear', ['', 0]],
       ['queue.clear', ['taken', 0]],
-      ['queue.set', [null, null, null, 0, null]],
+      configure({ dedup_window_ms: 0 }),
+      configure({
+        concurrency: 1_000_000,
+        max_deliver: 5,
+        visibility_ms: 30_000,
+        dedup_window_ms: 300_000,
+        paused: false,
+        keep_ms: 0,
+        rate: 0,
+      }),
+      // The queue as it is: counts and settings.
       ['queue.find', []],
-      ['queue.keep', [0]],
-      ['queue.rate', [0]],
-      ['queue.set', SETTINGS],
-      // Its settings, and then the queue as it is: counts and settings.
-      ['queue.find', []],
-      ['queue.find', []],
-      ['queue.find', []],
+      ['queue.settings', []],
     ]);
   });
 
@@ -192,7 +204,17 @@ describe('the words of work queues', () => {
   });
 
   it('queue tells all that is set for one queue', async () => {
-    const cluster = new FakeCluster({ 'queue.find': [5, 8, 2, 0, 1200, 3, [3, 0, 30_000, 0, true], 3_600_000, 10, 7] });
+    const cluster = new FakeCluster({
+      'queue.find': [5, 8, 2, 0, 1200, 3, [3, 0, 30_000, 0, true], 3_600_000, 10, 7],
+      'queue.settings': Object.entries({
+        concurrency: 3,
+        max_deliver: 0,
+        dedup_window_ms: 0,
+        paused: true,
+        keep_ms: 3_600_000,
+        rate: 10,
+      }),
+    });
     const limits = { concurrency: 3, maxDeliver: null, visibility: 30_000, dedupWindow: 0, paused: true };
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
     const settings = { ...limits, keep: 3_600_000, rate: 10 };
@@ -217,10 +239,7 @@ describe('the words of work queues', () => {
       'queue.schedules': ({ argument }: Asked) => ((argument as [string])[0] === '' ? rows : []),
       'queue.unschedule': true,
       'queue.clear': [0, 0],
-      'queue.set': SETTINGS,
-      'queue.keep': 0,
-      'queue.rate': 0,
-      'queue.find': FOUND,
+      ...CONFIGURED,
     });
     expect(sentenceOf(await reply(contextOf(cluster), 'queue jobs delete --yes'))).to.contain('and 2 schedules');
     const names = cluster.asked.map(({ name }) => name);
@@ -256,24 +275,23 @@ describe('the words of work queues', () => {
   });
 
   it('queue pauses a queue, changes its settings, and takes one message away', async () => {
-    const answers = { 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.discard': 'delayed', 'queue.list': [] };
+    const answers = { ...CONFIGURED, 'queue.discard': 'delayed', 'queue.list': [] };
     const first = async (line: string) => (await asked(line, answers))[0];
     expect(await first('queue jobs pause')).to.deep.equal(['queue.set', [null, null, null, null, true], 'jobs']);
     expect(await first('queue jobs set concurrency=3 visibility=2m')).to.deep.equal([
-      'queue.set',
-      [3, null, 120_000, null, null],
+      ...configure({ concurrency: 3, visibility_ms: 120_000 }),
       'jobs',
     ]);
     expect(await first('queue jobs set concurrency=0 max-deliver=0'), 'no limits').to.deep.equal([
-      'queue.set',
-      [1_000_000, 0, null, null, null],
+      ...configure({ concurrency: 1_000_000, max_deliver: 0 }),
       'jobs',
     ]);
-    expect(await first('queue jobs set keep=1h')).to.deep.equal(['queue.keep', [3_600_000], 'jobs']);
+    expect(await first('queue jobs set keep=1h')).to.deep.equal([...configure({ keep_ms: 3_600_000 }), 'jobs']);
     expect(await first('queue jobs remove 17 --yes')).to.deep.equal(['queue.discard', [17], 'jobs']);
     for (const line of [
       'queue jobs set',
       'queue jobs set speed=3',
+      'queue jobs set paused=true',
       'queue jobs pause now',
       'queue jobs remove a --yes',
     ])

@@ -5,7 +5,17 @@ import type { CallOptions, Cluster, QueueSettings } from '../../protocol/client/
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
-import { QUEUE_DEFAULTS } from '../../protocol/services/queues.js';
+import {
+  cliNameOf,
+  formatSetting,
+  fromPositional,
+  isOff,
+  QUEUE_DEFAULTS,
+  SETTING_ENTRIES,
+  type Setting,
+  type SettingValue,
+  type SettingValues,
+} from '../../protocol/services/queue-settings.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { durationOf } from '../grammar/value.js';
 import { type Answer, type Call, withReceipt } from '../session/call.js';
@@ -13,7 +23,6 @@ import { ShardListing } from './partial.js';
 import { deleteSchedules } from './schedules.js';
 
 type Listed = ResultOf<'queue.list'>[number];
-type Settings = Listed[7];
 
 /** How many rows a shard is asked for at a time. */
 const PAGE = 1000;
@@ -42,7 +51,7 @@ async function rowsIn(group: string, glob: string, cluster: Cluster, options: Ca
     const page = value as Listed[];
     rows.push(...page.map((listed) => rowOf(listed, group)));
     if (page.length < PAGE) return rows;
-    after = page.at(-1)?.[0] ?? '';
+    after = rows.at(-1)?.queue ?? '';
   }
 }
 
@@ -51,18 +60,18 @@ type QueueRow = ReturnType<typeof rowOf>;
 
 function rowOf([queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: Listed, group: string) {
   const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
-  return { queue, ...counts, oldest, workers, group, settings: settingsOf(settings) };
+  return { queue, ...counts, oldest, workers, group, settings: showSettings(fromPositional(settings), isOff) };
 }
 
-/** The settings of a queue. Times are in ms, and null is no limit. */
-function settingsOf([concurrency, maxDeliver, visibility, dedupWindow, paused]: Settings): object {
-  return {
-    concurrency: concurrency >= QUEUE_DEFAULTS.concurrency ? null : concurrency,
-    maxDeliver: maxDeliver === 0 ? null : maxDeliver,
-    visibility,
-    dedupWindow,
-    paused,
-  };
+/** The given settings under their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */
+function showSettings(values: Partial<SettingValues>, isNull: typeof isOff): object {
+  const shown: Record<string, SettingValue | null> = {};
+  for (const [name, setting] of SETTING_ENTRIES) {
+    const value = values[name];
+    const key = cliNameOf(name).replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
+    if (value !== undefined) shown[key] = isNull(setting, value) ? null : value;
+  }
+  return shown;
 }
 
 /** Carries out the action on a queue, and answers with the queue as it is then. */
@@ -96,8 +105,10 @@ export async function changeQueue(
       await handle.purge(options);
       await handle.purge({ ...options, state: 'taken' });
       // A window of 0 makes the queue forget the dedup ids that it knows.
-      await handle.settings({ dedup_window_ms: 0 }, options);
-      await handle.settings({ ...QUEUE_DEFAULTS, keep_ms: 0, rate: 0 }, options);
+      const current = await handle.settings({ dedup_window_ms: 0 }, options);
+      // Nodes of an earlier release reject a newer setting, even with its default value.
+      const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
+      await handle.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
       const answer = await shown(queue, cluster, call.asking(call.node));
       return { ...answer, result: { ...answer.result, deletedSchedules } };
     }
@@ -112,16 +123,8 @@ async function shown(queue: string, cluster: Cluster, options: CallOptions): Pro
   const group = cluster.groupOf(queue);
   return await withReceipt(group, options, async (asking) => {
     const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await handle.counts(asking);
-    const set = await handle.settings(undefined, asking);
-    const settings = {
-      concurrency: set.concurrency || null,
-      maxDeliver: set.max_deliver || null,
-      visibility: set.visibility_ms,
-      dedupWindow: set.dedup_window_ms,
-      paused: set.paused,
-      keep: set.keep_ms || null,
-      rate: set.rate || null,
-    };
+    const values = await handle.settings(undefined, asking);
+    const settings = showSettings(values, ({ off }, value) => off !== undefined && value === 0);
     return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings };
   });
 }
@@ -134,27 +137,35 @@ function idIn(what: readonly string[]): number {
 
 /** Reads settings such as `concurrency=3 visibility=2m`. @throws ConcordError USAGE */
 function settingsIn(what: readonly string[]): Partial<QueueSettings> {
-  const settings: Record<string, number> = {};
+  const settings: Record<string, SettingValue> = {};
   for (const one of what) {
-    const [, name = '', text = ''] = /^([a-z-]+)=(.*)$/.exec(one) ?? [];
-    const setting = SETTINGS.get(name);
-    const value = setting?.endsWith('_ms') ? durationOf(text) : /^\d{1,9}$/.test(text) ? Number(text) : undefined;
-    if (setting === undefined || value === undefined)
+    const [, typed, text = ''] = /^([a-z-]+)=(.*)$/.exec(one) ?? [];
+    const [name, setting] = SETTABLE.find(([name]) => cliNameOf(name) === typed) ?? [];
+    const value = setting && parseSetting(setting, text);
+    if (name === undefined || value === undefined)
       throw new ConcordError('USAGE', `invalid queue setting ${one}; valid examples: ${SETTINGS_RULE}`);
-    if (value > DURATION_MS_MAX) throw new ConcordError('USAGE', `the duration in ${one} is too long (maximum: 49d)`);
-    settings[setting] = value;
+    if (Number(value) > DURATION_MS_MAX)
+      throw new ConcordError('USAGE', `the duration in ${one} is too long (maximum: 49d)`);
+    settings[name] = value;
   }
   if (what.length === 0)
     throw new ConcordError('USAGE', `expected at least one queue setting, such as ${SETTINGS_RULE}`);
   return settings;
 }
 
-const SETTINGS: ReadonlyMap<string, keyof QueueSettings> = new Map([
-  ['concurrency', 'concurrency'],
-  ['max-deliver', 'max_deliver'],
-  ['visibility', 'visibility_ms'],
-  ['dedup-window', 'dedup_window_ms'],
-  ['keep', 'keep_ms'],
-  ['rate', 'rate'],
-]);
-const SETTINGS_RULE = 'concurrency=3, max-deliver=5, visibility=30s, dedup-window=5m, keep=1h, rate=10';
+function parseSetting({ type }: Setting, text: string): SettingValue | undefined {
+  if (type === 'duration') return durationOf(text);
+  if (type === 'count') return /^\d{1,9}$/.test(text) ? Number(text) : undefined;
+  return /^(true|false)$/.test(text) ? text === 'true' : undefined;
+}
+
+const SETTABLE = SETTING_ENTRIES.filter(([, { example }]) => example !== undefined);
+const SETTINGS_RULE = SETTABLE.map(([name, { example }]) => `${cliNameOf(name)}=${example}`).join(', ');
+
+/** One line of help for each setting that `queue <name> set` accepts. */
+export const SETTINGS_HELP = SETTABLE.map(([name, setting]) => {
+  const { example, help, off } = setting;
+  const line = `\`${cliNameOf(name)}=${example}\`: ${help}`;
+  if (off?.value === setting.default) return `${line} (default: 0, ${off.meaning}).`;
+  return `${line}${off ? `; 0 for ${off.meaning}` : ''} (default: ${formatSetting(setting, setting.default)}).`;
+}).join('\n');

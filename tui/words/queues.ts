@@ -12,7 +12,7 @@ import { some, spell } from '../spelling.js';
 import { bytesOfFile, tooBig } from './file.js';
 import { acknowledge, changed, changeMessage, consumed, deadIn, looked } from './messages.js';
 import { PARTIAL_HELP } from './partial.js';
-import { changeQueue, queueRows } from './queue-rows.js';
+import { changeQueue, queueRows, SETTINGS_HELP } from './queue-rows.js';
 import { row } from './row.js';
 
 const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
@@ -469,7 +469,7 @@ export const QUEUE_WORDS = {
     effect: 'reads',
     returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}',
     help: 'show, configure, pause, resume or delete a queue',
-    text: 'In the result, durations are in milliseconds, and a setting that is off is null. `delete` also returns deletedSchedules, the number of schedules that it deleted. `set` accepts these settings:\n`concurrency=3`: the maximum number of messages in flight across all workers (default: 0, no limit).\n`max-deliver=5`: the number of failures after which a message moves to the dead-letter queue; 0 for no limit (default: 5).\n`visibility=30s`: the visibility timeout (default: 30s).\n`dedup-window=5m`: how long deduplication IDs are remembered (default: 5m).\n`keep=1h`: the retention period for job results and events (default: 0, not retained).\n`rate=10`: the rate limit in deliveries per second (default: 0, no limit).',
+    text: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted. \`set\` accepts these settings:\n${SETTINGS_HELP}`,
     examples: [
       'queue jobs',
       'queue jobs pause',

@@ -1,9 +1,11 @@
 /** The waits and holds of sessions at queues, for revocation. */
+
 import { reads, writes } from '../../../protocol/rights.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Effects, Position } from '../machine.js';
 import type { Messages } from '../messages/messages.js';
 import type { Waiters } from '../waiters.js';
+import { releaseJob } from './settlement.js';
 import type { Stock } from './stock.js';
 
 export function* queueWaits(sessions: ReadonlySet<number>, waiters: Waiters, stock: Stock): Iterable<WaitClaim> {
@@ -38,6 +40,6 @@ export function* queueHolds(
   for (const [queue, id, session] of messages.takenBy(sessions))
     yield claim(session, queue, (at) => {
       const spot = messages.find(queue)?.find(id);
-      if (spot !== undefined) stock.release(queue, spot, 0, at);
+      if (spot !== undefined) releaseJob(stock, queue, spot, 0, at);
     });
 }

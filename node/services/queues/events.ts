@@ -105,25 +105,22 @@ export class JobEvents {
     for (const [queue, { keep_ms }] of this.queues.scan()) if (keep_ms > 0) yield queue;
   }
 
-  /** Sets how long a queue keeps events. Returns a refusal, or undefined. Numbers go on after a change, because clients may be listening. */
-  keep(queue: string, keep_ms: number, at: Instant): Outcome | undefined {
+  /** False if the queue has never retained events, and the shard has reached its limit of queues that have. */
+  canKeep(queue: string): boolean {
+    return this.queues.size < this.limits.queues_max || this.queues.get(queue) !== undefined;
+  }
+
+  /** Sets the retention period. Event numbers continue after a change, because clients may be listening. */
+  keep(queue: string, keep_ms: number, at: Instant): void {
     // Otherwise listeners would learn only at their timeout that no more events will come.
     if (keep_ms === 0 && at.rules >= RULES_V4 && this.listeners.isWaiting(queue))
       this.#append(queue, 0, WAKE_UP, null, at);
     const before = this.queues.get(queue);
-    if (before === undefined) {
-      if (keep_ms === 0) return undefined;
-      if (this.queues.size >= this.limits.queues_max)
-        return refusal(
-          'QUEUE_LIMIT',
-          `limit reached: at most ${this.limits.queues_max} queues per shard can retain job events; set keep_ms to 0 on another queue`,
-        );
-    }
+    if (before === undefined && keep_ms === 0) return;
     const { first, last } = before ?? { first: 1, last: 0 };
     this.queues.put(queue, { keep_ms, first, last });
     const oldest = this.log.oldest(queue);
     this.plan(queue, endOf(oldest, before?.keep_ms ?? 0), endOf(oldest, keep_ms));
-    return undefined;
   }
 
   /** Records an event. `value` is copied. */

@@ -1,6 +1,7 @@
 /** Queues and their messages for people who look: nothing changes. */
 
 import type { ArgumentOf } from '../../../protocol/operations.js';
+import { toPositional } from '../../../protocol/services/queue-settings.js';
 import { BASIC_STATES, MESSAGE_STATES, QUEUES } from '../../../protocol/services/queues.js';
 import { fitsGlob } from '../glob.js';
 import { compareStrings } from '../keys.js';
@@ -10,8 +11,10 @@ import { allOrTooBig, Page } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
 import { Scope } from '../scope.js';
 import type { Waiters } from '../waiters.js';
+import type { Report } from './events.js';
 import type { Schedules } from './schedules.js';
-import { BASIC, SHOWN, type Stock, shownState, stateAt } from './stock.js';
+import { BASIC, SHOWN, shownState, stateAt } from './state-names.js';
+import type { Stock } from './stock.js';
 
 const ROWS_MAX = QUEUES.limits.messages_per_command_max.value;
 /** Bytes of bodies in one answer, or read back for it, unless a single one is longer. */
@@ -41,10 +44,21 @@ export function look(
     const left_ms =
       shown === 'ready' || due === ITS_TURN ? 0 : Math.max(0, due - (shown === 'taken' ? now.time : now.date));
     const reason = stock.ends.reasonOf(queue, spot.id);
-    const deliveries = stock.deliveriesOf(queue, spot.id, word);
+    const deliveries = stock.deliveries.of(queue, spot.id, word);
     page.add([spot.id, shown, body, deliveries, failuresOf(word), left_ms, reason, priority]);
   }
   return page.rows;
+}
+
+/** Whether a job is dead or gone, and its last retained event. */
+export function jobStatus(stock: Stock, queue: string, id: number, now: Instant): [hasEnded: boolean, Report | null] {
+  const spot = stock.messages.find(queue)?.find(id);
+  const hasEnded = spot === undefined ? id <= stock.ids.last(queue) : stateAt(spot) === 'dead';
+  const report = stock.events.find(queue, id, now.date);
+  const [event] = report ?? [];
+  // A redrive before the switch recorded no event.
+  const isOutdated = now.rules >= RULES_V4 && event === 'dead' && !hasEnded;
+  return [hasEnded, isOutdated ? null : report];
 }
 
 /** A queue as it is now. */
@@ -77,7 +91,7 @@ export function view(stock: Stock, waiters: Waiters, name: string): QueueView {
     ...(blocked > 0 && { blocked }),
     taken,
     dead,
-    came: stock.cameTo(name),
+    came: stock.ids.last(name),
     sessions,
   };
   return progress.length === 0 ? counts : { ...counts, progress };
@@ -123,7 +137,7 @@ export function stacks(stock: Stock, queue: string, [ids]: ArgumentOf<'queue.sta
 export function rowOf(stock: Stock, waiters: Waiters, name: string, now: Instant): unknown[] {
   const counts = BASIC_STATES.map((state) => stock.count(name, BASIC[state]));
   const age = isLogged(now) ? 0 : (stock.messages.find(name)?.age(now.time) ?? 0);
-  return [...counts, age, workersOf(stock, waiters, name).length, stock.settings.of(name)];
+  return [...counts, age, workersOf(stock, waiters, name).length, toPositional(stock.settings.of(name))];
 }
 
 /** The last field of `queue.list` and `queue.find`. A fenced read stores its response, so it begins at the switch. */

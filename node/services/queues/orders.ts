@@ -1,6 +1,7 @@
 /** All commands to queues except those that ask for messages. */
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
+import { fromPositional, type SettingsChange, toPositional } from '../../../protocol/services/queue-settings.js';
 import { ACKED, DEFAULT_QUEUE, QUEUE, QUEUES } from '../../../protocol/services/queues.js';
 import { type Instant, type Outcome, refusal, result } from '../machine.js';
 import type { Spot } from '../messages/backlog.js';
@@ -9,11 +10,14 @@ import { STATES } from '../messages/states.js';
 import type { Load } from '../messages/tally.js';
 import { RULES_V4 } from '../rules.js';
 import { writeInteger } from '../values.js';
+import { extendDelivery, freeConcurrency } from './dispatch.js';
 import type { QueueLimits } from './limits.js';
+import { firstIds, purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
 import { loadOf, Producing } from './producing.js';
 import { full, NO_LOAD, type Room, sum } from './room.js';
-import { BAD_VISIBILITY } from './settings.js';
-import { BASIC, type Judged, SHOWN, type Stock, shownState, stateAt } from './stock.js';
+import { checkReceipt, completeJob, failJob, type ReceiptStatus, rejectJob, releaseJob } from './settlement.js';
+import { BASIC, SHOWN, shownState, stateAt } from './state-names.js';
+import type { Stock } from './stock.js';
 import { writeAcked, writeIds } from './wire.js';
 
 /** An order, and when it is carried out. */
@@ -26,6 +30,10 @@ export interface Order {
 }
 
 const { moves_per_command_max, visibility_ms_max } = QUEUES.limits;
+export const BAD_VISIBILITY = refusal(
+  'INVALID',
+  `the visibility timeout must be 1 ms to ${visibility_ms_max.value / 3_600_000} hours`,
+);
 /** The states that a purge without a state removes. */
 const NOT_TAKEN = SHOWN.ready | SHOWN.delayed | SHOWN.blocked | SHOWN.dead;
 /**
@@ -91,7 +99,7 @@ export class Orders {
     }
     const answer = receipts.map(([id, delivery]): [number, number] => {
       const { how, delivery: present, spot } = this.judge(queue, id, delivery);
-      if (spot !== undefined) stock.acknowledge(queue, spot, at);
+      if (spot !== undefined) completeJob(stock, queue, spot, at);
       else stock.endRemovedDelivery(queue, id, delivery);
       return [how, present];
     });
@@ -107,7 +115,7 @@ export class Orders {
   /** One message is done, and has a result. */
   finish([id, delivery, value]: ArgumentOf<'queue.finish'>, { queue, at, serve }: Order): Outcome {
     const { how, delivery: present, spot } = this.judge(queue, id, delivery);
-    if (spot !== undefined) this.stock.acknowledge(queue, spot, at, value);
+    if (spot !== undefined) completeJob(this.stock, queue, spot, at, value);
     else this.stock.endRemovedDelivery(queue, id, delivery);
     serve(queue);
     return done([how, present]);
@@ -121,38 +129,48 @@ export class Orders {
     return done(events.keptBy(queue) > 0);
   }
 
-  keep([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: Order): Outcome {
-    return this.stock.events.keep(queue, keep_ms, at) ?? done(keep_ms);
+  configure([changes]: ArgumentOf<'queue.configure'>, order: Order): Outcome {
+    return this.#change(Object.fromEntries(changes), order) ?? done(this.stock.settings.list(order.queue, order.at));
   }
 
-  rate([rate]: ArgumentOf<'queue.rate'>, { queue, at, serve }: Order): Outcome {
-    const { rates, settings } = this.stock;
-    if (rate > 0 && rates.of(queue) === 0 && rates.size >= settings.queues_max)
-      return refusal(
-        'QUEUE_LIMIT',
-        `limit reached: at most ${settings.queues_max} queues per shard can have a rate limit`,
-      );
-    rates.set(queue, rate, at.time, at.rules);
-    serve(queue);
-    return done(rate);
+  /** Released behaviour: `queue.set` applies the deduplication window again even if the argument omits it. */
+  set(argument: ArgumentOf<'queue.set'>, order: Order): Outcome {
+    const { settings } = this.stock;
+    const change = { dedup_window_ms: settings.of(order.queue).dedup_window_ms, ...fromPositional(argument) };
+    return this.#change(change, order) ?? done(toPositional(settings.of(order.queue)));
+  }
+
+  /** Released behaviour: `queue.keep` does not serve waiters. */
+  keep([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: Order): Outcome {
+    return this.stock.settings.change(queue, { keep_ms }, at) ?? done(keep_ms);
+  }
+
+  rate([rate]: ArgumentOf<'queue.rate'>, order: Order): Outcome {
+    return this.#change({ rate }, order) ?? done(rate);
+  }
+
+  #change(change: SettingsChange, { queue, at, serve }: Order): Outcome | undefined {
+    const refused = this.stock.settings.change(queue, change, at);
+    if (refused === undefined) serve(queue);
+    return refused;
   }
 
   nack([id, delivery, delay_ms, release]: ArgumentOf<'queue.nack'>, order: Order): Outcome {
     const { queue, at } = order;
     return this.giveBack(order, id, delivery, (spot) => {
-      if (release) this.stock.release(queue, spot, delay_ms ?? 0, at);
-      else this.stock.fail(queue, spot, 'nack', delay_ms, at);
+      if (release) releaseJob(this.stock, queue, spot, delay_ms ?? 0, at);
+      else failJob(this.stock, queue, spot, 'nack', delay_ms, at);
     });
   }
 
   fail([id, delivery, delay_ms, reason, stack]: ArgumentOf<'queue.fail'>, order: Order): Outcome {
     return this.giveBack(order, id, delivery, (spot) =>
-      this.stock.fail(order.queue, spot, 'nack', delay_ms, order.at, { reason, stack }),
+      failJob(this.stock, order.queue, spot, 'nack', delay_ms, order.at, { reason, stack }),
     );
   }
 
   extend([id, delivery, given_ms]: ArgumentOf<'queue.extend'>, { queue, session, at }: Order): Outcome {
-    const visibility_ms = given_ms || this.stock.visibilityOf(queue);
+    const visibility_ms = given_ms || this.stock.settings.of(queue).visibility_ms;
     if (visibility_ms > visibility_ms_max.value) return BAD_VISIBILITY;
     if (this.stock.holds.has(queue, id, delivery)) this.stock.holds.shorten(queue, id, at.time + HOLD_GRACE_MS);
     const receipt = this.receipt(queue, id, delivery);
@@ -165,7 +183,7 @@ export class Orders {
       });
     // A redriven job that is blocked must not run next to the job whose turn it is.
     const isBlocked = at.rules >= RULES_V4 && stateAt(spot) === 'blocked';
-    if (receipt.how === ACKED.late && (isBlocked || this.stock.open(queue) <= 0))
+    if (receipt.how === ACKED.late && (isBlocked || freeConcurrency(this.stock, queue) <= 0))
       return refusal(
         'STALE_RECEIPT',
         `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,
@@ -175,7 +193,7 @@ export class Orders {
           delivery,
         },
       );
-    this.stock.extend(queue, spot, session, at.time + visibility_ms);
+    extendDelivery(this.stock, queue, spot, session, at.time + visibility_ms);
     return result(writeInteger(visibility_ms));
   }
 
@@ -186,14 +204,14 @@ export class Orders {
     const { chunk, slot } = receipt.spot;
     if (at.dated && chunk.stateAt(slot) !== STATES.dead && !this.room.takesDead(queue, chunk.lengthAt(slot)))
       return full(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
-    this.stock.reject(queue, receipt.spot, reason, at);
+    rejectJob(this.stock, queue, receipt.spot, reason, at);
     serve(queue);
     return done('dead');
   }
 
   redrive([most]: ArgumentOf<'queue.redrive'>, { queue, at, serve }: Order): Outcome {
     const { value: most_max } = moves_per_command_max;
-    const count = this.stock.redrive(queue, Math.min(most || most_max, most_max), at);
+    const count = redriveDeadLetters(this.stock, queue, Math.min(most || most_max, most_max), at);
     const left = this.stock.count(queue, SHOWN.dead);
     if (count === 0 && left > 0) return full(queue, `cannot redrive dead letters: queue ${queue} is full`);
     serve(queue);
@@ -203,7 +221,9 @@ export class Orders {
   purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serve }: Order): Outcome {
     const states = state === '' ? NOT_TAKEN : BASIC[state] & ~(1 << STATES.lent);
     const before = this.stock.count(queue, states);
-    const count = this.stock.purge(queue, states, moves_per_command_max.value, at);
+    const ids = firstIds(this.stock.messages.find(queue), states, moves_per_command_max.value);
+    const count = ids.length;
+    purgeMessages(this.stock, queue, ids, at);
     // Counted before `serve`, which may give out messages in place of those that were taken. After the switch, jobs that
     // the purge has unblocked do not count as left either, or the client would go on and purge their whole group.
     const left = at.rules >= RULES_V4 ? before - count : this.stock.count(queue, states);
@@ -216,24 +236,17 @@ export class Orders {
     const { value: most } = moves_per_command_max;
     const states = state === '' ? NOT_TAKEN : SHOWN[state];
     const ids = this.stock.messages.find(queue)?.idsBelow(below || Number.POSITIVE_INFINITY, states, most) ?? [];
-    this.stock.purgeIds(queue, ids, at);
+    purgeMessages(this.stock, queue, ids, at);
     serve(queue);
     return done([ids.length, ids[most - 1] ?? 0]);
   }
 
   /** `allStates`: false for `queue.remove`, whose clients do not know the state `blocked`. */
   remove([id]: ArgumentOf<'queue.remove'>, { queue, at, serve }: Order, allStates: boolean): Outcome {
-    const state = this.stock.remove(queue, id, at);
+    const state = removeMessage(this.stock, queue, id, at);
     if (state === undefined) return notFound(queue, id);
     serve(queue);
     return done(state === 'blocked' && !allStates ? 'delayed' : state);
-  }
-
-  set(settings: ArgumentOf<'queue.set'>, { queue, serve }: Order): Outcome {
-    const refused = this.stock.set(queue, settings);
-    if (refused !== undefined) return refused;
-    serve(queue);
-    return done(this.stock.settings.of(queue));
   }
 
   /** A worker gives a message back: what has become of it, and in how many ms it is ready. */
@@ -250,14 +263,14 @@ export class Orders {
     return done([state, state === 'delayed' ? due - at.date : 0]);
   }
 
-  private judge(queue: string, id: number, delivery: number): Judged {
-    const judged = this.stock.judge(queue, id, delivery);
+  private judge(queue: string, id: number, delivery: number): ReceiptStatus {
+    const judged = checkReceipt(this.stock, queue, id, delivery);
     if (judged.how === ACKED.stale) this.stock.counts.stale++;
     return judged;
   }
 
   /** The message of a receipt, or why the receipt is not valid any more. */
-  private receipt(queue: string, id: number, delivery: number): (Judged & { readonly spot: Spot }) | Outcome {
+  private receipt(queue: string, id: number, delivery: number): (ReceiptStatus & { readonly spot: Spot }) | Outcome {
     const judged = this.judge(queue, id, delivery);
     const { spot } = judged;
     return spot === undefined ? (whyNotDone(queue, id, judged) ?? notFound(queue, id)) : { ...judged, spot };
@@ -296,7 +309,7 @@ function done(value: unknown): Outcome {
 }
 
 /** Why a message cannot be acknowledged, or undefined. */
-function whyNotDone(queue: string, id: number, { how, delivery }: Judged): Outcome | undefined {
+function whyNotDone(queue: string, id: number, { how, delivery }: ReceiptStatus): Outcome | undefined {
   const details = { queue, id, delivery };
   if (how === ACKED.unknown)
     return refusal(

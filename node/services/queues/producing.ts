@@ -1,9 +1,11 @@
 /** `queue.produce`: messages come into a queue, all or none, but for those that were produced before. */
+
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { PRIORITY } from '../../../protocol/services/queues.js';
 import { type Instant, type Outcome, refusal, result } from '../machine.js';
 import type { Load } from '../messages/tally.js';
 import type { QueueLimits } from './limits.js';
+import { removeMessage } from './maintenance.js';
 import { FOREVER } from './produced.js';
 import { ID_BYTES } from './recent-ids.js';
 import { full, NO_LOAD, type Room, sum } from './room.js';
@@ -35,8 +37,8 @@ export class Producing {
   /** `group`: that of all of them; '' for none. */
   run(queue: string, [products, every_ms]: Argument, at: Instant, group = ''): Outcome {
     const { counts, settings } = this.stock;
-    const [, , , window_ms] = settings.of(queue);
-    const isNamed = (dedup: string) => dedup !== '' && (every_ms > 0 || window_ms > 0);
+    const { dedup_window_ms } = settings.of(queue);
+    const isNamed = (dedup: string) => dedup !== '' && (every_ms > 0 || dedup_window_ms > 0);
     const named = new Set<string>();
     let load = NO_LOAD;
     for (const product of products) {
@@ -52,8 +54,9 @@ export class Producing {
       this.whyNoIds(queue, [...named], every_ms, at);
     if (refused !== undefined) return refused;
     const answer = products.map((product): [number, boolean] => {
+      const [, , , dedup] = product;
       const before = this.known(queue, product, every_ms, at);
-      if (before === undefined) return [this.add(queue, product, every_ms, at, isNamed(product[3]), group), false];
+      if (before === undefined) return [this.add(queue, product, every_ms, at, isNamed(dedup), group), false];
       counts.duplicates++;
       return [before, true];
     });
@@ -72,7 +75,12 @@ export class Producing {
     if (dedup === '') return undefined;
     const known = stock.produced.find(queue, dedup, at.time) ?? stock.recent.find(queue, dedup, at.time);
     if (!at.dated || every_ms === 0 || known === undefined) return known;
-    return stock.repeats(queue, known, { body, delay_ms: 0, priority, expire_ms, every_ms }) ? known : undefined;
+    const of = stock.messages.find(queue);
+    const message = of?.message(known);
+    if (of === undefined || message === undefined) return undefined;
+    const { holder, end } = message.chunk.fateOf(message.slot);
+    const isAlike = holder === every_ms && end === expire_ms && of.priorityOf(message) === priority;
+    return isAlike && message.body.equals(body) ? known : undefined;
   }
 
   private add(queue: string, product: Product, every_ms: number, at: Instant, isNamed: boolean, group: string): number {
@@ -80,14 +88,14 @@ export class Producing {
     const [body, delay_ms, priority, dedup, expire_ms] = product;
     if (every_ms > 0 && at.dated) {
       const before = produced.repeating(queue, dedup);
-      if (before !== undefined) this.stock.remove(queue, before, at);
+      if (before !== undefined) removeMessage(this.stock, queue, before, at);
     }
     const id = this.stock.produce(queue, { body, delay_ms, priority, expire_ms, every_ms, group }, at);
     if (!isNamed) return id;
     // One that comes again and again is known by its id for as long as it does.
     if (every_ms > 0) produced.add(queue, dedup, id, FOREVER);
     else if (at.dated) recent.add(queue, dedup, id, at.time);
-    else produced.add(queue, dedup, id, at.time + settings.of(queue)[3]);
+    else produced.add(queue, dedup, id, at.time + settings.of(queue).dedup_window_ms);
     return id;
   }
 

@@ -6,6 +6,7 @@
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
+import { QUEUE_SETTINGS } from '../../../protocol/services/queue-settings.js';
 import { ACKED, DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Housekeeping } from '../entry.js';
@@ -52,11 +53,22 @@ import {
 import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
 import { queueHolds, queueWaits } from './claims.js';
 import { QueueCounts } from './counts.js';
+import {
+  allowedDeliveries,
+  cancelDelivery,
+  confirmAndDelete,
+  confirmDelivery,
+  deliver,
+  deliverAndDelete,
+  hasDeliverable,
+  isCurrentDelivery,
+} from './dispatch.js';
 import { isBasicEvent } from './events.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
 import {
   ANSWER_BYTES_MAX,
   blockedIn,
+  jobStatus,
   list,
   look,
   type QueueView,
@@ -66,11 +78,12 @@ import {
   view,
 } from './listing.js';
 import { FORMS, type Loan, Loans, type Request } from './loans.js';
-import { type Order, Orders } from './orders.js';
+import { repairPriorities } from './maintenance.js';
+import { BAD_VISIBILITY, type Order, Orders } from './orders.js';
 import type { Choice } from './returned.js';
 import { Room } from './room.js';
 import { Schedules } from './schedules.js';
-import { BAD_VISIBILITY } from './settings.js';
+import { checkReceipt, failJob, fireTimer, recoverJob } from './settlement.js';
 import { Stock } from './stock.js';
 import { readAck, readBatch, readConsume, readProduce } from './wire.js';
 
@@ -80,6 +93,7 @@ const SINGLE: Record<'dequeue' | 'take', Request> = {
   take: { form: FORMS.take, most: 1, visibility_ms: 0 },
 };
 
+const NEWER_SETTING = refusal('INVALID', 'this queue setting is not available until all nodes are upgraded');
 const NO_MESSAGES = writeDeliveries([]);
 /** Messages and waits that one entry deals with because their time has come. The rest is left for the next entry, which follows at once. */
 const FIRED_MAX = 1000;
@@ -119,6 +133,9 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   /** Messages that were given and are not confirmed, and what waiting commands have asked for. */
   private readonly loans: Loans;
   private readonly recent = new RecentNames();
+  readonly #configure = this.on((argument: ArgumentOf<'queue.configure'>, order) =>
+    this.orders.configure(argument, order),
+  );
   readonly readers: Readers<typeof QUEUES> = {
     'queue.enqueue': readBytes,
     'queue.take': readInteger,
@@ -145,6 +162,13 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.discard': this.on((argument, order) => this.orders.remove(argument, order, true)),
     'queue.clear': this.on((argument, order) => this.orders.clear(argument, order)),
     'queue.set': this.on((argument, order) => this.orders.set(argument, order)),
+    // A replica of an earlier release rejects a newer setting as malformed, before any side effect of `on`.
+    'queue.configure': (argument, command, at, effects) => {
+      const [changes] = argument;
+      const isKnown = changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rules);
+      return isKnown ? this.#configure(argument, command, at, effects) : NEWER_SETTING;
+    },
+    'queue.settings': about((_, queue, now) => result(encode(this.stock.settings.list(queue, now)))),
     'queue.size': about((_, queue) => result(writeInteger(this.messages.find(queue)?.ready ?? 0))),
     'queue.look': about((argument, queue, now) => result(encode(look(this.stock, queue, argument, false, now)))),
     // Before the switch, counts and purges include blocked messages in `delayed`. The client then uses `queue.look`.
@@ -165,10 +189,11 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       return result(encode([...row, events.keptBy(queue), rates.of(queue), ...blockedIn(this.stock, queue, now)]));
     }),
     'queue.recall': about(([id], queue, now) => {
-      const [, report] = this.stock.report(queue, id, now);
-      return result(encode(report !== null && isBasicEvent(report[0]) ? report : null));
+      const [, report] = jobStatus(this.stock, queue, id, now);
+      const [event] = report ?? [];
+      return result(encode(event !== undefined && isBasicEvent(event) ? report : null));
     }),
-    'queue.report': about(([id], queue, now) => result(encode(this.stock.report(queue, id, now)))),
+    'queue.report': about(([id], queue, now) => result(encode(jobStatus(this.stock, queue, id, now)))),
     'queue.keep': this.on((argument, order) => this.orders.keep(argument, order)),
     'queue.batch': this.on((argument, order) => this.orders.batch(argument, order)),
     'queue.line': this.on((argument, order) => this.orders.line(argument, order)),
@@ -229,7 +254,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
 
   /** True if that delivery of a message is in flight, and was made to `session`. */
   isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
-    const { how, spot } = this.stock.judge(queue, id, delivery);
+    const { how, spot } = checkReceipt(this.stock, queue, id, delivery);
     return how === ACKED.done && spot?.chunk.fateOf(spot.slot).holder === session;
   }
 
@@ -263,7 +288,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     for (const { queue, request, messages } of this.loans.end(sessions)) {
       if (request.form === FORMS.work) continue;
       touched.add(queue);
-      for (const [id, delivery] of pairs(messages)) stock.takeBack(queue, id, delivery, at);
+      for (const [id, delivery] of pairs(messages)) cancelDelivery(stock, queue, id, delivery, at);
     }
     for (const [queue, id] of sessions.flatMap((session) => stock.holds.ofSession(session))) {
       touched.add(queue);
@@ -275,8 +300,8 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       touched.add(queue);
       const spot = this.messages.find(queue)?.find(id);
       if (spot === undefined) continue;
-      if (at.dated) stock.lose(queue, spot, alone.has(session), at);
-      else stock.fail(queue, spot, 'lost', 0, at);
+      if (at.dated) recoverJob(stock, queue, spot, alone.has(session), at);
+      else failJob(stock, queue, spot, 'lost', 0, at);
     }
     for (const queue of [...touched].sort(compareStrings)) this.serve(queue, at, effects);
     this.ease(at, effects);
@@ -290,7 +315,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     for (let fired = 0; fired < FIRED_MAX; fired++) {
       const due = messages.due(at);
       if (due !== undefined && due.late >= at.time - waiters.deadline()) {
-        this.stock.fire(due, at);
+        fireTimer(this.stock, due, at);
         this.recent.touch(due.queue);
         this.serve(due.queue, at, effects);
         continue;
@@ -305,8 +330,9 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     for (let ended = 0; ended < FIRED_MAX; ended++) {
       const job = holds.firstExpired(at.time);
       if (job === undefined) break;
-      this.stock.endHold(...job);
-      this.serve(job[0], at, effects);
+      const [queue, id] = job;
+      this.stock.endHold(queue, id);
+      this.serve(queue, at, effects);
     }
     for (let queue = rates.shift(at.time); queue !== undefined; queue = rates.shift(at.time))
       this.serve(queue, at, effects);
@@ -323,7 +349,8 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     for (const [id, delivery] of pairs(messages)) {
       const spot = this.messages.find(queue)?.find(id);
       // A message that the worker has lost for good is no longer part of the answer.
-      if (spot === undefined || (request.form === FORMS.work && !this.stock.isFor(queue, spot, delivery))) continue;
+      if (spot === undefined || (request.form === FORMS.work && !isCurrentDelivery(this.stock, queue, spot, delivery)))
+        continue;
       const { word } = spot.chunk.fateOf(spot.slot);
       given.push([id, spot.backlog.bodyOf(spot.chunk, spot.slot), delivery, failuresOf(word)]);
     }
@@ -349,7 +376,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     if (loan === undefined || loan.messages.length === 0) return;
     const { queue, messages } = loan;
     this.loans.delete(session, lane);
-    for (const [id, delivery] of pairs(messages)) this.stock.takeBack(queue, id, delivery, at);
+    for (const [id, delivery] of pairs(messages)) cancelDelivery(this.stock, queue, id, delivery, at);
     this.serve(queue, at, effects);
     this.ease(at, effects);
   }
@@ -388,7 +415,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   private queueOf({ name }: Command, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
     this.messages.pass(at.time);
-    this.stock.refile(this.messages.find(queue), at);
+    repairPriorities(this.stock, this.messages.find(queue), at);
     this.recent.touch(queue);
     return queue;
   }
@@ -413,7 +440,8 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   }
 
   private schedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {
-    const refused = this.room.whyTooBig(argument[1]) ?? this.schedules.set(queue, argument, at);
+    const [, body] = argument;
+    const refused = this.room.whyTooBig(body) ?? this.schedules.set(queue, argument, at);
     return refused ?? result(TRUE_VALUE);
   }
 
@@ -446,7 +474,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     effects: Effects,
   ): Outcome {
     if (most === 0) return malformed('queue.consume');
-    const visibility_ms = given_ms || this.stock.visibilityOf(command.name || DEFAULT_QUEUE);
+    const visibility_ms = given_ms || this.stock.settings.of(command.name || DEFAULT_QUEUE).visibility_ms;
     if (visibility_ms > declared.visibility_ms_max.value) return BAD_VISIBILITY;
     const form = auto_ack ? FORMS.takeAll : FORMS.work;
     const request = { form, most: Math.min(most, declared.messages_per_command_max.value), visibility_ms };
@@ -502,13 +530,13 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   ): Outcome | undefined {
     const { stock } = this;
     const queue = this.messages.find(name);
-    stock.refile(queue, at);
+    repairPriorities(stock, queue, at);
     let next = choice === 'next' ? queue?.first() : choice === 'later' ? undefined : queue?.message(choice);
     if (queue === undefined || next === undefined) return undefined;
-    const most = Math.min(choice === 'next' ? request.most : 1, stock.free(name, at));
+    const most = Math.min(choice === 'next' ? request.most : 1, allowedDeliveries(stock, name, at));
     if (most <= 0) return undefined;
     if (request.form === FORMS.dequeue) {
-      stock.give(queue, next, at);
+      deliverAndDelete(stock, queue, next, at);
       return result(writeMessage(next.id, next.body));
     }
     if (choice !== 'next') stock.returned.give(name, next.id, session, at.time);
@@ -519,7 +547,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       bytes += next.body.length;
       if (given.length > 0 && bytes > ANSWER_BYTES_MAX) break;
       const { id, body } = next;
-      const [delivery, failures] = stock.lend(queue, next, taking, at);
+      const [delivery, failures] = deliver(stock, queue, next, taking, at);
       given.push([id, body, delivery, failures]);
       messages.push(id, delivery);
     }
@@ -531,14 +559,18 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   private received(session: number, { queue, request, messages }: Loan, at: Position): void {
     const { form, visibility_ms } = request;
     for (const [id, delivery] of pairs(messages))
-      if (form !== FORMS.work) this.stock.confirm(queue, id, at);
-      else if (at.dated) this.stock.receive(queue, id, delivery, { session, visibility_ms }, at);
+      if (form !== FORMS.work) confirmAndDelete(this.stock, queue, id, at);
+      else if (at.dated) confirmDelivery(this.stock, queue, id, delivery, { session, visibility_ms }, at);
   }
 
   /** Gives messages to the commands that wait for them. Called whenever a queue may have more to give. */
   private serve(queue: string, at: Position, effects: Effects): void {
     const { stock } = this;
-    while (this.waiters.lengthOf(queue) > 0 && stock.hasMore(queue) && stock.free(queue, at) > 0) {
+    while (
+      this.waiters.lengthOf(queue) > 0 &&
+      hasDeliverable(stock, queue) &&
+      allowedDeliveries(stock, queue, at) > 0
+    ) {
       const next = this.nextInLine(queue, effects);
       if (next === undefined) return;
       const [waiter, choice] = next;
@@ -607,8 +639,9 @@ function nothing({ form }: Request): Outcome {
 /** The answer with messages that are lent: they are the session's only once it confirms the command. */
 function lent({ form }: Request, given: readonly Delivery[]): Outcome {
   const [first] = given;
-  const bytes = form === FORMS.take && first !== undefined ? writeMessage(first[0], first[1]) : writeDeliveries(given);
-  return { form: 'result', bytes, lent: true };
+  if (form !== FORMS.take || first === undefined) return { form: 'result', bytes: writeDeliveries(given), lent: true };
+  const [id, body] = first;
+  return { form: 'result', bytes: writeMessage(id, body), lent: true };
 }
 
 function* pairs(numbers: readonly number[]): IterableIterator<readonly [number, number]> {

@@ -1,68 +1,119 @@
-/** What was set for queues. Of a queue for which nothing was, nothing is kept. */
-import type { Held } from '../../../protocol/fields.js';
-import type { ArgumentOf } from '../../../protocol/operations.js';
-import { QUEUE_DEFAULTS, QUEUE_SETTINGS, QUEUES } from '../../../protocol/services/queues.js';
-import { stringKey } from '../keys.js';
-import { type Outcome, refusal } from '../machine.js';
-import { FAILURES_MAX } from '../messages/states.js';
-import { plainRow } from '../stored-table.js';
+/**
+ * Stores the settings of a shard's queues, and changes them atomically. A queue with default settings has no row. The
+ * rate limiter and the job events store their own setting, because releases put it in one row with their state.
+ */
+import { either, flag, tuple, u32 } from '../../../protocol/fields.js';
+import {
+  NAMED_SETTINGS,
+  POSITIONAL_NAMES,
+  POSITIONAL_SETTINGS,
+  QUEUE_DEFAULTS,
+  SETTING_ENTRIES,
+  type SettingName,
+  type SettingsChange,
+  type SettingValues,
+  toPositional,
+} from '../../../protocol/services/queue-settings.js';
+import { compareStrings, stringKey } from '../keys.js';
+import { type Instant, type Outcome, refusal } from '../machine.js';
+import type { RowForm } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
+import type { JobEvents } from './events.js';
+import type { Rates } from './rates.js';
 
-/** [concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]. */
-export type Settings = Held<typeof QUEUE_SETTINGS>;
+type RowSettings = Omit<SettingValues, 'keep_ms' | 'rate'>;
 
-const DEFAULTS: Settings = [
-  QUEUE_DEFAULTS.concurrency,
-  QUEUE_DEFAULTS.max_deliver,
-  QUEUE_DEFAULTS.visibility_ms,
-  QUEUE_DEFAULTS.dedup_window_ms,
-  QUEUE_DEFAULTS.paused,
-];
-const VISIBILITY_MS_MAX = QUEUES.limits.visibility_ms_max.value;
+/** The positional settings, and then any others that differ from their defaults, in name order. */
+const ROW = either(POSITIONAL_SETTINGS, tuple(u32, u32, u32, u32, flag, NAMED_SETTINGS));
+const SETTINGS_ROW: RowForm<unknown, RowSettings> = {
+  since: 3,
+  pack(settings) {
+    const named = customEntries(settings)
+      .filter(([name]) => !POSITIONAL_NAMES.some((positional) => positional === name))
+      .sort(([a], [b]) => compareStrings(a, b));
+    return named.length === 0 ? toPositional(settings) : [...toPositional(settings), named];
+  },
+  unpack(packed) {
+    const [concurrency, max_deliver, visibility_ms, dedup_window_ms, paused, named = []] = ROW.check(packed);
+    const positional = { concurrency, max_deliver, visibility_ms, dedup_window_ms, paused };
+    return { ...QUEUE_DEFAULTS, ...positional, ...Object.fromEntries(named) };
+  },
+};
 
-/** The settings of the queues of a shard. */
+/** The parts of a shard that a change of settings affects. */
+interface Dependents {
+  readonly events: JobEvents;
+  readonly rates: Rates;
+  dedupWindowChanged(queue: string): void;
+}
+
 export class QueueSettings {
-  private readonly table: Table<string, Settings>;
-  readonly queues_max: number;
+  readonly #table: Table<string, RowSettings>;
+  readonly #queues_max: number;
+  readonly #dependents: Dependents;
 
-  constructor(tables: Tables, queues_max: number) {
-    this.table = tables.open('queues.settings', stringKey, { ...plainRow(QUEUE_SETTINGS), since: 3 });
-    this.queues_max = queues_max;
+  constructor(tables: Tables, queues_max: number, dependents: Dependents) {
+    this.#table = tables.open('queues.settings', stringKey, SETTINGS_ROW);
+    this.#queues_max = queues_max;
+    this.#dependents = dependents;
   }
 
-  of(queue: string): Settings {
-    return this.table.size === 0 ? DEFAULTS : (this.table.get(queue) ?? DEFAULTS);
+  /** The settings in the queue's row. Allocates nothing. */
+  of(queue: string): RowSettings {
+    return this.#table.size === 0 ? QUEUE_DEFAULTS : (this.#table.get(queue) ?? QUEUE_DEFAULTS);
   }
 
-  /** Queues with settings of their own, by name. */
+  /** `[[name, value]...]` of the settings that all replicas know. The response to a command is stored in a row. */
+  list(queue: string, { rules }: Instant): unknown[] {
+    const { events, rates } = this.#dependents;
+    const values = { ...this.of(queue), keep_ms: events.keptBy(queue), rate: rates.of(queue) };
+    return SETTING_ENTRIES.filter(([, { since }]) => since <= rules).map(([name]) => [name, values[name]]);
+  }
+
+  /** The queues that have a row, in name order. */
   *names(): IterableIterator<string> {
-    for (const [queue] of this.table.scan()) yield queue;
+    for (const [queue] of this.#table.scan()) yield queue;
   }
 
-  /** Changes what is not null: why not, or undefined. */
-  change(queue: string, given: ArgumentOf<'queue.set'>): Outcome | undefined {
+  /** Applies all of `change`, or returns an error and changes nothing. */
+  change(queue: string, change: SettingsChange, at: Instant): Outcome | undefined {
+    const { events, rates } = this.#dependents;
+    const { keep_ms, rate, ...others } = change;
     const before = this.of(queue);
-    const after = before.map((value, i) => given[i] ?? value) as unknown as Settings;
-    const [, max_deliver, visibility_ms] = after;
-    if (max_deliver > FAILURES_MAX) return refusal('INVALID', `max_deliver must be at most ${FAILURES_MAX}`);
-    if (visibility_ms === 0 || visibility_ms > VISIBILITY_MS_MAX) return BAD_VISIBILITY;
-    if (after.every((value, i) => value === DEFAULTS[i])) {
-      this.table.delete(queue);
-      return undefined;
-    }
-    if (before === DEFAULTS && this.table.size >= this.queues_max)
-      return refusal(
-        'QUEUE_LIMIT',
-        `limit reached: at most ${this.queues_max} queues per shard can have custom settings`,
-      );
-    this.table.put(queue, after);
+    const row = { ...before, ...others };
+    const isCustom = customEntries(row).length > 0;
+    const invalid = checkBounds(change);
+    if (invalid !== undefined) return invalid;
+    if (isCustom && before === QUEUE_DEFAULTS && this.#table.size >= this.#queues_max)
+      return this.#limitReached('have custom settings');
+    if (keep_ms && !events.canKeep(queue))
+      return this.#limitReached('retain job events; set keep_ms to 0 on another queue');
+    if (rate && rates.of(queue) === 0 && rates.size >= this.#queues_max) return this.#limitReached('have a rate limit');
+
+    if (isCustom) this.#table.put(queue, row);
+    else this.#table.delete(queue);
+    if (change.dedup_window_ms !== undefined) this.#dependents.dedupWindowChanged(queue);
+    if (keep_ms !== undefined) events.keep(queue, keep_ms, at);
+    if (rate !== undefined) rates.set(queue, rate, at.time, at.rules);
     return undefined;
+  }
+
+  #limitReached(what: string): Outcome {
+    return refusal('QUEUE_LIMIT', `limit reached: at most ${this.#queues_max} queues per shard can ${what}`);
   }
 }
 
-/** Nobody may have a message for that long. */
-export const BAD_VISIBILITY = refusal(
-  'INVALID',
-  `the visibility timeout must be 1 ms to ${VISIBILITY_MS_MAX / 3_600_000} hours`,
-);
+function customEntries(settings: RowSettings): [string, unknown][] {
+  return Object.entries(settings).filter(([name, value]) => value !== QUEUE_DEFAULTS[name as SettingName]);
+}
+
+/** Nodes check requests before they propose them, but a committed entry can come from a release that did not. */
+function checkBounds(change: SettingsChange): Outcome | undefined {
+  for (const [name, setting] of SETTING_ENTRIES) {
+    const value = change[name];
+    if (setting.type !== 'flag' && typeof value === 'number' && (value < setting.min || value > setting.max))
+      return refusal('INVALID', `${name} must be ${setting.min} to ${setting.max}, got ${value}`);
+  }
+  return undefined;
+}

@@ -1,4 +1,5 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
+import { mapSettings } from '../../services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import type {
   AckOptions,
@@ -85,15 +86,7 @@ const SCHEDULE_ALIASES = {
   recoverMissedExecutions: 'missed',
 };
 
-const SETTINGS_KEYS: KeysOf<QueueSettings> = {
-  concurrency: true,
-  max_deliver: true,
-  visibility_ms: true,
-  dedup_window_ms: true,
-  paused: true,
-  keep_ms: true,
-  rate: true,
-};
+const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);
 const SETTINGS_ALIASES = {
   attempts: 'max_deliver',
   maxAttempts: 'max_deliver',

@@ -383,7 +383,7 @@ export interface QueueAdmin<Job = unknown> {
   resume(options?: CallOptions): Promise<void>;
   /**
    * Changes the settings in `change`, such as `{ concurrency: 3 }`, and resolves with all settings of the queue.
-   * Without `change`, it only reads them.
+   * Without `change`, it only reads them. The change is atomic once all nodes run 0.3.0.
    */
   settings(change?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings>;
 }

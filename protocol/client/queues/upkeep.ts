@@ -1,10 +1,22 @@
 /** A queue as people care for it: what is in it, what has failed, what is set for it. */
 
 import { bodyValue } from '../../body-value.js';
-import { isUnknownCommand } from '../../errors.js';
+import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../operations.js';
-import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUE_DEFAULTS, QUEUES } from '../../services/queues.js';
+import {
+  fromPositional,
+  isOff,
+  mapSettings,
+  QUEUE_DEFAULTS,
+  SETTING_ENTRIES,
+  type Setting,
+  type SettingsChange,
+  type SettingValue,
+  type SettingValues,
+  toPositional,
+} from '../../services/queue-settings.js';
+import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUES } from '../../services/queues.js';
 import { invalid, optionsOf, shown, spanOf } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
@@ -17,13 +29,14 @@ import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, Q
 type Listed = ResultOf<'queue.list'>[number];
 type Found = ResultOf<'queue.find'>;
 type Looked = ResultOf<'queue.peek'>[number];
-type Settings = ResultOf<'queue.set'>;
+type NamedSettings = ResultOf<'queue.settings'>;
 type Moved = ResultOf<'queue.purge'>;
 
 /** Messages that are shown when nobody says how many. */
 const SHOWN = 20;
-const { messages_per_command_max, rate_max } = QUEUES.limits;
-const PAGE = messages_per_command_max.value;
+const PAGE = QUEUES.limits.messages_per_command_max.value;
+/** The last version of log entries without `queue.configure`: that of release 0.2.0. */
+const BASIC_VERSION = 3;
 const U32_MAX = 2 ** 32 - 1;
 
 export class Upkeep<Job> implements QueueAdmin<Job> {
@@ -84,22 +97,43 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
     );
 
   readonly pause = async (options?: CallOptions): Promise<void> =>
-    await this.#run('queue.set', [null, null, null, null, true], QUEUE_OPTIONS.pause.check(options), () => {});
+    await this.#run('queue.set', toPositional({ paused: true }), QUEUE_OPTIONS.pause.check(options), () => {});
 
   readonly resume = async (options?: CallOptions): Promise<void> =>
-    await this.#run('queue.set', [null, null, null, null, false], QUEUE_OPTIONS.resume.check(options), () => {});
+    await this.#run('queue.set', toPositional({ paused: false }), QUEUE_OPTIONS.resume.check(options), () => {});
 
-  readonly settings = async (change?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
-    const { keep_ms, rate, ...others } = optionsOf(QUEUE_OPTIONS.settingsChange.check(change));
+  readonly settings = async (given?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
+    const wanted = optionsOf(QUEUE_OPTIONS.settingsChange.check(given));
     QUEUE_OPTIONS.settings.check(options);
-    const argument = argumentOf(others);
-    if (keep_ms !== undefined && keep_ms !== null) await this.#newer('queue.keep', spanOf('keep_ms', keep_ms), options);
-    if (rate !== undefined && rate !== null)
-      await this.#newer('queue.rate', wholeOf('`rate`', rate, 0, rate_max.value), options);
-    if (argument.some((value) => value !== null)) await this.#run('queue.set', argument, options, () => {});
-    const [, , , , , , settings, kept_ms, limit] = await this.#find(options);
-    return settingsOf(settings, kept_ms, limit);
+    const changes: ArgumentOf<'queue.configure'>[0] = SETTING_ENTRIES.flatMap(([name, setting]) => {
+      const value = wanted[name];
+      return value === undefined || value === null ? [] : [[name, encodeSetting(name, setting, value)]];
+    });
+    const request =
+      changes.length === 0
+        ? this.#connection.askAt(this.#place(), 'queue.settings', [], options, valueIn<NamedSettings>)
+        : this.#run('queue.configure', [changes], options, valueIn<NamedSettings>);
+    const stored = await withFallback<SettingsChange>(request.then(Object.fromEntries), () =>
+      this.#settingsBasic(Object.fromEntries(changes), options),
+    );
+    return mapSettings((setting, name) => {
+      const value = stored[name] ?? setting.default;
+      return isOff(setting, value) ? 0 : value;
+    }) as SettingValues;
   };
+
+  /** Changes and reads settings on releases up to 0.2.0, which need up to three commands. */
+  async #settingsBasic(change: SettingsChange, options: CallOptions | undefined): Promise<SettingsChange> {
+    for (const [name, setting] of SETTING_ENTRIES)
+      if (setting.since > BASIC_VERSION && (change[name] ?? setting.default) !== setting.default)
+        throw new ConcordError('UNKNOWN_COMMAND', `cannot set \`${name}\` until all nodes are upgraded`);
+    if (change.keep_ms !== undefined) await this.#newer('queue.keep', change.keep_ms, options);
+    if (change.rate !== undefined) await this.#newer('queue.rate', change.rate, options);
+    const argument = toPositional(change);
+    if (argument.some((value) => value !== null)) await this.#run('queue.set', argument, options, () => {});
+    const [, , , , , , positional, keep_ms, rate] = await this.#find(options);
+    return { ...fromPositional(positional), keep_ms, rate };
+  }
 
   async #clear(state: MessageState | '', options: CallOptions): Promise<number> {
     for (let count = 0, below = 0; ; ) {
@@ -169,7 +203,7 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
       rows.push(...more);
       const last = more.at(-1);
       if (last === undefined || rows.length >= most) return rows;
-      [id, priority] = [last[0], last[7]];
+      [id, , , , , , , priority] = last;
     }
   }
 }
@@ -202,7 +236,7 @@ export async function stacksOf(
   return ids.map((_, i) => stacks[i] ?? '');
 }
 
-const DEFAULTS = Object.values(QUEUE_DEFAULTS) as unknown as Settings;
+const DEFAULTS = toPositional(QUEUE_DEFAULTS) as ResultOf<'queue.set'>;
 
 function messageOf<Job>([
   id,
@@ -217,37 +251,13 @@ function messageOf<Job>([
   return { id, state, body: bodyValue(body) as Job, deliveries, failures, priority, until_ms, reason };
 }
 
-function settingsOf(
-  [concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]: Settings,
-  keep_ms: number,
-  rate: number,
-): QueueSettings {
-  const isLimited = concurrency < QUEUE_DEFAULTS.concurrency;
-  return {
-    concurrency: isLimited ? concurrency : 0,
-    max_deliver,
-    visibility_ms,
-    dedup_window_ms,
-    paused,
-    keep_ms,
-    rate,
-  };
-}
-
-/** @throws ConcordError INVALID */
-function argumentOf(change: Partial<QueueSettings>): ArgumentOf<'queue.set'> {
-  const { concurrency, max_deliver, visibility_ms, dedup_window_ms, paused } = change;
-  const given = <T, U>(value: T | null | undefined, check: (value: T) => U) =>
-    value === undefined || value === null ? null : check(value);
-  return [
-    given(concurrency, (value) => wholeOf('`concurrency`', value, 0, U32_MAX) || QUEUE_DEFAULTS.concurrency),
-    given(max_deliver, (value) => wholeOf('`max_deliver`', value, 0, U32_MAX)),
-    given(visibility_ms, (value) => spanOf('visibility_ms', value, U32_MAX)),
-    given(dedup_window_ms, (value) => spanOf('dedup_window_ms', value, U32_MAX)),
-    given(paused, (value) =>
-      typeof value === 'boolean' ? value : invalid(`\`paused\` must be a boolean, got ${shown(value)}`),
-    ),
-  ];
+/** Converts a caller's value to the one that a shard stores. @throws ConcordError INVALID */
+function encodeSetting(name: string, setting: Setting, value: SettingValue): SettingValue {
+  if (setting.type === 'flag')
+    return typeof value === 'boolean' ? value : invalid(`\`${name}\` must be a boolean, got ${shown(value)}`);
+  const { type, min, max, off } = setting;
+  const number = type === 'duration' ? spanOf(name, value as number, max) : (value as number);
+  return number === 0 && off !== undefined ? off.value : wholeOf(`\`${name}\``, number, min, max);
 }
 
 /** @throws ConcordError INVALID */

@@ -26,9 +26,9 @@ export const DETERMINISM_MISTAKES: readonly Mutation[] = [
     test: SEQUENCES,
     edits: [
       {
-        file: 'node/services/queues/stock.ts',
-        before: 'return rules >= RULES_V4 ? time : this.messages.time;',
-        after: 'return this.messages.time;',
+        file: 'node/services/queues/dispatch.ts',
+        before: 'return rules >= RULES_V4 ? time : messages.time;',
+        after: 'return messages.time;',
       },
     ],
   },

@@ -5,7 +5,7 @@ const BACKLOG = 'node/services/messages/backlog.ts';
 const LANES = 'node/services/lanes.ts';
 const MACHINE = 'node/services/group-machine.ts';
 const QUEUES = 'node/services/queues/queues.ts';
-const STOCK = 'node/services/queues/stock.ts';
+const DISPATCH = 'node/services/queues/dispatch.ts';
 
 export const QUEUE_MISTAKES: readonly Mutation[] = [
   {
@@ -105,8 +105,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES,
-        before: 'of pairs(messages)) this.stock.takeBack(queue, id, delivery, at);',
-        after: 'of pairs(messages)) if (id < 0) this.stock.takeBack(queue, id, delivery, at);',
+        before: 'of pairs(messages)) cancelDelivery(this.stock, queue, id, delivery, at);',
+        after: 'of pairs(messages)) if (id < 0) cancelDelivery(this.stock, queue, id, delivery, at);',
       },
     ],
   },
@@ -117,8 +117,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES,
-        before: 'of pairs(messages)) stock.takeBack(queue, id, delivery, at);',
-        after: 'of pairs(messages)) if (delivery > 0) stock.confirm(queue, id);',
+        before: 'of pairs(messages)) cancelDelivery(stock, queue, id, delivery, at);',
+        after: 'of pairs(messages)) if (delivery > 0) confirmAndDelete(stock, queue, id, at);',
       },
     ],
   },
@@ -128,9 +128,9 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
     source: 'our own checklist: a message that was returned is its caller’s alone',
     edits: [
       {
-        file: STOCK,
-        before: 'if (!this.messages.find(queue)?.remove(id)) return;',
-        after: 'if (!this.messages.find(queue)?.giveBack(id)) return;',
+        file: DISPATCH,
+        before: 'if (!stock.messages.find(queue)?.remove(id)) return;',
+        after: 'if (!stock.messages.find(queue)?.giveBack(id)) return;',
       },
     ],
   },

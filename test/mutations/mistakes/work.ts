@@ -5,6 +5,8 @@ const MESSAGES = 'node/services/messages/messages.ts';
 const ORDERS = 'node/services/queues/orders.ts';
 const PRODUCING = 'node/services/queues/producing.ts';
 const QUEUE = 'node/services/messages/message-queue.ts';
+const DISPATCH = 'node/services/queues/dispatch.ts';
+const SETTLEMENT = 'node/services/queues/settlement.ts';
 const STOCK = 'node/services/queues/stock.ts';
 
 export const WORK_MISTAKES: readonly Mutation[] = [
@@ -15,8 +17,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     source: 'NATS: the acknowledgement of the first consumer will be considered',
     edits: [
       {
-        file: STOCK,
-        before: 'if (delivery < present || stateOf(word) === STATES.lent)',
+        file: SETTLEMENT,
+        before: 'if (delivery < current || stateOf(word) === STATES.lent)',
         after: 'if (stateOf(word) === STATES.lent)',
       },
     ],
@@ -39,11 +41,9 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     source: 'OptimalBits/bull: stalled jobs that are done twice',
     edits: [
       {
-        file: STOCK,
-        before:
-          'const { word, holder, end } = spot.chunk.fateOf(spot.slot);\n    this.returned.regain(queue, spot.id);\n    this.messages\n      .of(queue)\n      .turn(spot, { word: withState(word, STATES.taken), due: until,',
-        after:
-          'const { word, holder, end, due } = spot.chunk.fateOf(spot.slot);\n    this.messages\n      .of(queue)\n      .turn(spot, { word: withState(word, STATES.taken), due: due || until,',
+        file: DISPATCH,
+        before: 'const fate = { word: withState(word, STATES.taken), due: until,',
+        after: 'const fate = { word: withState(word, STATES.taken), due: spot.chunk.fateOf(spot.slot).due || until,',
       },
     ],
   },
@@ -54,8 +54,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: ORDERS,
-        before: 'if (spot !== undefined) stock.acknowledge(queue, spot, at);',
-        after: 'if (spot !== undefined && how === ACKED.done) stock.acknowledge(queue, spot, at);',
+        before: 'if (spot !== undefined) completeJob(stock, queue, spot, at);',
+        after: 'if (spot !== undefined && how === ACKED.done) completeJob(stock, queue, spot, at);',
       },
     ],
   },
@@ -66,8 +66,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     edits: [
       {
         file: ORDERS,
-        before: 'if (release) this.stock.release(queue, spot, delay_ms ?? 0, at);',
-        after: 'if (release) this.stock.acknowledge(queue, spot, at);',
+        before: 'if (release) releaseJob(this.stock, queue, spot, delay_ms ?? 0, at);',
+        after: 'if (release) completeJob(this.stock, queue, spot, at);',
       },
     ],
   },
@@ -114,7 +114,11 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     mistake: 'The id of a producer is forgotten too early: what it sends again is another job.',
     source: 'our own checklist: what was produced before is not produced again',
     edits: [
-      { file: PRODUCING, before: 'at.time + settings.of(queue)[3]', after: 'at.time + settings.of(queue)[3] / 1000' },
+      {
+        file: PRODUCING,
+        before: 'at.time + settings.of(queue).dedup_window_ms',
+        after: 'at.time + settings.of(queue).dedup_window_ms / 1000',
+      },
       {
         file: 'node/services/queues/recent-ids.ts',
         before: '+ this.windowOf(queue);',
@@ -128,8 +132,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     source: 'our own checklist: the limit is that of the queue',
     edits: [
       {
-        file: STOCK,
-        before: 'concurrency - (this.messages.find(queue)?.in(STATES.taken) ?? 0)',
+        file: DISPATCH,
+        before: 'concurrency - (messages.find(queue)?.in(STATES.taken) ?? 0)',
         after: 'concurrency',
       },
     ],
@@ -140,8 +144,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     source: 'a bug of ours',
     edits: [
       {
-        file: STOCK,
-        before: 'if (isUnconfirmed(word) && !this.returned.unconfirmed(queue, spot.id)) {',
+        file: SETTLEMENT,
+        before: 'if (isUnconfirmed(word) && !stock.returned.unconfirmed(queue, spot.id)) {',
         after: 'if (isUnconfirmed(word) && spot.id < 0) {',
       },
     ],
@@ -152,9 +156,9 @@ export const WORK_MISTAKES: readonly Mutation[] = [
     source: 'a bug of ours',
     edits: [
       {
-        file: STOCK,
-        before: "if (alone) this.fail(queue, spot, 'lost', delay_ms, at);",
-        after: "if (spot.id > 0) this.fail(queue, spot, 'lost', delay_ms, at);",
+        file: SETTLEMENT,
+        before: "if (alone) failJob(stock, queue, spot, 'lost', delay_ms, at);",
+        after: "if (spot.id > 0) failJob(stock, queue, spot, 'lost', delay_ms, at);",
       },
     ],
   },

@@ -143,8 +143,11 @@ export class JobWork implements Work {
   #changeRate(client: Cluster): Promise<unknown> {
     const [{ name }] = this.#queues;
     const rate = this.#context.dice.one(RATES);
-    return this.#context.call(client, `set the rate of ${name} to ${rate}`, (options) =>
-      client.command('queue.rate', [rate], { ...options, queue: name }),
+    const isReleased = this.#context.dice.chance() < 0.5;
+    return this.#context.call<unknown>(client, `set the rate of ${name} to ${rate}`, (options) =>
+      isReleased
+        ? client.command('queue.rate', [rate], { ...options, queue: name })
+        : client.queue(name).settings({ rate, max_deliver: 0 }, options),
     );
   }
 

@@ -20,8 +20,12 @@ export function checkRate(answers: readonly Answer[]): number {
   /** Cluster times of the deliveries in the last second, including those under a previous rate. */
   let lastSecond: number[] = [];
   let limited = 0;
-  for (const { operation, name, result, at } of answers) {
+  for (const { operation, name, argument, result, at } of answers) {
     if (operation === 'queue.rate') [rate, changedAt, paidUntil] = [result, at.index, 0];
+    // The response lists all settings, so only the argument shows whether the command has set the rate.
+    if (operation === 'queue.configure')
+      for (const [setting, value] of argument.flat())
+        if (setting === 'rate') [rate, changedAt, paidUntil] = [Number(value), at.index, 0];
     if (rate === 0) lastSecond = [];
     if (operation !== 'queue.consume' || rate === 0) continue;
     for (const [id] of result) {

@@ -1,0 +1,157 @@
+/** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
+import { encode } from '../../../protocol/codec.js';
+import { ACKED } from '../../../protocol/services/queues.js';
+import type { Instant } from '../machine.js';
+import type { Spot } from '../messages/backlog.js';
+import type { Fate } from '../messages/chunk.js';
+import type { MessageQueue } from '../messages/message-queue.js';
+import type { Due } from '../messages/messages.js';
+import { failed, failuresOf, isUnconfirmed, mortal, STATES, stateOf } from '../messages/states.js';
+import { RULES_V4 } from '../rules.js';
+import { backOff, shortly } from './back-off.js';
+import type { FailureCause } from './counts.js';
+import type { End } from './ends.js';
+import { dueAfter, type Stock } from './stock.js';
+
+export interface ReceiptStatus {
+  /** One of ACKED. */
+  readonly how: number;
+  /** The number of the message's last delivery, or the receipt's number if the message is gone. */
+  readonly delivery: number;
+  /** The message's location. Absent if the message is gone, or if the receipt is stale or unknown. */
+  readonly spot?: Spot;
+}
+
+/** The reasons of dead letters for which no worker has reported one. */
+const DEFAULT_REASONS: Readonly<Record<FailureCause, End>> = {
+  nack: { reason: '', stack: '' },
+  timeout: { reason: 'the visibility timeout expired before the worker acknowledged the message', stack: '' },
+  lost: { reason: "the worker's session ended while this was its only message in flight", stack: '' },
+};
+
+/** The wording of release 0.2.0. Reasons are replicated state, so they may change only with the rules. */
+const DEFAULT_REASONS_V3: typeof DEFAULT_REASONS = {
+  nack: DEFAULT_REASONS.nack,
+  timeout: { reason: 'its worker did not say in time what became of it', stack: '' },
+  lost: { reason: 'the session of its worker ended, which had nothing else', stack: '' },
+};
+
+export function checkReceipt(stock: Stock, queue: string, id: number, delivery: number): ReceiptStatus {
+  const spot = stock.messages.find(queue)?.find(id);
+  if (spot === undefined) {
+    const hasExisted = id > 0 && delivery > 0 && id <= stock.ids.last(queue);
+    return { how: hasExisted ? ACKED.late : ACKED.unknown, delivery };
+  }
+  const { word } = spot.chunk.fateOf(spot.slot);
+  const current = stock.deliveries.of(queue, id, word);
+  if (delivery === 0 || delivery > current) return { how: ACKED.unknown, delivery: current };
+  if (delivery < current || stateOf(word) === STATES.lent) return { how: ACKED.stale, delivery: current };
+  return { how: stateOf(word) === STATES.taken ? ACKED.done : ACKED.late, delivery, spot };
+}
+
+/** `value`: the job's result. */
+export function completeJob(stock: Stock, queue: string, spot: Spot, at: Instant, value: Buffer | null = null): void {
+  const { times } = stock.counts;
+  stock.events.note(queue, spot.id, 'completed', value, at);
+  if (spot.chunk.stateAt(spot.slot) === STATES.taken) times.end(queue, spot.id, stock.messages.time, times.works);
+  stock.drop(queue, spot);
+  stock.counts.acknowledged++;
+}
+
+/** Retries the message after `delay_ms` (null: exponential backoff), or makes it a dead letter with the reason `end`. */
+export function failJob(
+  stock: Stock,
+  queue: string,
+  spot: Spot,
+  cause: FailureCause,
+  delay_ms: number | null,
+  at: Instant,
+  end: End = (at.rules >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
+): void {
+  const of = stock.messages.of(queue);
+  const word = withoutExpiry(failed(spot.chunk.fateOf(spot.slot).word));
+  stock.counts.failures[cause]++;
+  // A worker that reports a failure has survived the message, so it is not a poison message.
+  if (cause === 'nack') stock.returned.forget(queue, spot.id);
+  const { max_deliver } = stock.settings.of(queue);
+  const failures = failuresOf(word);
+  // While the dead-letter queue is full, the message is retried instead.
+  const canDie = !at.dated || stock.room.takesDead(queue, spot.chunk.lengthAt(spot.slot));
+  const isDead = max_deliver > 0 && failures >= max_deliver && canDie;
+  if (stock.events.keptBy(queue) > 0)
+    stock.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at);
+  if (isDead) {
+    stock.moveToDeadLetters(of, spot, word);
+    if (at.dated) stock.ends.keep(queue, spot.id, end);
+  } else stock.requeue(of, spot, word, at, delay_ms ?? backOff(queue, spot.id, failures));
+}
+
+/**
+ * Handles a message whose worker's session has ended. If it was the worker's only message (`alone`), that counts as a
+ * failure, so that a poison message becomes a dead letter. One of several, or one that never arrived, is not blamed.
+ */
+export function recoverJob(stock: Stock, queue: string, spot: Spot, alone: boolean, at: Instant): void {
+  const of = stock.messages.of(queue);
+  const { word } = spot.chunk.fateOf(spot.slot);
+  if (isUnconfirmed(word) && !stock.returned.unconfirmed(queue, spot.id)) {
+    stock.requeue(of, spot, word, at);
+    return;
+  }
+  stock.returned.lost(queue, { priority: of.priorityOf(spot), id: spot.id }, alone);
+  // Shards do not coordinate, so jitter keeps the messages of one worker from being redelivered together.
+  const delay_ms = shortly(queue, spot.id, stock.deliveries.of(queue, spot.id, word));
+  if (!alone) stock.events.noteV4(queue, spot.id, 'released', at);
+  if (alone) failJob(stock, queue, spot, 'lost', delay_ms, at);
+  else stock.requeue(of, spot, withoutExpiry(word), at, delay_ms);
+}
+
+/** Requeues a message without counting a failure. */
+export function releaseJob(stock: Stock, queue: string, spot: Spot, delay_ms: number, at: Instant): void {
+  stock.returned.forget(queue, spot.id);
+  stock.events.noteV4(queue, spot.id, 'released', at);
+  stock.requeue(stock.messages.of(queue), spot, withoutExpiry(spot.chunk.fateOf(spot.slot).word), at, delay_ms);
+}
+
+/** Makes a message a dead letter without a retry. */
+export function rejectJob(stock: Stock, queue: string, spot: Spot, reason: string, at: Instant): void {
+  const { word } = spot.chunk.fateOf(spot.slot);
+  if (stateOf(word) !== STATES.dead) {
+    if (stock.events.keptBy(queue) > 0) stock.events.note(queue, spot.id, 'dead', encode(reason), at);
+    stock.moveToDeadLetters(stock.messages.of(queue), spot, word);
+  }
+  stock.ends.keep(queue, spot.id, { reason, stack: '' });
+}
+
+/** Handles the end of a message's visibility timeout, delay or expiry period. */
+export function fireTimer(stock: Stock, { queue, id, late }: Due, at: Instant): void {
+  const of = stock.messages.of(queue);
+  const spot = of.find(id);
+  if (spot === undefined) return;
+  const fate = spot.chunk.fateOf(spot.slot);
+  switch (stateOf(fate.word)) {
+    case STATES.taken:
+      if (isUnconfirmed(fate.word)) stock.requeue(of, spot, fate.word, at, 0, true);
+      else failJob(stock, queue, spot, 'timeout', 0, at);
+      break;
+    case STATES.delayed:
+      if (fate.holder > 0) recur(stock, of, spot, fate, late, at);
+      else stock.requeue(of, spot, fate.word, at, stock.returned.wait(queue, id));
+      break;
+    default:
+      stock.expire(queue, spot, at);
+  }
+}
+
+/** A recurring message stays delayed and adds a copy of itself, unless the queue is full. Missed runs are skipped. */
+function recur(stock: Stock, of: MessageQueue, spot: Spot, fate: Fate, late: number, at: Instant): void {
+  const every_ms = fate.holder;
+  of.turn(spot, { ...fate, due: dueAfter(at, every_ms - (late % every_ms)) });
+  const body = spot.backlog.bodyOf(spot.chunk, spot.slot);
+  if (stock.room.whyNot(of.name, { messages: 1, bytes: body.length }, at) !== undefined) return;
+  stock.produce(of.name, { body, delay_ms: 0, priority: of.priorityOf(spot), expire_ms: fate.end, every_ms: 0 }, at);
+}
+
+/** A message that a worker has received in time no longer expires. */
+function withoutExpiry(word: number): number {
+  return mortal(word, false);
+}
