@@ -1,8 +1,24 @@
 /** The store of messages against a list that is copied at every cut, whatever is done to both. */
+
 import { expect } from 'chai';
 import fc from 'fast-check';
+import type { MessageQueue } from '../../node/services/messages/message-queue.js';
 import { Messages } from '../../node/services/messages/messages.js';
+import { given, STATES, withState } from '../../node/services/messages/states.js';
 import { StoredMessages, shownRows } from './message-store-rows.js';
+
+/** Changes the state bits of a message. Returns false if the message is not in `state`. */
+function change(queue: MessageQueue, id: number, state: number, next: (word: number) => number): boolean {
+  const spot = queue.find(id);
+  if (spot === undefined || spot.chunk.stateAt(spot.slot) !== state) return false;
+  const fate = spot.chunk.fateOf(spot.slot);
+  queue.turn(spot, { ...fate, word: next(fate.word) });
+  return true;
+}
+
+const lend = (queue: MessageQueue, id: number) => change(queue, id, STATES.ready, (word) => given(word, STATES.lent));
+const giveBack = (queue: MessageQueue, id: number) =>
+  change(queue, id, STATES.lent, (word) => withState(word, STATES.ready));
 
 type Step =
   | { do: 'append'; queue: string; lengths: readonly number[]; skip: number }
@@ -192,8 +208,8 @@ class Pair {
     const at = list.findIndex(({ lent }) => !lent);
     const one = list[at];
     if (one === undefined) return;
-    expect(this.store.of(name).lend(one.id)).to.equal(true);
-    expect(this.store.of(name).lend(one.id), 'twice').to.equal(false);
+    expect(lend(this.store.of(name), one.id)).to.equal(true);
+    expect(lend(this.store.of(name), one.id), 'twice').to.equal(false);
     list[at] = { ...one, times: one.times + 1, lent: true };
   }
 
@@ -202,8 +218,8 @@ class Pair {
     const list = this.list(name);
     const lent = list.filter((one) => one.lent);
     for (const one of which === undefined ? lent : lent.slice(which % Math.max(1, lent.length)).slice(0, 1)) {
-      expect(this.store.of(name).giveBack(one.id)).to.equal(true);
-      expect(this.store.of(name).giveBack(one.id), 'twice').to.equal(false);
+      expect(giveBack(this.store.of(name), one.id)).to.equal(true);
+      expect(giveBack(this.store.of(name), one.id), 'twice').to.equal(false);
       list[list.indexOf(one)] = { ...one, lent: false };
     }
   }
@@ -276,8 +292,8 @@ function storeOf(lists: Lists): Messages {
       const backlog = store.of(name);
       backlog.append(id, body);
       for (let i = 0; i < times; i++) {
-        backlog.lend(id);
-        if (i < times - 1 || !lent) backlog.giveBack(id);
+        lend(backlog, id);
+        if (i < times - 1 || !lent) giveBack(backlog, id);
       }
     }
   return store;

@@ -1,5 +1,5 @@
 /** The plainest work queues there can be: a list of messages that is searched for everything. What it answers the real ones have to answer. */
-import { backOff, shortly } from '../../node/services/queues/back-off.js';
+import { backOff, jitterDelay } from '../../node/services/queues/settlement.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const MINUTE = 60_000;
@@ -206,7 +206,7 @@ export class WorkQueueModel {
       return;
     }
     job.apart = alone ? job.apart || MINUTE : 4 * job.apart || MINUTE;
-    const delay = shortly(job.queue, job.id, job.deliveries);
+    const delay = jitterDelay(job.queue, job.id, job.deliveries);
     if (alone) this.fail(job, delay);
     else this.handBack(job, delay);
   }

@@ -1,7 +1,7 @@
 /** Work queues: a message is one worker's at a time, and gone once that has acknowledged it. Whatever happens to workers, none is lost. */
 import { expect } from 'chai';
 import { shardMachine } from '../../node/services/machines.js';
-import { backOff } from '../../node/services/queues/back-off.js';
+import { backOff } from '../../node/services/queues/settlement.js';
 import { Tables } from '../../node/services/tables.js';
 import { writeDeliveries } from '../../node/services/values.js';
 import { encode } from '../../protocol/codec.js';

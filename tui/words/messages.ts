@@ -1,13 +1,13 @@
 /** The work of the words about messages: take them, settle them, look at them. */
 import { plainBodyValue } from '../../protocol/body-value.js';
-import { type AckAnswers, refusalOf } from '../../protocol/client/queues/acks.js';
+import { type AckAnswers, isLate, refusalOf } from '../../protocol/client/queues/acks.js';
 import { peekPage, stacksOf } from '../../protocol/client/queues/upkeep.js';
 import type { CallOptions, Cluster, Queue, Receipt } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { type Delivery, receiptText } from '../../protocol/delivery.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
-import { ACKED, PRIORITY } from '../../protocol/services/queues.js';
+import { PRIORITY } from '../../protocol/services/queues.js';
 import type { MessageToPut } from '../grammar/word.js';
 import { type Answer, answerOf, type Call, heard, receipted } from '../session/call.js';
 
@@ -68,7 +68,7 @@ export async function acknowledge(
       const answer = (last.value as AckAnswers)[i];
       const refusal = refusalOf(queue, key, answer);
       if (refusal !== undefined) refused.push(refusal);
-      else rows.push({ receipt: receiptText(some[i] as Delivery), late: answer?.[0] === ACKED.late });
+      else rows.push({ receipt: receiptText(some[i] as Delivery), late: isLate(answer) });
     }
   }
   const [first] = refused;

@@ -1,9 +1,8 @@
 /** What all chunks of a message store share: access to the state store, the current cut, what changed since, and counts. */
 import { tupleKey } from '../keys.js';
 import { type Index, makeIndex } from '../table.js';
-import { Hands } from './hands.js';
 import type { ReadRow } from './rows.js';
-import { StateCounts } from './tally.js';
+import { Hands, StateCounts } from './tally.js';
 
 /** (time, name of the backlog, base). */
 const WAKING = tupleKey('number', 'string', 'number');
@@ -16,6 +15,11 @@ export const compareWaking = WAKING.compare;
  */
 export const CLOCKS = { counted: 0, date: 1 } as const;
 export type Clock = (typeof CLOCKS)[keyof typeof CLOCKS];
+
+/** The earliest time in an index whose keys begin with a time, or Infinity if the index is empty. */
+export function firstTime(index: Index<readonly [time: number, ...unknown[]], unknown>): number {
+  return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+}
 
 /** The counts of a store of `Chunk`s in `Backlog`s. The chunks update them. */
 export class Ledger<Chunk = unknown, Backlog = unknown> {

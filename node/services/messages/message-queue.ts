@@ -5,7 +5,7 @@ import { type Index, makeIndex } from '../table.js';
 import { Backlog, type Message, type Spot } from './backlog.js';
 import { type Chunk, type Fate, FRESH } from './chunk.js';
 import type { Ledger } from './ledger.js';
-import { given, STATES, withState } from './states.js';
+import { STATES } from './states.js';
 import { type Load, Tally } from './tally.js';
 
 /** Separates the name of a queue from a priority other than the normal one, in the names of backlogs. No queue has it in its name. */
@@ -17,14 +17,14 @@ function nameOf(queue: string, priority: number): string {
 }
 
 /** The queue and the priority of the backlog with that name. @throws Error when no backlog can have this name */
-export function readName(name: string): readonly [queue: string, priority: number] {
+export function readName(name: string): { readonly queue: string; readonly priority: number } {
   const at = name.lastIndexOf(OF_PRIORITY);
-  if (at === -1) return [name, PRIORITY.normal];
+  if (at === -1) return { queue: name, priority: PRIORITY.normal };
   const priority = Number(name.slice(at + 1));
   const queue = name.slice(0, at);
   if (nameOf(queue, priority) !== name || priority >>> 0 !== priority)
     throw new Error(`messages are stored under the unknown name ${JSON.stringify(name)}`);
-  return [queue, priority];
+  return { queue, priority };
 }
 
 export class MessageQueue {
@@ -158,21 +158,6 @@ export class MessageQueue {
     return spot && { ...spot, body: spot.backlog.bodyOf(spot.chunk, spot.slot) };
   }
 
-  /** Lends a ready message to a consumer who has yet to confirm it; false when there is no such message. */
-  lend(id: number): boolean {
-    return this.pass(id, STATES.ready, ({ word, end }) => ({ word: given(word, STATES.lent), due: 0, holder: 0, end }));
-  }
-
-  /** Makes a lent message ready again, in its old place; false when there is no such message. */
-  giveBack(id: number): boolean {
-    return this.pass(id, STATES.lent, ({ word, end }) => ({
-      word: withState(word, STATES.ready),
-      due: end,
-      holder: 0,
-      end,
-    }));
-  }
-
   /** Changes the state of a message that stays in the queue. */
   turn(spot: Spot, fate: Fate): void {
     spot.backlog.turn(spot, fate);
@@ -233,13 +218,5 @@ export class MessageQueue {
   /** Gives back the memory that was kept for the next message: the queue is empty and forgotten. */
   retire(): void {
     for (const backlog of this.backlogs()) backlog.retire();
-  }
-
-  /** Changes a message that is in the given state; false when there is no such message. */
-  private pass(id: number, state: number, become: (fate: Fate) => Fate): boolean {
-    const spot = this.find(id);
-    if (spot === undefined || spot.chunk.stateAt(spot.slot) !== state) return false;
-    this.turn(spot, become(spot.chunk.fateOf(spot.slot)));
-    return true;
   }
 }

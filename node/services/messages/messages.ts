@@ -10,11 +10,10 @@ import type { Instant } from '../machine.js';
 import { type Part, ROWS_VERSION, type RowSink } from '../part.js';
 import type { Backlog } from './backlog.js';
 import type { Chunk } from './chunk.js';
-import type { Hands } from './hands.js';
-import { CLOCKS, type Clock, compareWaking, Ledger } from './ledger.js';
+import { CLOCKS, type Clock, compareWaking, firstTime, Ledger } from './ledger.js';
 import { MessageQueue, readName } from './message-queue.js';
 import { CHUNK_KEY, KIND, type ReadRow } from './rows.js';
-import type { Load } from './tally.js';
+import type { Hands, Load } from './tally.js';
 
 /** The name of the message store among the tables of its group. */
 export const MESSAGES_TABLE = 'messages';
@@ -113,7 +112,7 @@ export class Messages implements Part {
 
   /** No message changes by itself before this time of the clock. */
   wake(clock: Clock): number {
-    return this.ledger.timers[clock].first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return firstTime(this.ledger.timers[clock]);
   }
 
   /**
@@ -126,7 +125,7 @@ export class Messages implements Part {
     const first = counted === undefined || (dated !== undefined && isBefore(dated, counted)) ? dated : counted;
     if (first === undefined) return undefined;
     const { chunk, slot, late } = first;
-    return { queue: readName(chunk.queue)[0], id: chunk.idAt(slot), late };
+    return { queue: readName(chunk.queue).queue, id: chunk.idAt(slot), late };
   }
 
   /** How many messages each session has taken. */
@@ -142,9 +141,9 @@ export class Messages implements Part {
     if (left === 0) return found;
     for (const [, chunk] of this.ledger.timers[CLOCKS.counted].scan())
       chunk.eachTaken((id, session) => {
-        if (sessions.has(session)) found.push([readName(chunk.queue)[0], id, session]);
+        if (sessions.has(session)) found.push([readName(chunk.queue).queue, id, session]);
       });
-    return found.sort((a, b) => compareStrings(a[0], b[0]) || a[1] - b[1]);
+    return found.sort(([queueA, idA], [queueB, idB]) => compareStrings(queueA, queueB) || idA - idB);
   }
 
   get size(): number {
@@ -214,7 +213,7 @@ export class Messages implements Part {
 
   load(key: Buffer, value: Buffer): void {
     const [name, base, kind] = CHUNK_KEY.decode(key);
-    const [queue, priority] = readName(name);
+    const { queue, priority } = readName(name);
     const backlog = this.of(queue).level(priority);
     if (kind === KIND.bodies) backlog.load(base, value, this.keeps);
     else if (kind === KIND.states) backlog.loadStates(base, value);
@@ -268,13 +267,15 @@ export class Messages implements Part {
     const timers = this.ledger.timers[clock];
     for (;;) {
       const first = timers.first();
-      if (first === undefined || first[0][0] > now) return undefined;
+      if (first === undefined) return undefined;
       const [[wake], chunk] = first;
+      if (wake > now) return undefined;
       const slot = chunk.earliest(clock);
       const due = slot === -1 ? Number.POSITIVE_INFINITY : chunk.dueAt(slot);
       // The chunk may be registered for a change that no longer comes: acknowledgements leave it to this loop to correct the timer.
       if (due !== wake) chunk.wakeAt(clock, due);
-      if (due <= now && timers.first()?.[1] === chunk) return { chunk, slot, late: now - due };
+      const [, earliest] = timers.first() ?? [];
+      if (due <= now && earliest === chunk) return { chunk, slot, late: now - due };
     }
   }
 

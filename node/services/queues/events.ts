@@ -1,4 +1,5 @@
 /** Records job events for clients that ask or listen. Only queues with a `keep_ms` have events. */
+
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import { encodeIds, isRangeEvent } from '../../../protocol/job-ids.js';
@@ -16,6 +17,7 @@ import {
   result,
   TOO_MANY_PENDING,
 } from '../machine.js';
+import { firstTime } from '../messages/ledger.js';
 import { pageOf } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
 import type { RowForm } from '../stored-table.js';
@@ -205,7 +207,7 @@ export class JobEvents {
   advance(at: Position, effects: Effects): void {
     const bytes_min = at.rules < RULES_V4 ? -1 : this.log.bytes - FORGOTTEN_BYTES_MAX;
     for (let i = 0; i < FORGOTTEN_MAX && this.log.bytes > bytes_min; i++) {
-      const [end, expired] = this.expiring.first()?.[0] ?? [Number.POSITIVE_INFINITY];
+      const [[end, expired]] = this.expiring.first() ?? [[Number.POSITIVE_INFINITY]];
       const queue = end <= at.date ? expired : this.#victim();
       if (queue === undefined) break;
       this.drop(queue);
@@ -230,7 +232,7 @@ export class JobEvents {
   }
 
   dateDeadline(): number {
-    return this.expiring.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return firstTime(this.expiring);
   }
 
   /** The response to `queue.listen`: [number of its last event, events missed, [[id, event, ms ago, value]...]]. */

@@ -2,8 +2,10 @@
  * Deliveries of removed jobs whose handlers may still run. Each keeps the turn of its message group until the worker
  * settles the delivery, its visibility timeout passes or its session ends, so that two jobs of a group never overlap.
  */
+
 import { tuple, u53 } from '../../../protocol/fields.js';
 import { type KeyOf, tupleKey } from '../keys.js';
+import { firstTime } from '../messages/ledger.js';
 import type { RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -81,11 +83,13 @@ export class GroupHolds {
 
   /** The job whose hold timed out first, if any has. */
   firstExpired(time: number): Job | undefined {
-    return this.deadline() <= time ? this.#byDeadline.first()?.[1] : undefined;
+    if (this.deadline() > time) return undefined;
+    const [, job] = this.#byDeadline.first() ?? [];
+    return job;
   }
 
   deadline(): number {
-    return this.#byDeadline.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return firstTime(this.#byDeadline);
   }
 
   #index(job: Job, { session, until }: GroupHold): void {

@@ -159,8 +159,8 @@ export class Groups {
     const ids = next.filter((one) => one !== id);
     if (ids.length > 0 || overflow === 0) return { next: ids, overflow };
     // Starting at `id` skips the deleted rows of earlier turns.
-    for (const [key] of this.#overflow.scan([queue, group, id]))
-      if (ids.push(key[2]) === Math.min(overflow, NEXT_MAX)) break;
+    for (const [[, , waiting]] of this.#overflow.scan([queue, group, id]))
+      if (ids.push(waiting) === Math.min(overflow, NEXT_MAX)) break;
     for (const one of ids) this.#overflow.delete([queue, group, one]);
     return { next: ids, overflow: overflow - ids.length };
   }

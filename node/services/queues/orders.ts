@@ -14,7 +14,7 @@ import { extendDelivery, freeConcurrency } from './dispatch.js';
 import type { QueueLimits } from './limits.js';
 import { firstIds, purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
 import { loadOf, Producing } from './producing.js';
-import { full, NO_LOAD, type Room, sum } from './room.js';
+import { full, NO_LOAD, sum } from './room.js';
 import { checkReceipt, completeJob, failJob, type ReceiptStatus, rejectJob, releaseJob } from './settlement.js';
 import { BASIC, SHOWN, shownState, stateAt } from './state-names.js';
 import type { Stock } from './stock.js';
@@ -44,13 +44,11 @@ const HOLD_GRACE_MS = 30_000;
 
 export class Orders {
   private readonly stock: Stock;
-  private readonly room: Room;
   private readonly producing: Producing;
 
-  constructor(stock: Stock, room: Room, limits: QueueLimits) {
+  constructor(stock: Stock, limits: QueueLimits) {
     this.stock = stock;
-    this.room = room;
-    this.producing = new Producing(stock, room, limits);
+    this.producing = new Producing(stock, limits);
   }
 
   produce(argument: ArgumentOf<'queue.produce'>, { queue, at, serve }: Order): Outcome {
@@ -62,14 +60,14 @@ export class Orders {
   /** Enqueues each message that fits, so that a client never has to retry part of a batch behind its later commands. */
   batch([bodies]: ArgumentOf<'queue.batch'>, { queue, at, serve }: Order): Outcome {
     for (const body of bodies) {
-      const tooBig = this.room.whyTooBig(body);
+      const tooBig = this.stock.room.whyTooBig(body);
       if (tooBig !== undefined) return tooBig;
     }
     const ids: number[] = [];
     let accepted = 0;
     let first: Outcome | undefined;
     for (const body of bodies) {
-      const refused = this.room.whyNot(queue, loadOf(body), at);
+      const refused = this.stock.room.whyNot(queue, loadOf(body), at);
       // The queue cannot be created. That holds for every message, and is expensive to find out.
       if (refused?.form === 'refusal' && refused.code !== 'QUEUE_FULL') return refused;
       first ??= refused;
@@ -202,7 +200,7 @@ export class Orders {
     const receipt = this.receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { chunk, slot } = receipt.spot;
-    if (at.dated && chunk.stateAt(slot) !== STATES.dead && !this.room.takesDead(queue, chunk.lengthAt(slot)))
+    if (at.dated && chunk.stateAt(slot) !== STATES.dead && !this.stock.room.takesDead(queue, chunk.lengthAt(slot)))
       return full(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
     rejectJob(this.stock, queue, receipt.spot, reason, at);
     serve(queue);
@@ -300,7 +298,7 @@ export class Orders {
       const queue = to || DEFAULT_QUEUE;
       loads.set(queue, sum(loads.get(queue) ?? NO_LOAD, loadOf(body)));
     }
-    return this.room.whyNotAll(loads, at);
+    return this.stock.room.whyNotAll(loads, at);
   }
 }
 

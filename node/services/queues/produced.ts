@@ -40,14 +40,14 @@ export class Produced {
   /** The id of the message that was produced under that one; '' is none. */
   find(queue: string, dedup: string, time: number): number | undefined {
     if (dedup === '') return undefined;
-    const known = this.table.get([queue, dedup]);
-    return known === undefined || known[1] <= time ? undefined : known[0];
+    const [id, until = 0] = this.table.get([queue, dedup]) ?? [];
+    return until > time ? id : undefined;
   }
 
   /** The message that comes again and again under that id. */
   repeating(queue: string, dedup: string): number | undefined {
-    const known = this.table.get([queue, dedup]);
-    return known?.[1] === FOREVER ? known[0] : undefined;
+    const [id, until] = this.table.get([queue, dedup]) ?? [];
+    return until === FOREVER ? id : undefined;
   }
 
   add(queue: string, dedup: string, id: number, until: number): void {
@@ -59,9 +59,9 @@ export class Produced {
   /** So many come: forgets twice as many whose time is over. */
   tidy(time: number, came: number): void {
     for (let i = 0; i < 2 * came; i++) {
-      const first = this.byEnd.first()?.[0];
-      if (first === undefined || first[0] > time) return;
-      this.delete(first[1], first[2]);
+      const [[until, queue, dedup]] = this.byEnd.first() ?? [[Number.POSITIVE_INFINITY, '', '']];
+      if (until > time) return;
+      this.delete(queue, dedup);
     }
   }
 
@@ -79,8 +79,9 @@ export class Produced {
   private delete(queue: string, dedup: string): void {
     const known = this.table.get([queue, dedup]);
     if (known === undefined) return;
+    const [id, until] = known;
     this.table.delete([queue, dedup]);
-    this.byEnd.delete([known[1], queue, dedup]);
-    this.byMessage.delete([queue, known[0]]);
+    this.byEnd.delete([until, queue, dedup]);
+    this.byMessage.delete([queue, id]);
   }
 }

@@ -8,7 +8,7 @@ import type { QueueLimits } from './limits.js';
 import { removeMessage } from './maintenance.js';
 import { FOREVER } from './produced.js';
 import { ID_BYTES } from './recent-ids.js';
-import { full, NO_LOAD, type Room, sum } from './room.js';
+import { full, NO_LOAD, sum } from './room.js';
 import type { Stock } from './stock.js';
 import { writeProduced } from './wire.js';
 
@@ -25,12 +25,10 @@ const TOO_MANY_IDS = refusal(
 
 export class Producing {
   private readonly stock: Stock;
-  private readonly room: Room;
   private readonly limits: QueueLimits;
 
-  constructor(stock: Stock, room: Room, limits: QueueLimits) {
+  constructor(stock: Stock, limits: QueueLimits) {
     this.stock = stock;
-    this.room = room;
     this.limits = limits;
   }
 
@@ -50,7 +48,7 @@ export class Producing {
       load = sum(load, loadOf(body));
     }
     const refused =
-      (load.messages === 0 ? undefined : this.room.whyNot(queue, load, at)) ??
+      (load.messages === 0 ? undefined : this.stock.room.whyNot(queue, load, at)) ??
       this.whyNoIds(queue, [...named], every_ms, at);
     if (refused !== undefined) return refused;
     const answer = products.map((product): [number, boolean] => {
@@ -65,7 +63,7 @@ export class Producing {
 
   /** Why a message cannot be produced, or undefined. */
   whyNot(body: Buffer, priority: number): Outcome | undefined {
-    return priority > PRIORITY.highest ? BAD_PRIORITY : this.room.whyTooBig(body);
+    return priority > PRIORITY.highest ? BAD_PRIORITY : this.stock.room.whyTooBig(body);
   }
 
   /** The message that stands for a product already. One that comes again and again is what was said of it last: another body or time is another message. */

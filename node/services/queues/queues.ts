@@ -226,7 +226,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     this.loans = new Loans(tables);
     this.room = new Room(messages, this.waiters, limits);
     this.stock = new Stock(tables, messages, this.room, limits, counts);
-    this.orders = new Orders(this.stock, this.room, limits);
+    this.orders = new Orders(this.stock, limits);
     this.schedules = new Schedules(tables, limits.schedules_max);
   }
 

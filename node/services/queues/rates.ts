@@ -3,8 +3,10 @@
  * so that a worker with a long round trip can keep up. Pacing alone would allow 110 % of the rate in one second, so
  * after the switch a sliding window (rate-window.ts) also caps the deliveries in any second.
  */
+
 import { list, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { stringKey, tupleKey } from '../keys.js';
+import { firstTime } from '../messages/ledger.js';
 import { RULES_V4 } from '../rules.js';
 import { plainRow, type RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
@@ -116,14 +118,16 @@ export class Rates {
   /** The next queue that may give out more again, once. */
   shift(time: number): string | undefined {
     const [first] = this.held.first() ?? [];
-    if (first === undefined || first[0] > time) return undefined;
+    if (first === undefined) return undefined;
+    const [opensAt, queue] = first;
+    if (opensAt > time) return undefined;
     this.held.delete(first);
-    return first[1];
+    return queue;
   }
 
   /** When a queue may give out more, counted ms, or Infinity. */
   deadline(): number {
-    return this.held.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return firstTime(this.held);
   }
 
   private put(queue: string, rate: Rate, time: number): void {

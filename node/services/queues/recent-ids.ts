@@ -89,9 +89,9 @@ export class RecentIds {
   /** So many come: takes out twice as many whose time is over, whatever queues they are of; and more of that queue while it has more than `bytes_max`. */
   tidy(queue: string, time: number, came: number, bytes_max: number): void {
     for (let left = 2 * came; left > 0; ) {
-      const first = this.byEnd.first();
-      if (first === undefined || first[0][0] > time) break;
-      left -= this.shift(first[0][1], time, left);
+      const [[end, oldest]] = this.byEnd.first() ?? [[Number.POSITIVE_INFINITY, '']];
+      if (end > time) break;
+      left -= this.shift(oldest, time, left);
     }
     while (this.bytesOf(queue) > bytes_max && this.shift(queue, time, came) > 0);
     // Bodies never leave memory here: nothing is to be fetched for those that went.

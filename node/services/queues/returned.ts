@@ -2,9 +2,11 @@
  * Messages that came back because the sessions of their workers had ended: one of them may have killed its worker. Which one it is shows once each is with a
  * session that has nothing else. So each is kept apart for a while: it waits for such a session, and that gets nothing else for as long.
  */
+
 import { flag, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { PRIORITY } from '../../../protocol/services/queues.js';
 import { comparePairs, type KeyOf, tupleKey } from '../keys.js';
+import { firstTime } from '../messages/ledger.js';
 import type { RowForm } from '../stored-table.js';
 import { type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -166,13 +168,16 @@ export class Returned {
 
   /** When the next session may have more, counted time; or Infinity. */
   deadline(): number {
-    return this.byEnd.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
+    return firstTime(this.byEnd);
   }
 
   /** Time has passed: sessions that have had a message for long may have more. */
   pass(time: number): void {
-    for (let first = this.byEnd.first(); first !== undefined && first[0][0] <= time; first = this.byEnd.first())
-      this.leave(...first[1]);
+    for (let first = this.byEnd.first(); first !== undefined; first = this.byEnd.first()) {
+      const [[until], [queue, id]] = first;
+      if (until > time) return;
+      this.leave(queue, id);
+    }
   }
 
   private markOf(queue: string, id: number): Mark {
@@ -187,9 +192,10 @@ export class Returned {
   }
 
   private note(key: Key, { priority, waits, session, until }: Mark): void {
+    const [queue, id] = key;
     if (waits) {
-      this.waiting.put([key[0], lowOf(priority), key[1]], null);
-      this.counts.set(key[0], this.waitingIn(key[0]) + 1);
+      this.waiting.put([queue, lowOf(priority), id], null);
+      this.counts.set(queue, this.waitingIn(queue) + 1);
     }
     if (session === 0) return;
     this.byEnd.put([until, session], key);
@@ -197,11 +203,12 @@ export class Returned {
   }
 
   private unnote(key: Key, { priority, waits, session, until }: Mark): void {
+    const [queue, id] = key;
     if (waits) {
-      this.waiting.delete([key[0], lowOf(priority), key[1]]);
-      const left = this.waitingIn(key[0]) - 1;
-      if (left > 0) this.counts.set(key[0], left);
-      else this.counts.delete(key[0]);
+      this.waiting.delete([queue, lowOf(priority), id]);
+      const left = this.waitingIn(queue) - 1;
+      if (left > 0) this.counts.set(queue, left);
+      else this.counts.delete(queue);
     }
     if (session === 0) return;
     this.byEnd.delete([until, session]);

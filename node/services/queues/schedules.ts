@@ -6,12 +6,14 @@
  * day, so it is due at a wall time. A `plan` entry of release 0.2.0 converts that time to a date; such a schedule stays
  * due by date until it runs or a `wallPlan` entry replaces the plan.
  */
+
 import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import type { Housekeeping, Plan, WallPlan } from '../entry.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import { type Instant, type Outcome, type Position, refusal, type Unplanned } from '../machine.js';
+import { firstTime } from '../messages/ledger.js';
 import type { PagedIndex, PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { RULES_V4 } from '../rules.js';
@@ -90,7 +92,8 @@ const SCHEDULE_ROW: PagedRow<Names, Schedule> = {
   unpack(packed) {
     const form = Array.isArray(packed) && packed.length > FIELDS.length ? WALL_ROW : ROW;
     const [body, priority, cron, timezone, every_ms, skips, made, due, wall, more] = form.check(packed);
-    const byWall = more && { last: more[0], problem: more[1] };
+    const [last = 0, problem = ''] = more ?? [];
+    const byWall = more && { last, problem };
     return { body, priority, cron, timezone, every_ms, skips, made, due, wall, byWall };
   },
 };
@@ -389,7 +392,7 @@ function dueIn(index: Index<Times, unknown>, now: number, most: number): Due[] {
 }
 
 function earliestIn(index: Index<Times, unknown>): number {
-  const due = index.first()?.[0][0] ?? NEVER;
+  const due = firstTime(index);
   return due === NEVER ? Number.POSITIVE_INFINITY : due;
 }
 

@@ -2,13 +2,13 @@
 import { encode } from '../../../protocol/codec.js';
 import { ACKED } from '../../../protocol/services/queues.js';
 import type { Instant } from '../machine.js';
+import { counterOf } from '../message-ids.js';
 import type { Spot } from '../messages/backlog.js';
 import type { Fate } from '../messages/chunk.js';
 import type { MessageQueue } from '../messages/message-queue.js';
 import type { Due } from '../messages/messages.js';
 import { failed, failuresOf, isUnconfirmed, mortal, STATES, stateOf } from '../messages/states.js';
 import { RULES_V4 } from '../rules.js';
-import { backOff, shortly } from './back-off.js';
 import type { FailureCause } from './counts.js';
 import type { End } from './ends.js';
 import { dueAfter, type Stock } from './stock.js';
@@ -21,6 +21,9 @@ export interface ReceiptStatus {
   /** The message's location. Absent if the message is gone, or if the receipt is stale or unknown. */
   readonly spot?: Spot;
 }
+
+const BACKOFF_MIN_MS = 1000;
+const BACKOFF_MAX_MS = 300_000;
 
 /** The reasons of dead letters for which no worker has reported one. */
 const DEFAULT_REASONS: Readonly<Record<FailureCause, End>> = {
@@ -99,7 +102,7 @@ export function recoverJob(stock: Stock, queue: string, spot: Spot, alone: boole
   }
   stock.returned.lost(queue, { priority: of.priorityOf(spot), id: spot.id }, alone);
   // Shards do not coordinate, so jitter keeps the messages of one worker from being redelivered together.
-  const delay_ms = shortly(queue, spot.id, stock.deliveries.of(queue, spot.id, word));
+  const delay_ms = jitterDelay(queue, spot.id, stock.deliveries.of(queue, spot.id, word));
   if (!alone) stock.events.noteV4(queue, spot.id, 'released', at);
   if (alone) failJob(stock, queue, spot, 'lost', delay_ms, at);
   else stock.requeue(of, spot, withoutExpiry(word), at, delay_ms);
@@ -154,4 +157,23 @@ function recur(stock: Stock, of: MessageQueue, spot: Spot, fate: Fate, late: num
 /** A message that a worker has received in time no longer expires. */
 function withoutExpiry(word: number): number {
   return mortal(word, false);
+}
+
+/** The retry delay in ms: exponential in `failures`, and up to half shorter so that retries do not arrive together. */
+export function backOff(queue: string, id: number, failures: number): number {
+  const longest = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(failures - 1, 30));
+  return Math.ceil(longest * (1 - jitter(queue, id, failures) / 2));
+}
+
+/** A pseudo-random delay of 1 to 1,000 ms. */
+export function jitterDelay(queue: string, id: number, delivery: number): number {
+  return 1 + Math.floor(BACKOFF_MIN_MS * jitter(queue, id, delivery));
+}
+
+/** A number from 0 to below 1. It is a hash of the arguments, so that all replicas agree. */
+function jitter(queue: string, id: number, attempt: number): number {
+  let hash = Math.imul(id ^ counterOf(queue), 0x9e3779b1) ^ Math.imul(attempt, 0x85ebca6b);
+  hash = Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d);
+  hash = Math.imul(hash ^ (hash >>> 12), 0x297a2d39);
+  return ((hash ^ (hash >>> 15)) >>> 0) / 2 ** 32;
 }

@@ -33,6 +33,7 @@ export class UsageRanking {
       this.#ranked.set(queue, usage);
     }
     this.#changed.clear();
-    return this.#ranks.first()?.[0][1];
+    const [[, largest]] = this.#ranks.first() ?? [[]];
+    return largest;
   }
 }

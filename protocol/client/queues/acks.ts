@@ -77,7 +77,7 @@ export class Acks {
       );
       for (const [i, { key, resolve, reject }] of some.entries()) {
         const refused = refusalOf(this.#place.name, key, answers[i]);
-        if (refused === undefined) resolve({ late: answers[i]?.[0] === ACKED.late });
+        if (refused === undefined) resolve({ late: isLate(answers[i]) });
         else reject(refused);
       }
     } catch (error) {
@@ -112,4 +112,8 @@ export function refusalOf(
       },
     );
   return undefined;
+}
+
+export function isLate([how]: AckAnswers[number] = [ACKED.unknown, 0]): boolean {
+  return how === ACKED.late;
 }

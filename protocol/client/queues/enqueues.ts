@@ -115,7 +115,7 @@ export class Enqueues {
     sent.then(
       (produced) => {
         cancel();
-        for (const [i, { resolve }] of waiting.entries()) resolve(produced[i]?.[0] as number);
+        for (const [i, [id]] of produced.entries()) waiting[i]?.resolve(id);
       },
       (error: ConcordError) => {
         cancel();

@@ -14,9 +14,9 @@ import type { ClusterConnection } from '../session/connection.js';
 import { givenUp } from '../session/ending.js';
 import { valueIn } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
-import { withFallback } from './fallback.js';
 import { decodeResult } from './results.js';
 import type { JobEvent, JobStatus } from './types.js';
+import { withFallback } from './upkeep.js';
 
 type Heard = ResultOf<'queue.events'>;
 type Told = Heard[2][number];

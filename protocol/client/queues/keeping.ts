@@ -3,7 +3,8 @@ import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { CallResponse } from '../session/types.js';
+import { valueIn } from '../session/receipts.js';
+import { decodeSummary } from './upkeep.js';
 
 /** For how long an answer counts, ms. */
 const KNOWN_MS = { on: 30_000, off: 1000 };
@@ -29,9 +30,15 @@ export class Keeping {
   }
 
   async #ask(): Promise<boolean> {
-    const take = ({ value }: CallResponse) => (value as ResultOf<'queue.find'>)[7] > 0;
     try {
-      const isOn = await this.#connection.askAt(this.#place, 'queue.find', [], undefined, take);
+      const found = await this.#connection.askAt(
+        this.#place,
+        'queue.find',
+        [],
+        undefined,
+        valueIn<ResultOf<'queue.find'>>,
+      );
+      const isOn = decodeSummary(found).settings.keep_ms > 0;
       if (isOn) this.#until_ms = this.#connection.alarms.now() + KNOWN_MS.on;
       return isOn;
     } catch (error) {

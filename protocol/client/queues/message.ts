@@ -2,18 +2,18 @@
 
 import { bodyValue } from '../../body-value.js';
 import { receiptText } from '../../delivery.js';
-import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { ConcordError } from '../../errors.js';
 import { clip, type Held } from '../../fields.js';
 import type { Destination } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
-import { ACKED, QUEUES } from '../../services/queues.js';
+import { QUEUES } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
 import { warnOfError } from '../callbacks.js';
 import { invalid, nameOf, optionsOf, promised, spanOf } from '../session/arguments.js';
 import { type Manner, SAYING } from '../session/call.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { type AckAnswers, type Acks, refusalOf } from './acks.js';
+import { type AckAnswers, type Acks, isLate, refusalOf } from './acks.js';
 import { priorityOf, visibilityOf } from './arguments.js';
 import type { InHand, Key } from './in-hand.js';
 import type { Keeping } from './keeping.js';
@@ -21,7 +21,7 @@ import { OptionalPromise } from './optional-promise.js';
 import { QUEUE_OPTIONS } from './options.js';
 import { checkSize } from './results.js';
 import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
-import { wordsOf } from './words.js';
+import { withFallback } from './upkeep.js';
 
 type Operations = (typeof QUEUES)['operations'];
 const REASON_MAX = QUEUES.limits.reason_length_max.value;
@@ -105,16 +105,12 @@ export class Taken<Job> implements Message<Job> {
         this.outcome = { state, again_ms };
         return this.outcome;
       };
-      if (error !== undefined && error !== null && release !== true)
-        try {
-          const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...wordsOf(error)];
-          return await this.#run('queue.fail', argument, options, SAYING, take);
-        } catch (refused) {
-          // A node of the cluster is of an earlier release, which does not keep why.
-          if (!isUnknownCommand(refused)) throw refused;
-        }
-      const argument: ArgumentOf<'queue.nack'> = [this.id, this.deliveries, delay, release === true];
-      return await this.#run('queue.nack', argument, options, SAYING, take);
+      const nack = () =>
+        this.#run('queue.nack', [this.id, this.deliveries, delay, release === true], options, SAYING, take);
+      if (error === undefined || error === null || release === true) return await nack();
+      const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...describeError(error)];
+      // Release 0.1.0 stores no failure reason.
+      return await withFallback(this.#run('queue.fail', argument, options, SAYING, take), nack);
     });
   }
 
@@ -183,7 +179,7 @@ export class Taken<Job> implements Message<Job> {
   #late(answer: AckAnswers[number] | undefined): { readonly late: boolean } {
     const refused = refusalOf(this.place.name, this.#key, answer);
     if (refused !== undefined) throw refused;
-    return { late: answer?.[0] === ACKED.late };
+    return { late: isLate(answer) };
   }
 
   /** The hot path, so it avoids the cost of `optional`. An ignored failure only means that the message is redelivered. */
@@ -270,4 +266,18 @@ export class Taken<Job> implements Message<Job> {
 function effectOf(effect: FollowUpMessage): [string, Buffer, number, number] {
   const { queue, body, delay_ms, priority } = QUEUE_OPTIONS.effect.check(effect);
   return [nameOf('the queue name', queue), encodeValue(body), spanOf('delay_ms', delay_ms), priorityOf(priority)];
+}
+
+/** The message and the stack trace of any thrown value, truncated to their limits. */
+export function describeError(error: unknown): [reason: string, stack: string] {
+  // An application can throw an object whose properties are not strings, or whose getters throw.
+  try {
+    const { message, stack } = Object(error) as { readonly message?: unknown; readonly stack?: unknown };
+    return [
+      clip(typeof message === 'string' && message !== '' ? message : String(error), REASON_MAX),
+      clip(typeof stack === 'string' ? stack : '', QUEUES.limits.stack_length_max.value),
+    ];
+  } catch {
+    return ['the thrown value cannot be converted to a string', ''];
+  }
 }

@@ -9,12 +9,11 @@ import { promised } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { Acks } from './acks.js';
 import { visibilityOf } from './arguments.js';
-import { type Given, type Source, Taken } from './message.js';
+import { describeError, type Given, type Source, Taken } from './message.js';
 import { QUEUE_OPTIONS } from './options.js';
 import { ProgressReporter } from './progress.js';
 import { checkSize, encodeResultError } from './results.js';
 import type { Task } from './types.js';
-import { wordsOf } from './words.js';
 
 /** Time for which a message without a limit is asked for, ms: it ends earlier, when the handler returns or the session ends. */
 const VISIBILITY_MS = QUEUES.limits.visibility_ms_max.value;
@@ -104,7 +103,7 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
     try {
       await this.ackEncoded(checkSize('result', encodeValue(result)), options);
     } catch (error) {
-      const [reason] = wordsOf(error);
+      const [reason] = describeError(error);
       if (this.#isUndecided) await this.ackEncoded(encodeResultError(reason), options).catch(() => {});
       if (this.#isUndecided) await this.ack(options).catch(() => {});
       throw error;

@@ -22,7 +22,6 @@ import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { idOf, wholeOf } from './arguments.js';
-import { withFallback } from './fallback.js';
 import { QUEUE_OPTIONS } from './options.js';
 import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
 
@@ -49,12 +48,8 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
     this.#place = place;
   }
 
-  readonly counts = async (options?: CallOptions): Promise<QueueCounts> => {
-    const [ready, delayed, taken, dead, oldest_ms, workers, , , , blocked = 0] = await this.#find(
-      QUEUE_OPTIONS.counts.check(options),
-    );
-    return { ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers };
-  };
+  readonly counts = async (options?: CallOptions): Promise<QueueCounts> =>
+    decodeSummary(await this.#find(QUEUE_OPTIONS.counts.check(options))).counts;
 
   readonly peek = async (given?: PeekOptions): Promise<QueuedMessage<Job>[]> =>
     (await this.#look(QUEUE_OPTIONS.peek.check(given))).map(messageOf<Job>);
@@ -131,8 +126,7 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
     if (change.rate !== undefined) await this.#newer('queue.rate', change.rate, options);
     const argument = toPositional(change);
     if (argument.some((value) => value !== null)) await this.#run('queue.set', argument, options, () => {});
-    const [, , , , , , positional, keep_ms, rate] = await this.#find(options);
-    return { ...fromPositional(positional), keep_ms, rate };
+    return decodeSummary(await this.#find(options)).settings;
   }
 
   async #clear(state: MessageState | '', options: CallOptions): Promise<number> {
@@ -170,23 +164,17 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
     return this.#connection.runAt(this.#place(), name, argument, options, take);
   }
 
-  async #find(options: CallOptions | undefined): Promise<Found> {
+  #find(options: CallOptions | undefined): Promise<Found> {
     const { group, name } = this.#place();
-    try {
-      return await this.#connection.askAt({ group, name }, 'queue.find', [], options, valueIn<Found>);
-    } catch (error) {
-      if (!isUnknownCommand(error)) throw error;
-      const argument: ArgumentOf<'queue.list'> = [name, '', PAGE];
-      const rows = await this.#connection.askAt(
-        { group, name: '' },
-        'queue.list',
-        argument,
-        options,
-        valueIn<Listed[]>,
-      );
-      const [, ...found] = rows.find(([queue]) => queue === name) ?? [name, 0, 0, 0, 0, 0, 0, DEFAULTS];
-      return [...found, 0, 0];
-    }
+    return withFallback(
+      this.#connection.askAt({ group, name }, 'queue.find', [], options, valueIn<Found>),
+      async () => {
+        const shard = { group, name: '' };
+        const rows = await this.#connection.askAt(shard, 'queue.list', [name, '', PAGE], options, valueIn<Listed[]>);
+        const [, ...found] = rows.find(([queue]) => queue === name) ?? [name, 0, 0, 0, 0, 0, 0, DEFAULTS];
+        return [...found, 0, 0];
+      },
+    );
   }
 
   /** Large messages come one by one: an answer may hold fewer than there are. */
@@ -206,6 +194,25 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
       [id, , , , , , , priority] = last;
     }
   }
+}
+
+/** The result of `request`, or that of `fallback` if the cluster runs a release that does not know the operation. */
+export async function withFallback<T>(request: Promise<T>, fallback: () => Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (error) {
+    if (!isUnknownCommand(error)) throw error;
+    return await fallback();
+  }
+}
+
+/** Decodes the response to `queue.find`, in which `delayed` includes the blocked messages. */
+export function decodeSummary(found: Found) {
+  const [ready, delayed, taken, dead, oldest_ms, workers, positional, keep_ms, rate, blocked = 0] = found;
+  return {
+    counts: { ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers },
+    settings: { ...fromPositional(positional), keep_ms, rate },
+  };
 }
 
 /** Reads one page of messages with the operation that the state needs and the cluster knows. */

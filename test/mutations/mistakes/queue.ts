@@ -5,7 +5,6 @@ const BACKLOG = 'node/services/messages/backlog.ts';
 const LANES = 'node/services/lanes.ts';
 const MACHINE = 'node/services/group-machine.ts';
 const QUEUES = 'node/services/queues/queues.ts';
-const DISPATCH = 'node/services/queues/dispatch.ts';
 
 export const QUEUE_MISTAKES: readonly Mutation[] = [
   {
@@ -128,9 +127,9 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
     source: 'our own checklist: a message that was returned is its caller’s alone',
     edits: [
       {
-        file: DISPATCH,
-        before: 'if (!stock.messages.find(queue)?.remove(id)) return;',
-        after: 'if (!stock.messages.find(queue)?.giveBack(id)) return;',
+        file: QUEUES,
+        before: 'confirmAndDelete(this.stock, queue, id, at);',
+        after: 'cancelDelivery(this.stock, queue, id, delivery, at);',
       },
     ],
   },
