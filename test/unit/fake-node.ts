@@ -1,9 +1,11 @@
 /** One scripted node of the fake cluster: what it answers, and how it can be mistreated. */
+
 import { encode } from '../../protocol/codec.js';
 import { Connection } from '../../protocol/connection.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
+import { OPERATIONS } from '../../protocol/operations.js';
 import type { FakeCluster, View } from './fake-cluster.js';
 import type { FakeGroup, Outcome } from './fake-group.js';
 
@@ -229,6 +231,8 @@ export class FakeNode {
       return;
     }
     const { name, term, index } = group;
+    const size = group.queue(message.name).messages.length;
+    const isFind = message.operation === OPERATIONS['queue.find'].number;
     connection.send({
       kind: 'reply',
       correlation: message.correlation,
@@ -236,7 +240,7 @@ export class FakeNode {
       term,
       index,
       ok: true,
-      result: encode(group.queue(message.name).messages.length),
+      result: encode(isFind ? [size, 0, 0, 0, 0, 0, [1_000_000, 5, 30_000, 300_000, false], 0, 0] : size),
     });
   }
 
