@@ -91,8 +91,8 @@ export class QueueSettings {
       return this.#limitReached('retain job events; set keep_ms to 0 on another queue');
     if (rate && rates.of(queue) === 0 && rates.size >= this.#queues_max) return this.#limitReached('have a rate limit');
 
-    if (isCustom) this.#table.put(queue, row);
-    else this.#table.delete(queue);
+    if (!isCustom) this.#table.delete(queue);
+    else if (Object.keys(others).length > 0) this.#table.put(queue, row);
     if (change.dedup_window_ms !== undefined) this.#dependents.dedupWindowChanged(queue);
     if (keep_ms !== undefined) events.keep(queue, keep_ms, at);
     if (rate !== undefined) rates.set(queue, rate, at.time, at.rules);
