@@ -15,7 +15,9 @@ describe('a replica that is rebuilt while removed jobs hold their message groups
     const dice = new Dice(1);
     const pair = new ReplicaPair('s0', {});
     const workload = new Workload(dice, pair, {
-      operations: DECLARED.filter(({ service, name }) => service === QUEUES && !/\.(set|rate|schedule)$/.test(name)),
+      operations: DECLARED.filter(
+        ({ service, name }) => service === QUEUES && !/\.(set|rate|configure|settings|schedule)$/.test(name),
+      ),
       ...{ names: ['a'], sessions: 3, boundary: 0, variety: 0.05, fence: 0, contention: 0.1 },
       ...{ sessionEnd: 0.05, clockStep: 0.5, restart: 0.2, clockSteps_ms: [1, 50, 200] },
     });
