@@ -476,3 +476,18 @@ Object.defineProperty(ConcordError, Symbol.hasInstance, {
 export function isUnknownCommand(error: unknown): boolean {
   return error instanceof ConcordError && error.code === 'UNKNOWN_COMMAND';
 }
+
+const UNAVAILABLE: ReadonlySet<string> = new Set<ErrorCode>([
+  'NO_LEADER',
+  'NOT_LEADER',
+  'MOVED',
+  'STOPPING',
+  'DEADLINE',
+  'TIMEOUT',
+  'UNREACHABLE',
+]);
+
+/** True if a Raft group is temporarily unavailable. Other errors, such as FORBIDDEN, fail a whole listing. */
+export function isUnavailable(error: unknown): error is ConcordError {
+  return error instanceof ConcordError && UNAVAILABLE.has(error.code);
+}

@@ -3,9 +3,9 @@ import './env.js';
 import { NO_NAMES } from './grammar/complete.js';
 import { Input } from './input.js';
 import { watchLog } from './log-watch.js';
+import { someOf } from './names.js';
 import { Runner, type ScreenStore } from './runner.js';
 import type { ScreenContext } from './session/context.js';
-import { stoppedText } from './session/leaving.js';
 import { reduceScreen } from './session/reducer.js';
 import { shownFrom } from './session/shown.js';
 import { emptyScreen } from './session/state.js';
@@ -94,7 +94,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
     unmount();
     const stopped = context.stops();
     const left = context.leave().then(() => {
-      if (stopped.length > 0) process.stdout.write(`${stoppedText(stopped)}\n`);
+      if (stopped.length > 0) process.stdout.write(`stopped ${someOf(stopped)}\n`);
     });
     await within(left, LEAVE_MS_MAX);
   }

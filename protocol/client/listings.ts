@@ -1,5 +1,5 @@
 /** Reads the complete lists of users and members page by page, also from nodes of release 0.2.0. */
-import { ConcordError, type ErrorCode, isUnknownCommand } from '../errors.js';
+import { ConcordError, isUnknownCommand } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import type { ResultOf } from '../operations.js';
 import { USERS } from '../services/users.js';
@@ -9,21 +9,6 @@ import type { CallOptions, CallResponse, Cluster } from './types.js';
 const OLD_USER_ROWS = 16;
 
 type Reader = Pick<Cluster, 'read'>;
-
-const UNAVAILABLE: ReadonlySet<string> = new Set<ErrorCode>([
-  'NO_LEADER',
-  'NOT_LEADER',
-  'MOVED',
-  'STOPPING',
-  'DEADLINE',
-  'TIMEOUT',
-  'UNREACHABLE',
-]);
-
-/** True if `error` means that a shard cannot answer now. Other errors, such as FORBIDDEN, concern the whole listing. */
-export function isUnavailable(error: unknown): error is ConcordError {
-  return error instanceof ConcordError && UNAVAILABLE.has(error.code);
-}
 
 /** All rows of a list, and the receipt of its last page. */
 export interface Listing<Rows> {

@@ -3,9 +3,9 @@ import type { Readable } from 'node:stream';
 import { withoutEchoes } from '../../protocol/signal-echoes.js';
 import type { FaultsTaken } from '../cluster/types.js';
 import { LINE_BYTES_MAX } from '../grammar/limits.js';
+import { someOf } from '../names.js';
 import { faultsOf, type ShellOptions } from '../options.js';
 import type { Context } from '../session/call.js';
-import { stoppedText } from '../session/leaving.js';
 import { Terminal } from '../session/terminal.js';
 import { outlivesTerminal } from '../terminal/nohup.js';
 import { EXIT } from './exit-code.js';
@@ -61,7 +61,7 @@ async function runOn(
   const stopped = interactive ? terminal.stops : [];
   try {
     await terminal.leave();
-    if (stopped.length > 0) await notes.line(stoppedText(stopped));
+    if (stopped.length > 0) await notes.line(`stopped ${someOf(stopped)}`);
   } catch (error) {
     await notes.line(`cleanup on exit failed: ${(error as Error).message}`);
     return Math.max(code, EXIT.failed);

@@ -18,8 +18,3 @@ function othersOn(state: ScreenState, ids: readonly string[]): number {
   const nodes = ids.flatMap((id) => ownValue(state.nodes, id) ?? []).filter((node) => isLive(state, node));
   return Math.max(0, ...nodes.map(({ told }) => (told.clients ?? 0) - 1));
 }
-
-/** What is said when they have stopped. */
-export function stoppedText(ids: readonly string[]): string {
-  return `stopped ${someOf(ids)}`;
-}

@@ -1,7 +1,6 @@
 /** Commands for software faults: comparing replicas, and skipping an entry that stops them. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isUnavailable } from '../../protocol/client/listings.js';
-import { ConcordError } from '../../protocol/errors.js';
+import { ConcordError, isUnavailable } from '../../protocol/errors.js';
 import type { ComparisonResult } from '../../protocol/node-state.js';
 import { listOf } from '../names.js';
 import { type Answer, answerOf, type Call } from '../session/call.js';

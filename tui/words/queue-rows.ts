@@ -1,8 +1,7 @@
 /** Queues as rows: what is in them, and their settings. */
 
-import { isUnavailable } from '../../protocol/client/listings.js';
 import type { CallOptions, Cluster, QueueSettings } from '../../protocol/client/types.js';
-import { ConcordError } from '../../protocol/errors.js';
+import { ConcordError, isUnavailable } from '../../protocol/errors.js';
 import { COORDINATION } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { QUEUE_DEFAULTS } from '../../protocol/services/queues.js';

@@ -1,10 +1,10 @@
 /** The keys of a cluster in order. Each shard has some of them, and lists its own page by page. */
 
+import { isUnavailable } from '../../errors.js';
 import { COORDINATION, groupsOf } from '../../groups.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { CACHE } from '../../services/cache.js';
-import { isUnavailable } from '../listings.js';
 import { invalid, optionsOf, shown } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
