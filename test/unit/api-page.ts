@@ -1,8 +1,9 @@
 /** Renders protocol/client/docs/api.md from the library's declarations and their doc comments. */
 import { join, relative } from 'node:path';
+import { projectRoot } from '../mutations/source.js';
 import { type Declaration, type Export, readExports } from './declarations.js';
 
-const DIST = join(import.meta.dirname, '..', '..');
+const DIST = join(projectRoot(), 'dist');
 const WIDTH = 120;
 
 /** The sections of the page, and the modules whose exports each one lists. */

@@ -1,19 +1,12 @@
 /** The scripts in test/golden/raft: what the core does in the situations that matter, word for word. UPDATE=1 writes what it does now. */
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect } from 'chai';
+import { projectRoot } from '../mutations/source.js';
 import { perform } from './golden/script.js';
 
-/** The scripts lie in the source tree, above wherever the compiled tests are. */
-function findScripts(): string {
-  let folder = import.meta.dirname;
-  const scripts = join('test', 'golden', 'raft');
-  while (!existsSync(join(folder, scripts, 'README.md')) && folder !== dirname(folder)) folder = dirname(folder);
-  return join(folder, scripts);
-}
-
 describe('the core of Raft, as its golden traces say', () => {
-  const folder = findScripts();
+  const folder = join(projectRoot(), 'test/golden/raft');
   const names = readdirSync(folder).filter((name) => name.endsWith('.txt'));
 
   for (const name of names)

@@ -14,9 +14,10 @@ describe('the user of this process', () => {
 
   it('needs no name to have a cluster, though its folder is too long for a socket', function () {
     const uid = 54_321;
-    const modules = ['socket-path', 'locate'].map(
-      (name) => new URL(`../../tui/cluster/${name}.js`, import.meta.url).href,
-    );
+    const modules = [
+      import.meta.resolve('../../tui/cluster/socket-path.js'),
+      import.meta.resolve('../../tui/cluster/locate.js'),
+    ];
     const program = `const [{ socketPath }, { configFile, dataFolder }] = await Promise.all(${JSON.stringify(modules)}.map((url) => import(url)));
       console.log(socketPath('/${'x'.repeat(100)}'), await dataFolder(configFile(null), null));`;
     const { HOME: _, ...env } = process.env;
