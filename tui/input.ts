@@ -7,7 +7,7 @@ import type { Runner, ScreenStore } from './runner.js';
 import { keysOf } from './session/cache-keys.js';
 import type { ScreenContext } from './session/context.js';
 import { filesOf } from './session/files.js';
-import { receiptsIn } from './session/sentences.js';
+import { receiptsIn } from './session/receipts.js';
 import { type Step, stepped } from './session/shown.js';
 import type { OpenQuestion, PanelName, ScreenState } from './session/state.js';
 import { size } from './spelling.js';

@@ -1,7 +1,7 @@
 /** What Tab offers where a receipt is asked for. */
 import { expect } from 'chai';
 import { complete } from '../../tui/grammar/complete.js';
-import { receiptsIn } from '../../tui/session/sentences.js';
+import { receiptsIn } from '../../tui/session/receipts.js';
 import type { OutputEntry } from '../../tui/session/state.js';
 import { reply } from '../terminal/screen-world.js';
 

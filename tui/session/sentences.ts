@@ -1,10 +1,8 @@
 /** How a reply is presented, as declared in the row of its command. */
-import { receiptText } from '../../protocol/delivery.js';
 import { type ParsedCommand, wordOf } from '../grammar/words.js';
 import type { AnyRow } from '../words/rows.js';
 import type { Answer } from './call.js';
 import type { Reply } from './reply.js';
-import type { OutputEntry } from './state.js';
 
 /** The sentence for a command that went well; '' where the result speaks for itself. */
 export function sentenceOf(reply: Reply): string {
@@ -54,17 +52,4 @@ export function valuesOf(
 /** True when the command took its result out of a queue, so that nobody else has it any more. */
 export function isOnlyCopy({ word, flags }: ParsedCommand): boolean {
   return wordOf(word).isOnlyCopy?.(flags) === true;
-}
-
-/** The receipts of these messages, the newest first. Some may have run out of time meanwhile. */
-export function receiptsIn(output: readonly OutputEntry[]): readonly string[] {
-  const held = new Set<string>();
-  for (const entry of output) {
-    if (entry.form !== 'done' || !entry.reply.ok || entry.reply.parsed === undefined) continue;
-    const { parsed, result } = entry.reply;
-    const word = wordOf(parsed.word);
-    for (const receipt of word.taken?.(result) ?? []) held.add(receipt);
-    for (const delivery of word.settled?.(parsed) ?? []) held.delete(receiptText(delivery));
-  }
-  return [...held].reverse();
 }

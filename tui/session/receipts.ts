@@ -1,0 +1,16 @@
+import { receiptText } from '../../protocol/delivery.js';
+import { wordOf } from '../grammar/words.js';
+import type { OutputEntry } from './state.js';
+
+/** Returns the receipts of the unsettled messages in the output, newest first. Some may have expired. */
+export function receiptsIn(output: readonly OutputEntry[]): readonly string[] {
+  const held = new Set<string>();
+  for (const entry of output) {
+    if (entry.form !== 'done' || !entry.reply.ok || entry.reply.parsed === undefined) continue;
+    const { parsed, result } = entry.reply;
+    const word = wordOf(parsed.word);
+    for (const receipt of word.taken?.(result) ?? []) held.add(receipt);
+    for (const delivery of word.settled?.(parsed) ?? []) held.delete(receiptText(delivery));
+  }
+  return [...held].reverse();
+}
