@@ -16,11 +16,6 @@ export const compareWaking = WAKING.compare;
 export const CLOCKS = { counted: 0, date: 1 } as const;
 export type Clock = (typeof CLOCKS)[keyof typeof CLOCKS];
 
-/** The earliest time in an index whose keys begin with a time, or Infinity if the index is empty. */
-export function firstTime(index: Index<readonly [time: number, ...unknown[]], unknown>): number {
-  return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
-}
-
 /** The counts of a store of `Chunk`s in `Backlog`s. The chunks update them. */
 export class Ledger<Chunk = unknown, Backlog = unknown> {
   readonly read: ReadRow;

@@ -8,9 +8,10 @@
 import { compareStrings } from '../keys.js';
 import type { Instant } from '../machine.js';
 import { type Part, ROWS_VERSION, type RowSink } from '../part.js';
+import { earliest } from '../table.js';
 import type { Backlog } from './backlog.js';
 import type { Chunk } from './chunk.js';
-import { CLOCKS, type Clock, compareWaking, firstTime, Ledger } from './ledger.js';
+import { CLOCKS, type Clock, compareWaking, Ledger } from './ledger.js';
 import { MessageQueue, readName } from './message-queue.js';
 import { CHUNK_KEY, KIND, type ReadRow } from './rows.js';
 import type { Hands, Load } from './tally.js';
@@ -112,7 +113,7 @@ export class Messages implements Part {
 
   /** No message changes by itself before this time of the clock. */
   wake(clock: Clock): number {
-    return firstTime(this.ledger.timers[clock]);
+    return earliest(this.ledger.timers[clock]);
   }
 
   /**

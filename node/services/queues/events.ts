@@ -17,11 +17,10 @@ import {
   result,
   TOO_MANY_PENDING,
 } from '../machine.js';
-import { firstTime } from '../messages/ledger.js';
 import { pageOf } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
 import type { RowForm } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { earliest, type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { EventListeners, type Listener } from './event-listeners.js';
 import { EventLog, spanOf } from './event-log.js';
@@ -232,7 +231,7 @@ export class JobEvents {
   }
 
   dateDeadline(): number {
-    return firstTime(this.expiring);
+    return earliest(this.expiring);
   }
 
   /** The response to `queue.listen`: [number of its last event, events missed, [[id, event, ms ago, value]...]]. */

@@ -5,9 +5,8 @@
 
 import { tuple, u53 } from '../../../protocol/fields.js';
 import { type KeyOf, tupleKey } from '../keys.js';
-import { firstTime } from '../messages/ledger.js';
 import type { RowForm } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { earliest, type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
 export interface GroupHold {
@@ -89,7 +88,7 @@ export class GroupHolds {
   }
 
   deadline(): number {
-    return firstTime(this.#byDeadline);
+    return earliest(this.#byDeadline);
   }
 
   #index(job: Job, { session, until }: GroupHold): void {

@@ -6,10 +6,9 @@
 
 import { list, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { stringKey, tupleKey } from '../keys.js';
-import { firstTime } from '../messages/ledger.js';
 import { RULES_V4 } from '../rules.js';
 import { plainRow, type RowForm } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { earliest, type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { countAt, fullUntil, type RateWindow, SLOTS_MAX, withDelivery } from './rate-window.js';
 
@@ -127,7 +126,7 @@ export class Rates {
 
   /** When a queue may give out more, counted ms, or Infinity. */
   deadline(): number {
-    return firstTime(this.held);
+    return earliest(this.held);
   }
 
   private put(queue: string, rate: Rate, time: number): void {

@@ -6,9 +6,8 @@
 import { flag, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { PRIORITY } from '../../../protocol/services/queues.js';
 import { comparePairs, type KeyOf, tupleKey } from '../keys.js';
-import { firstTime } from '../messages/ledger.js';
 import type { RowForm } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { earliest, type Index, makeIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** For so long a message is kept apart the first time, ms. */
@@ -168,7 +167,7 @@ export class Returned {
 
   /** When the next session may have more, counted time; or Infinity. */
   deadline(): number {
-    return firstTime(this.byEnd);
+    return earliest(this.byEnd);
   }
 
   /** Time has passed: sessions that have had a message for long may have more. */

@@ -13,12 +13,12 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import type { Housekeeping, Plan, WallPlan } from '../entry.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import { type Instant, type Outcome, type Position, refusal, type Unplanned } from '../machine.js';
-import { firstTime } from '../messages/ledger.js';
 import type { PagedIndex, PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { RULES_V4 } from '../rules.js';
 import { numberRow } from '../stored-table.js';
 import type { Index } from '../table.js';
+import { earliest } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** From this delay on a due time counts as missed, ms: the cluster was down, or the shard had no leader. */
@@ -392,7 +392,7 @@ function dueIn(index: Index<Times, unknown>, now: number, most: number): Due[] {
 }
 
 function earliestIn(index: Index<Times, unknown>): number {
-  const due = firstTime(index);
+  const due = earliest(index);
   return due === NEVER ? Number.POSITIVE_INFINITY : due;
 }
 
