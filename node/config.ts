@@ -101,8 +101,7 @@ export function readTold(argv: readonly string[], version: string, { variables, 
     let value = given;
     if (setting.kind === 'path' && typeof given === 'string' && given !== '') {
       const resolved = resolvePath(name, given, origin === file ? file : undefined);
-      if ('mistake' in resolved)
-        value = new Error(origin === file ? resolved.mistake : `${origin}: ${resolved.mistake}`);
+      if ('error' in resolved) value = new Error(origin === file ? resolved.error : `${origin}: ${resolved.error}`);
       else {
         value = resolved.path;
         if (resolved.warning !== undefined) warnings.push(resolved.warning);

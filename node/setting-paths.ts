@@ -12,7 +12,7 @@ const RELEASED: ReadonlySet<SettingName> = new Set(['data', 'cert', 'key', 'ca',
 /** A data directory with one of these entries holds a node. */
 const NODE_ENTRIES = ['identity.json', 'log'];
 
-export type ResolvedPath = { readonly path: string; readonly warning?: string } | { readonly mistake: string };
+export type ResolvedPath = { readonly path: string; readonly warning?: string } | { readonly error: string };
 
 /** `file` is the settings file that contains the path; undefined for a flag or a variable. */
 export function resolvePath(name: SettingName, path: string, file: string | undefined): ResolvedPath {
@@ -22,7 +22,7 @@ export function resolvePath(name: SettingName, path: string, file: string | unde
   const fromCwd = resolve(path);
   const stray = findStrayPathText(path);
   if (stray !== null) {
-    if (!RELEASED.has(name) || !isInUse(name, fromCwd)) return { mistake: stray };
+    if (!RELEASED.has(name) || !isInUse(name, fromCwd)) return { error: stray };
     // Release 0.2.0 took the path literally. Correcting only the setting would start an empty node.
     return { path: fromCwd, warning: `${name}: using ${JSON.stringify(fromCwd)}: ${stray}, and move the files there` };
   }
@@ -37,7 +37,7 @@ export function resolvePath(name: SettingName, path: string, file: string | unde
   }
   if (realpathSync(fromFile) === realpathSync(fromCwd)) return { path: fromFile };
   const reason = `${path} exists both in the working directory, where release 0.2.0 looked, and next to the file`;
-  return { mistake: `${reason}; write \`${inCwd}\` or \`${inFile}\`` };
+  return { error: `${reason}; write \`${inCwd}\` or \`${inFile}\`` };
 }
 
 function isInUse(name: SettingName, path: string): boolean {

@@ -41,7 +41,7 @@ export function isCacheWord(word: string): boolean {
 /** @throws FieldError */
 export function orderOf<R>(word: string, argument: Readonly<Record<string, unknown>>): Order<R> {
   if (word === 'evict') return evict(keyText.check(argument['key']));
-  if (word === 'lines') return lines(argument);
+  if (word === 'lines') return createLinesRequest(argument);
   const { flush, capacity } = argument;
   const next = argument['policy'] === undefined ? undefined : (policy.check(argument['policy']) as PolicyName);
   const key = flush === undefined || flush === true ? undefined : keyText.check(flush);
@@ -67,7 +67,7 @@ function evict<R>(key: string): Order<R> {
   };
 }
 
-function lines<R>(argument: Readonly<Record<string, unknown>>): Order<R> {
+function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): Order<R> {
   const only = argument['state'] === undefined ? undefined : (state.check(argument['state']) as LineState);
   const key = argument['key'] === undefined ? undefined : keyText.check(argument['key']);
   const limit = Math.min(LINES_MAX, argument['limit'] === undefined ? LINES_MAX : u53.check(argument['limit']));

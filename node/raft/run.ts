@@ -29,7 +29,7 @@ export interface Run {
 
 /** Thrown for bytes that are no run. */
 export class RunError extends Error {
-  override readonly name = 'RunError';
+  override readonly name = 'EntryBatchError';
 }
 
 const FORMAT = 1;

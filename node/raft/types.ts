@@ -189,7 +189,7 @@ export class InvariantError extends Error {
 
 /** The leader has acknowledgements of this replica for entries that its log does not have: its disk has lost data. */
 export class ForgottenError extends Error {
-  override readonly name = 'ForgottenError';
+  override readonly name = 'LostEntriesError';
 }
 
 /** Checks a condition that the algorithm relies on, in production too. */

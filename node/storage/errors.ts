@@ -37,7 +37,7 @@ export function formatError(path: string, offset: number, what: string, found: u
 
 /** The error for reading a part of the log that was removed: a checkpoint replaces its entries. */
 export class ReleasedError extends Error implements FileError {
-  override readonly name = 'ReleasedError';
+  override readonly name = 'CompactedError';
   readonly code = 'RELEASED';
 
   constructor(path: string) {

@@ -133,17 +133,17 @@ let isWhole = true;
 try {
   await sleep(HOLD_MS / 2);
   const missing = await unanswered(prometheus);
-  tell(`${missing.length === 0 ? '✓' : '✗'} the dashboard's queries are answered ${missing.join('\n  ')}`);
+  tell(`${missing.length === 0 ? '✓' : '✗'} the dashboard's queries return data ${missing.join('\n  ')}`);
   isWhole &&= missing.length === 0;
   for (const { drills, begin, told } of FAULTS.filter(isAsked)) {
     // One that still waits would go on counting.
     const isCalm = async () => textOf(await prometheus.alerts(UNRELATED)) === textOf(NOTHING);
-    await until('no alert is left', isCalm, undefined, CALM_MS_MAX);
+    await until('no alert is firing or pending', isCalm, undefined, CALM_MS_MAX);
     const mend = await begin();
     await sleep(HOLD_MS);
     const found = await prometheus.alerts(UNRELATED);
     const isSo = JSON.stringify(found) === JSON.stringify(told);
-    tell(`${isSo ? '✓' : '✗'} ${drills}: ${textOf(found)}${isSo ? '' : `, and not ${textOf(told)}`}`);
+    tell(`${isSo ? '✓' : '✗'} ${drills}: ${textOf(found)}${isSo ? '' : `; expected ${textOf(told)}`}`);
     isWhole &&= isSo;
     await mend();
   }
@@ -160,5 +160,5 @@ function isAsked({ drills }: Fault): boolean {
 }
 
 function textOf({ firing, pending }: Told): string {
-  return `${firing.join(' and ') || 'nothing'} fires, ${pending.join(' and ') || 'nothing'} waits`;
+  return `${firing.join(' and ') || 'none'} firing, ${pending.join(' and ') || 'none'} pending`;
 }

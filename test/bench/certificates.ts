@@ -49,7 +49,7 @@ for (let round = 1; round <= ROUNDS; round++) {
     const both = withBoth[i]?.per_second ?? 0;
     const share = (both / one.per_second).toFixed(2);
     process.stdout.write(
-      `${one.in_flight} in flight: plain ${one.per_second}/s, with certificates and users ${both}/s, ${share}\n`,
+      `${one.in_flight} in flight: plain ${one.per_second}/s, with certificates and users ${both}/s, ratio ${share}\n`,
     );
   }
 }

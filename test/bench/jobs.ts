@@ -20,16 +20,16 @@ type Jobs = ReturnType<typeof shard>;
 /** Of each kind of queue: what is set for it, and how its jobs are produced and acknowledged. */
 const KINDS: Record<string, (jobs: Jobs) => void> = {
   plain: (jobs) => work(jobs),
-  'beside queues that keep events': (jobs) => {
+  'plain, while another queue retains events': (jobs) => {
     jobs.ask(P, 'queue.keep', [3_600_000], 'others');
     jobs.ask(P, 'queue.rate', [100_000], 'others');
     work(jobs);
   },
-  'events kept': (jobs) => {
+  'events retained': (jobs) => {
     jobs.ask(P, 'queue.keep', [3_600_000]);
     work(jobs);
   },
-  'events and results kept': (jobs) => {
+  'events and results retained': (jobs) => {
     jobs.ask(P, 'queue.keep', [3_600_000]);
     work(jobs, 'results');
   },
@@ -38,7 +38,7 @@ const KINDS: Record<string, (jobs: Jobs) => void> = {
     jobs.ask(P, 'queue.set', [10_000, null, null, null, null]);
     work(jobs);
   },
-  'in groups of one': (jobs) => work(jobs, 'groups'),
+  'one message group per job': (jobs) => work(jobs, 'groups'),
 };
 
 function work(jobs: Jobs, how: 'plain' | 'results' | 'groups' = 'plain'): void {
@@ -63,5 +63,5 @@ for (let round = 0; round < ROUNDS; round++)
   }
 for (const [kind, all] of times) {
   const median = all.sort((a, b) => a - b)[Math.floor(ROUNDS / 2)] ?? 0;
-  process.stdout.write(`${(median / JOBS).toFixed(2).padStart(6)} µs a job, ${kind}\n`);
+  process.stdout.write(`${(median / JOBS).toFixed(2).padStart(6)} µs per job, ${kind}\n`);
 }

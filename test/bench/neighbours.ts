@@ -78,16 +78,18 @@ function silent(): Promise<() => Promise<void>> {
 }
 
 const alone = await times();
-process.stdout.write(`alone: p50 ${alone.p50} ms, p99 ${alone.p99} ms\n`);
+process.stdout.write(`baseline: p50 ${alone.p50} ms, p99 ${alone.p99} ms\n`);
 for (const [what, begin] of [
-  [`beside ${BUSY} programs that only compute`, computing],
-  ['beside 900 connections that say nothing', silent],
-  [`beside ${UNDER_WAY} small enqueues at a time`, () => flood(100)],
-  [`beside ${UNDER_WAY} of 20 kB at a time`, () => flood(20_000)],
+  [`with ${BUSY} CPU-bound processes`, computing],
+  ['with 900 idle connections', silent],
+  [`with ${UNDER_WAY} small enqueues in flight`, () => flood(100)],
+  [`with ${UNDER_WAY} enqueues of 20 kB in flight`, () => flood(20_000)],
 ] as const) {
   const end = await begin();
   await sleep(1000);
   const { p50, p99 } = await times();
   await end();
-  process.stdout.write(`${what}: p50 ${p50} ms, p99 ${p99} ms; ${(p50 / alone.p50).toFixed(1)} times as long\n`);
+  process.stdout.write(
+    `${what}: p50 ${p50} ms, p99 ${p99} ms; p50 is ${(p50 / alone.p50).toFixed(1)} times the baseline\n`,
+  );
 }

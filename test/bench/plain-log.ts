@@ -137,7 +137,7 @@ async function load(port: number, underWay: number): Promise<string> {
   for (const socket of sockets) socket.destroy();
   times.sort((a, b) => a - b);
   const rate = Math.round(times.length / (MEASURED_MS / 1000));
-  return `${underWay} under way: ${rate} writes/s, median ${(times[times.length >> 1] ?? 0).toFixed(2)} ms`;
+  return `${underWay} in flight: ${rate} writes/s, median ${(times[times.length >> 1] ?? 0).toFixed(2)} ms`;
 }
 
 async function main(depths: readonly number[]): Promise<void> {

@@ -98,17 +98,17 @@ function planningTime(): number {
 }
 
 print(
-  `${NAMES.length} queues in ${SHARDS_DEFAULT} shards with ${COPIES} replicas: the least, the mean and the most that a node has\n`,
+  `${NAMES.length} queues in ${SHARDS_DEFAULT} shards with ${COPIES} replicas: minimum, mean and maximum per node\n`,
 );
 print('                   queues led          queues held         shards led          replicas');
 for (const size of [3, 4, 5, 9]) printSpread(size);
 
 print(
-  '\nWhat moves when a node joins or is lost: replicas and leaders of shards, and how many of the copies of all queues\n',
+  '\nWhat moves when a node joins or is lost: shard replicas, shard leaders, and the percentage of all queue replicas\n',
 );
-print('nodes   replicas  leaders     Concord    hashring  its share');
+print('nodes   replicas  leaders     Concord    hashring       ideal');
 let placements = founded(SHARDS_DEFAULT, cluster(3));
 for (let size = 3; size < 9; size++) placements = printChange(placements, size, size + 1);
 for (let size = 9; size > 3; size--) placements = printChange(placements, size, size - 1);
 
-print(`\nTo plan 64 shards on 9 nodes takes ${planningTime().toFixed(1)} ms.`);
+print(`\nPlanning 64 shards on 9 nodes takes ${planningTime().toFixed(1)} ms.`);

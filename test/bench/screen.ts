@@ -80,7 +80,7 @@ function load(client: Cluster): () => Promise<void> {
 
 const terminal = new PseudoTerminal(MAIN, ['--temp'], { columns: 120, rows: 40 });
 try {
-  await terminal.shows('any one node may fail');
+  await terminal.shows('any one node can fail');
   terminal.keys('nodes\r');
   await terminal.shows('127.0.0.1:');
   const nodes = [...new Set(terminal.text().match(/127\.0\.0\.1:\d+/g) ?? [])];

@@ -119,7 +119,8 @@ async function put(port: number, files: number, size: number): Promise<number> {
           await send(socket, piece);
         }
         const { value } = await answers.next();
-        if (!hash.digest().equals(value as Buffer)) throw new Error('other bytes have arrived');
+        if (!hash.digest().equals(value as Buffer))
+          throw new Error('hash mismatch: the server received different bytes');
       }
       socket.end();
     }),
@@ -141,7 +142,7 @@ async function main(size: number, files: number): Promise<void> {
     ] as const) {
       const seconds = (await put(first.port, count, bytes)) / 1000;
       const rates = `${((count * bytes) / seconds / 1e6).toFixed(1)} MB/s, ${(count / seconds).toFixed(1)} files/s`;
-      process.stdout.write(`${count} of ${bytes} bytes: ${seconds.toFixed(2)} s, ${rates}\n`);
+      process.stdout.write(`${count} files of ${bytes} bytes: ${seconds.toFixed(2)} s, ${rates}\n`);
     }
   } finally {
     for (const { child } of [first, ...last]) child.kill();

@@ -66,13 +66,13 @@ export function checkDeliverable(name: string, outcome: Outcome): unknown {
   if (outcome.form === 'pending') return undefined;
   const bytes = outcome.form === 'result' ? outcome.bytes : encode([outcome.code, outcome.message, outcome.details]);
   if (bytes.length + REPLY_HEAD_BYTES > LIMITS.frame_bytes_max)
-    throw new Error(`the response to ${name} has ${bytes.length} bytes and does not fit a frame`);
+    throw new Error(`the response to ${name} has ${bytes.length} bytes and does not fit in a frame`);
   const value = decode(bytes);
   if (outcome.form === 'result') return value;
   try {
     REFUSAL.check(value);
   } catch (error) {
-    throw new Error(`the refusal of ${name} is malformed (${(error as Error).message}): ${show(value)}`);
+    throw new Error(`the error response to ${name} is malformed (${(error as Error).message}): ${show(value)}`);
   }
   return undefined;
 }
@@ -81,7 +81,9 @@ export function checkDeclaredResult({ name, operation }: Declared, value: unknow
   try {
     operation.result.check(value);
   } catch (error) {
-    throw new Error(`the result of ${name} does not fit its declaration (${(error as Error).message}): ${show(value)}`);
+    throw new Error(
+      `the result of ${name} does not match its declaration (${(error as Error).message}): ${show(value)}`,
+    );
   }
 }
 

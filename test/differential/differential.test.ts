@@ -14,7 +14,7 @@ function reported<T>(run: () => T): T {
   }
 }
 
-describe('a replica that is rebuilt from its rows', function () {
+describe('a replica that is rebuilt from its stored rows', function () {
   this.timeout(300_000);
 
   // Rejected values throw by the thousand, and mapping their stacks is slow. The command in a finding shows its stack.
@@ -26,7 +26,7 @@ describe('a replica that is rebuilt from its rows', function () {
     Error.stackTraceLimit = stackTraceLimit;
   });
 
-  it('equals one that replays random sequences, in which every declared operation succeeds', () => {
+  it('matches a replica that only replays the log, for random sequences in which every operation succeeds', () => {
     const missing = new Set<string>(DECLARED.map(({ name }) => name));
     for (let seed = 0; seed < ROUNDS_MAX * COMMANDS.length; seed++) {
       const { name: focus, service } = focusOf(seed);
@@ -37,11 +37,11 @@ describe('a replica that is rebuilt from its rows', function () {
     expect([...missing], 'operations that never succeeded').to.eql([]);
   });
 
-  it('can be loaded after any command with a number at a boundary', () => {
+  it('loads after any command that has a numeric argument at a boundary value', () => {
     for (let seed = 0; seed < 3 * COMMANDS.length; seed++) reported(() => runBoundaries(seed));
   });
 
-  it('equals one that replays, and responds within the limits, if the state exceeds one response', () => {
+  it('matches a replica that only replays the log, and keeps responses within limits, if the state exceeds one response', () => {
     // The row limit for all commands, and the byte limit for those that store data. Long runs do the other cases.
     for (let seed = 0; seed < 2 * COMMANDS.length; seed++)
       if (seed < COMMANDS.length || canGrow(focusOf(seed))) reported(() => runBulk(seed));

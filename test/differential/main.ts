@@ -25,11 +25,11 @@ function parseNumber(text: string): number {
 
 const options = new Command('differential')
   .description('compare a replica that replays random entries with one that is rebuilt from its rows')
-  .option('--minutes <n>', 'run for this long', parseNumber, 1)
+  .option('--minutes <n>', 'duration of the run in minutes', parseNumber, 1)
   .option('--first <seed>', 'start with this seed', parseNumber, 1)
   .option('--seed <seed>', 'run only this seed', parseNumber)
   .addOption(new Option('--mode <mode>', 'run only this mode').choices(Object.keys(MODES)))
-  .option('--keep-going', 'continue after a finding, and report each kind of finding once', false)
+  .option('--keep-going', 'continue after a failure, and report each kind of failure once', false)
   .parse()
   .opts<Options>();
 
@@ -55,5 +55,5 @@ do {
   else for (const { run, every } of Object.values(MODES)) if (seed % every === 0) attempt(run, seed / every);
   seed++;
 } while (options.seed === undefined && performance.now() < end && (kinds.size === 0 || options.keepGoing));
-console.log(`seeds ${first} to ${seed - 1}: ${kinds.size === 0 ? 'no findings' : `${kinds.size} kinds of findings`}`);
+console.log(`seeds ${first} to ${seed - 1}: ${kinds.size === 0 ? 'no failures' : `${kinds.size} kinds of failures`}`);
 process.exitCode = kinds.size === 0 ? 0 : 1;

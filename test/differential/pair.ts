@@ -90,7 +90,7 @@ export class ReplicaPair {
     checkRowsEqual(this.#replayed.rows(), this.#rebuilt.rows());
     checkEqual('derived state', derivedStateOf(this.machine), derivedStateOf(machine));
     if (machine.rules.version <= RULES_V3 && machine.rowsVersion > ROWS_BEFORE_SWITCH)
-      throw new Error(`rows of version ${machine.rowsVersion} were written before the switch`);
+      throw new Error(`rows of version ${machine.rowsVersion} were written before the rules version was upgraded`);
   }
 
   /** The stores have different histories. A difference would make a cluster rebuild a healthy replica. */

@@ -10,8 +10,8 @@ import { ReplicaPair } from './pair.js';
 import { DECLARED } from './run.js';
 import { Workload } from './workload.js';
 
-describe('a replica that is rebuilt while removed jobs hold their message groups', () => {
-  it('equals one that replays', () => {
+describe('a replica that is rebuilt while removed in-flight jobs block their message groups', () => {
+  it('matches a replica that only replays the log', () => {
     const dice = new Dice(1);
     const pair = new ReplicaPair('s0', {});
     const workload = new Workload(dice, pair, {

@@ -59,14 +59,14 @@ class Typist implements AsyncDisposable {
   }
 }
 
-describe('a local cluster', function () {
+describe('adding and removing nodes of a local cluster', function () {
   this.timeout(180_000);
   let local: LocalCluster;
   eachWithCluster((made) => {
     local = made;
   });
 
-  it('takes in a node with `add`, has it again after a restart, and lets it go with `remove`', async () => {
+  it('adds a node, keeps it across a restart, and removes it', async () => {
     {
       await using typist = await Typist.at(local);
       await typist.type('enqueue 5');
@@ -82,15 +82,17 @@ describe('a local cluster', function () {
     const data = typist.keeper.nodes.find(({ id }) => id === 'n4')?.data ?? '';
     expect(await typist.type('remove n4 --yes')).to.deep.include({ node: 'n4', state: 'removed' });
     expect(typist.keeper.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2', 'n3']);
-    await until('the terminal has heard of it', () => typist.cluster.members.length === 3);
+    await until('the client has learned of the removal', () => typist.cluster.members.length === 3);
     expect(await typist.states()).to.deep.equal({ n1: 'up', n2: 'up', n3: 'up' });
-    expect(await typist.type('add'), 'the name is not given again').to.deep.include({ node: 'n5' });
+    expect(await typist.type('add'), "the removed node's name is not reused").to.deep.include({ node: 'n5' });
     await typist.type('enqueue 6');
     // It has heard of it from the others, or was stopped before.
-    expect(readFileSync(join(data, 'node.log'), 'utf8'), 'what was asked for is no error').not.to.include('"level":50');
+    expect(readFileSync(join(data, 'node.log'), 'utf8'), 'a requested removal logs no error').not.to.include(
+      '"level":50',
+    );
   });
 
-  it('starts again with nobody left but a node that joined later', async () => {
+  it('restarts if the only remaining member is a node that joined later', async () => {
     local.configure(['n1']);
     {
       await using typist = await Typist.at(local);

@@ -9,7 +9,7 @@ import { certificateFlags } from './certified-cluster.js';
 import { RealNode } from './real-node.js';
 import { until } from './until.js';
 
-describe('addresses of real nodes @long', () => {
+describe('node addresses @long', () => {
   let folder = '';
   let nodes: RealNode[] = [];
 
@@ -42,7 +42,7 @@ describe('addresses of real nodes @long', () => {
     const moved = addresses.slice(3);
     await startAll(moved);
     await using client = await connect({ nodes: moved, timeout_ms: 30_000 });
-    await until('the map has the new addresses', async () => {
+    await until('the cluster map has the new addresses', async () => {
       const members = (await client.read('member.list', [])).value as [string, string][];
       return members.map(([, address]) => address).join() === moved.join();
     });

@@ -79,7 +79,7 @@ class Load {
   }
 }
 
-describe('certificates under load @long', () => {
+describe('certificate rotation under load @long', () => {
   it('fails no request during a renewal by cert-manager and a change of CA', async function () {
     this.timeout(300_000);
     const folder = mkdtempSync(join(tmpdir(), 'concord-authority-change-'));

@@ -35,7 +35,7 @@ describe('a backup through a pipe @long', function () {
     await running().client.files.put('large', Buffer.alloc(400_000, 'large'));
   });
 
-  it('fails on a broken pipe, and does not count as a backup', async () => {
+  it('fails on a broken pipe without updating the last backup time', async () => {
     for (const line of ['concord CONNECT backup - | head -c 100', 'concord CONNECT backup >(head -c 100)']) {
       const { code, err } = await run(line);
       expect(code, line).to.equal(1);
@@ -52,7 +52,7 @@ describe('a backup through a pipe @long', function () {
     'printf "backup -\\nsize jobs\\n" | concord CONNECT > piped',
     'mkfifo fifo; cat fifo > piped & concord CONNECT backup fifo > /dev/null; wait',
   ])
-    it(`restores after \`${line}\``, async () => {
+    it(`produces a verifiable backup with \`${line}\``, async () => {
       const { out, err } = await run(`rm -f piped; ${line} && cat piped | concord backup --verify - --json`);
       const { result } = JSON.parse(out || `"${err}"`);
       expect(result, err).to.deep.include({ shards: 2, queues: 1, messages: 1, files: 1, missing_shards: [] });
@@ -60,7 +60,7 @@ describe('a backup through a pipe @long', function () {
       expect(Date.parse(result.date)).to.be.above(0);
     });
 
-  it('is refused after other output, and on a terminal', async () => {
+  it('refuses to write to stdout after other output, or to a terminal', async () => {
     const mixed = await run('printf "size jobs\\nbackup -\\n" | concord CONNECT');
     expect([mixed.code, mixed.out]).to.deep.equal([2, '1\n']);
     for (const target of ['-', '/dev/tty']) {
@@ -110,7 +110,7 @@ describe('a backup through a pipe @long', function () {
     expect(await restoreBackup(world, options)).to.include({ bytes: readFileSync(path('whole')).length });
   });
 
-  it('does not verify if its checksums are valid but a row does not load', async () => {
+  it('fails verification if the checksums are valid but a row does not load', async () => {
     await run('concord CONNECT backup whole');
     const writer = new BackupWriter();
     const packer = new RowPacker(1);

@@ -27,12 +27,12 @@ async function expectFenced(client: Cluster, ...fences: readonly string[]): Prom
   expect(codes).to.deep.equal(calls.map(() => 'FENCED'));
 }
 
-describe('a backup', function () {
+describe('backup and restore', function () {
   this.timeout(120_000);
 
   const make = useClusters();
 
-  it('has all that was acknowledged before, and begins a new cluster that nothing old fits', async () => {
+  it('restores everything acknowledged before the backup into a new cluster that rejects old fencing tokens', async () => {
     const cluster = await make({ shards: 2 });
     await cluster.start();
     const before = await cluster.client();

@@ -66,7 +66,7 @@ describe('concord run', function () {
     return path;
   }
 
-  it('finds no mistake in the batches that come with Concord', () => {
+  it('parses every bundled batch file without an error', () => {
     for (const name of readdirSync(BATCHES)) {
       const path = join(BATCHES, name);
       expect(() => parseBatch(readFileSync(path, 'utf8'), path, { set: new Map() })).to.not.throw();
@@ -74,7 +74,7 @@ describe('concord run', function () {
   });
 
   for (const name of readdirSync(BATCHES))
-    it(`${name}, which comes with Concord, holds on a cluster of its own, and leaves nothing of it${SHOWN.includes(name) ? '' : ' @long'}`, async () => {
+    it(`passes the bundled ${name} on a temporary cluster and leaves no files${SHOWN.includes(name) ? '' : ' @long'}`, async () => {
       const { code, out, err } = await run([join(BATCHES, name), '--temp']);
       expect(code, `${out}${err}`).to.equal(0);
       expect(err).to.equal('');
@@ -82,7 +82,7 @@ describe('concord run', function () {
       expect(readdirSync(home)).to.deep.equal([]);
     });
 
-  it('shows what a batch with a miss expected and got, and ends with 1', async () => {
+  it('prints the expected and actual result of a failed expectation and exits with code 1', async () => {
     const batch = file(
       'miss.yaml',
       'version: 1\ntemp: {nodes: 1}\nsteps:\n  - enqueue(5)\n  - run: dequeue\n    expect: 6\n',
@@ -98,7 +98,7 @@ describe('concord run', function () {
     ]);
   });
 
-  it('takes a cluster by its addresses, where nodes cannot be ordered about', async () => {
+  it('runs against an existing cluster with --connect, where node control commands fail with NO_KEEPER', async () => {
     await using cluster = await startTestCluster({ nodes: 1 });
     const batch = file(
       'b.yaml',
@@ -112,7 +112,7 @@ describe('concord run', function () {
     expect(code, out).to.equal(0);
   });
 
-  it('ends cleanly when it is interrupted, finally included', async () => {
+  it('runs the finally steps and cleans up when it is interrupted', async () => {
     const batch = file(
       'i.yaml',
       'version: 1\ntemp: {nodes: 1}\nsteps: [size, dequeue --wait 1h, size]\nfinally: [enqueue(5)]\n',
@@ -130,7 +130,7 @@ describe('concord run', function () {
     expect(readdirSync(home).filter((name) => name !== 'i.yaml')).to.deep.equal([]);
   });
 
-  it('names every mistake and runs nothing', async () => {
+  it('reports every error in an invalid batch file and runs nothing', async () => {
     const batch = file('bad.yaml', 'version: 1\ntemp: true\nsteps:\n  - enqueu(5)\n  - run: size\n    expet: 5\n');
     const told = [
       `${batch}:4:5: unknown command "enqueu"; did you mean enqueue?`,
@@ -148,7 +148,7 @@ describe('concord run', function () {
     ]);
   });
 
-  it('finds no mistake in a good file without a cluster, and tells misuse and what cannot be reached', async () => {
+  it('checks a valid file without a cluster, and exits with code 2 for misuse and 3 for an unreachable cluster', async () => {
     const batch = file('good.txt', 'size\n');
     expect(await run([batch, '--check'])).to.deep.equal({ code: 0, out: `${batch}: 1 step, no errors\n`, err: '' });
     expect(await run([join(home, 'none.yaml')])).to.include({ code: 2, out: '' });

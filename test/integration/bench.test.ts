@@ -91,7 +91,7 @@ describe('concord bench', function () {
     rmSync(home, { recursive: true });
   });
 
-  it('queue measures one depth after another on a cluster of its own, and leaves nothing of it', async () => {
+  it('runs the queue benchmark at each in-flight depth on a temporary cluster and leaves no files', async () => {
     const words = ['--in-flight', '1,32', '--clients', '2', '--seconds', '0.2', '--size', '100', '--profile'];
     const { code, out, err } = await bench(['queue', ...words]);
     expect(code, err).to.equal(0);
@@ -104,7 +104,7 @@ describe('concord bench', function () {
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
-  it('failover kills and pauses leaders, and leaves nothing @long', async () => {
+  it('kills and pauses leaders in the failover benchmark and leaves no files @long', async () => {
     const { code, out } = await bench(['failover', '--trials', '1', '--json']);
     expect(code).to.equal(0);
     const figures = resultsIn(out);
@@ -119,7 +119,7 @@ describe('concord bench', function () {
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
-  it('idle tells of each node, and leaves nothing @long', async () => {
+  it('reports each node in the idle benchmark and leaves no files @long', async () => {
     const { code, out } = await bench(['idle', '--rest', '1', '--seconds', '1', '--json']);
     expect(code).to.equal(0);
     const [figures] = resultsIn(out);
@@ -129,7 +129,7 @@ describe('concord bench', function () {
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
-  it('tells misuse by exit code 2', async () => {
+  it('exits with code 2 on invalid arguments', async () => {
     expect(await bench(['queue', '--in-flight', '0'])).to.include({ code: 2, out: '' });
     expect(await bench(['queue', '--in-flight', '1025', '--clients', '1'])).to.include({ code: 2, out: '' });
     expect(await bench(['queue', '--size', '1e9'])).to.include({ code: 2, out: '' });
@@ -137,7 +137,7 @@ describe('concord bench', function () {
     expect(await bench([])).to.include({ code: 2, out: '' });
   });
 
-  describe('on the cluster of others', () => {
+  describe('on an existing cluster', () => {
     let others: TestCluster;
     const onIt = (...words: string[]) => [...words, '--connect', others.addresses.join()];
 
@@ -147,7 +147,7 @@ describe('concord bench', function () {
 
     after(() => others?.close());
 
-    it('takes nothing that is theirs, and leaves the queue empty', async () => {
+    it('leaves the queue empty, and refuses to run on a queue that has messages', async () => {
       const { code, out } = await bench(onIt('queue', '--seconds', '0.2', '--json'));
       expect(code).to.equal(0);
       const [figures] = resultsIn(out);
@@ -165,7 +165,7 @@ describe('concord bench', function () {
       expect(await cluster.queue().dequeue()).to.have.property('body', 'somebody else’s');
     });
 
-    it('read gives its figures as an object', async () => {
+    it('prints the results of the read benchmark as one JSON object', async () => {
       const { code, out } = await bench(onIt('read', '--seconds', '0.2', '--in-flight', '16', '--json'));
       expect(code).to.equal(0);
       const [figures, ...more] = resultsIn(out);
@@ -175,7 +175,7 @@ describe('concord bench', function () {
       expect(figures?.['syncs_per_s']).to.have.all.keys(NODES);
     });
 
-    it('prints what it has when it is interrupted', async () => {
+    it('prints the completed results when it is interrupted', async () => {
       const words = onIt('queue', '--in-flight', '2,4', '--seconds', '0.2', '--json');
       const interrupt = (_: string, child: ChildProcess) => child.kill('SIGINT');
       let first = true;
@@ -191,7 +191,7 @@ describe('concord bench', function () {
       expect(JSON.parse(replies.at(-1) ?? '')).to.have.nested.property('error.code', 'CANCELLED');
     });
 
-    it('slows the disks for its own time only, and empties the queue when it is interrupted', async () => {
+    it('removes its slow-disk fault and empties the queue when it is interrupted', async () => {
       const cluster = await others.connect();
       const inForce = async () => {
         const answers = await Promise.all(NODES.map((node) => cluster.admin('faults', null, { node })));
@@ -213,7 +213,7 @@ describe('concord bench', function () {
       expect(await cluster.queue().size()).to.equal(0);
     });
 
-    it('makes its load in a process of its own, which never outlives it', async () => {
+    it('generates load in a child process that exits when the benchmark is killed', async () => {
       if (process.platform !== 'linux') return;
       let loads: number[] = [];
       await new Promise((resolve) => {

@@ -41,7 +41,7 @@ async function caughtUp(cluster: TestCluster, ...ids: string[]): Promise<void> {
   });
 }
 
-describe('the bootstrap of a cluster, and who belongs to it', () => {
+describe('cluster bootstrap and membership', () => {
   const make = useClusters();
 
   async function up(...options: Parameters<typeof make>): Promise<{ cluster: TestCluster; client: Cluster }> {
@@ -52,8 +52,8 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
     return { cluster, client };
   }
 
-  describe('at the first start', () => {
-    it('waits for every member, and then works @long', async () => {
+  describe('first start', () => {
+    it('waits for all initial members before it serves requests @long', async () => {
       const cluster = await make();
       await cluster.start('n1', 'n2');
       const impatient = await cluster.client({ follow: false });
@@ -68,7 +68,7 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
       expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
     });
 
-    it('is bootstrapped once, whenever its nodes are killed meanwhile @long', async () => {
+    it('bootstraps only once even if the nodes are killed during the bootstrap @long', async () => {
       const cluster = await make();
       const bootstraps = () => new Set([...cluster.nodes.values()].flatMap((node) => names(node)));
       const names = (node: RealNode) =>
@@ -80,13 +80,14 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
       }
       await cluster.start();
       expect(await (await cluster.client()).queue().enqueue('first')).to.equal(1);
-      for (const node of cluster.nodes.values()) await until(`${node.id} says so`, () => names(node).length > 0);
+      for (const node of cluster.nodes.values())
+        await until(`${node.id} has logged its membership`, () => names(node).length > 0);
       expect(bootstraps().size).to.equal(1);
     });
   });
 
-  describe('when data is lost', () => {
-    it('keeps a node without its data out of every vote until it can be told @long', async () => {
+  describe('lost data directory', () => {
+    it('never lets a node that lost its data vote, and stops it once it reaches a peer @long', async () => {
       const { cluster, client } = await up();
       await cluster.kill();
       rmSync(cluster.node('n2').plan.data, { recursive: true });
@@ -97,7 +98,7 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
       expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
     });
 
-    it('does not make a majority of two empty nodes @long', async () => {
+    it('does not form a majority from two nodes that lost their data @long', async () => {
       const { cluster } = await up();
       await cluster.kill();
       for (const id of ['n1', 'n2']) rmSync(cluster.node(id).plan.data, { recursive: true });
@@ -109,8 +110,8 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
     });
   });
 
-  describe('when data is damaged', () => {
-    it('accepts a log whose last batch was cut short, and fills it up from the others @long', async () => {
+  describe('corrupt data', () => {
+    it('accepts a log with a torn last write batch and resyncs it from the peers @long', async () => {
       const { cluster, client } = await up();
       await client.queue().enqueue('x'.repeat(10_000));
       // What is torn here was acknowledged, other than after a power cut: so the other two must have it.
@@ -131,8 +132,8 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
     });
   });
 
-  describe('when strangers come', () => {
-    it('is not bootstrapped together with a node of another cluster @long', async () => {
+  describe('foreign nodes', () => {
+    it('does not bootstrap together with a node of another cluster @long', async () => {
       const cluster = await make();
       await cluster.start('n1', 'n2');
       await cluster.node('n3').start({ cluster: 'other' });
@@ -144,7 +145,7 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
       expect(await (await cluster.client()).queue().enqueue('first')).to.equal(1);
     });
 
-    it('lets no member of another cluster of the same name in @long', async () => {
+    it('rejects a member of another cluster that has the same name @long', async () => {
       const { cluster, client } = await up();
       const { cluster: twin } = await up();
       await cluster.kill('n3');
@@ -156,7 +157,7 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
           .node(id)
           .log()
           .some(({ msg, peer }) => msg === 'peer refused' && peer === 'n3');
-      for (const id of ['n1', 'n2']) await until(`${id} tells of the refusal`, () => refusedN3(id));
+      for (const id of ['n1', 'n2']) await until(`${id} has logged the rejection`, () => refusedN3(id));
       await cluster.kill('n2');
       // With n3 there would be a majority.
       await refusal(client.queue().size({ timeout_ms: 1000 }), 'DEADLINE', 'NO_LEADER', 'TIMEOUT');
@@ -164,7 +165,7 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
       expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
     });
 
-    it('listens on the loopback only, and says why', async () => {
+    it('fails to start on a non-loopback address without a certificate, and explains why', async () => {
       const cluster = await make({ nodes: 1 });
       for (const listen of ['0.0.0.0:20000', 'example.org:20000']) {
         const { code, stderr } = await cluster.node('n1').fail({ listen });
@@ -175,8 +176,8 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
     });
   });
 
-  describe('at the end', () => {
-    it('hands leadership over when told to stop, so that commands go on without an election @long', async () => {
+  describe('graceful shutdown', () => {
+    it('transfers leadership on SIGTERM, so that commands continue without an election timeout @long', async () => {
       // An election for want of a leader would take longer than the whole test may.
       const { cluster, client } = await up({ election_ms: 60_000 });
       const traffic = new Traffic(client);
@@ -202,10 +203,10 @@ describe('the bootstrap of a cluster, and who belongs to it', () => {
 });
 
 /** Nodes of a cluster that runs: none of these tests harms it for good. */
-describe('a node of three', () => {
+describe('startup checks of a node in a three-node cluster', () => {
   const running = useOneCluster();
 
-  it('is never started empty when it is known: the others go on without it, and take it back with its data', async () => {
+  it('rejects a known member with an empty data directory, and accepts it again with its data', async () => {
     const { cluster, client } = running();
     const node = cluster.node('n2');
     await node.kill();
@@ -225,7 +226,7 @@ describe('a node of three', () => {
     expect(await client.queue().size()).to.equal(2);
   });
 
-  it('is not started when it lost only its identity', async () => {
+  it('fails to start if only the identity file is missing', async () => {
     const node = running().cluster.node('n2');
     await node.kill();
     const path = join(node.plan.data, 'identity.json');
@@ -238,14 +239,14 @@ describe('a node of three', () => {
     writeFileSync(path, identity);
   });
 
-  it('refuses a client that wants another cluster', async () => {
+  it('rejects a client that expects another cluster name', async () => {
     const { cluster } = running();
     const error = await refusal(cluster.client({ cluster: 'other' }), 'WRONG_CLUSTER');
     expect(error.message).to.contain('test').and.contain('other');
     await cluster.client({ cluster: 'test' });
   });
 
-  it('refuses a folder of another node, and of another cluster', async () => {
+  it('fails to start with the data directory of another node or another cluster', async () => {
     const { cluster } = running();
     await cluster.kill('n1', 'n2');
     const wrongNode = await cluster.node('n1').fail({ data: cluster.node('n2').plan.data });
@@ -256,7 +257,7 @@ describe('a node of three', () => {
     expect(wrongCluster.stderr).to.contain('belongs to cluster test, not other');
   });
 
-  it('refuses to be a second process on the folder of one that runs', async () => {
+  it('fails to start a second process on a data directory that is in use', async () => {
     const { cluster, client } = running();
     const { plan, pid } = cluster.node('n1');
     const [listen = ''] = await freeAddresses(1);
@@ -267,7 +268,7 @@ describe('a node of three', () => {
     expect(cluster.node('n1').pid).to.equal(pid);
   });
 
-  it('takes in nobody who says that he listens where another member does', async () => {
+  it('does not admit a joining node whose address is in use by a member', async () => {
     const { cluster, client } = running();
     const { plan, pid } = cluster.node('n1');
     const peers = cluster.node('n2').plan.listen;
@@ -280,7 +281,7 @@ describe('a node of three', () => {
     expect(cluster.node('n1').pid).to.equal(pid);
   });
 
-  it('does not take for itself what is said to another node at its address', async () => {
+  it('responds with WRONG_NODE to a peer that expects another node at its address', async () => {
     const { cluster, client } = running();
     const [{ plan, pid }, { data }] = [cluster.node('n1'), cluster.node('n2').plan];
     const identity = JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8'));
@@ -292,7 +293,7 @@ describe('a node of three', () => {
     expect(cluster.node('n1').pid).to.equal(pid);
   });
 
-  it('says so when its port is taken', async () => {
+  it('reports that its port is in use', async () => {
     const { cluster, client } = running();
     const node = cluster.node('n1');
     await node.kill();
@@ -311,10 +312,10 @@ describe('a node of three', () => {
   });
 });
 
-describe('a node that is a cluster of its own', () => {
+describe('a single-node cluster', () => {
   const running = useOneCluster({ nodes: 1 });
 
-  it('stops cleanly by every signal that asks for it, takes no other for one, and has everything when it is back', async () => {
+  it('stops gracefully on SIGQUIT, survives SIGHUP, SIGUSR2 and SIGALRM, and keeps its data', async () => {
     const { cluster, client } = running();
     const node = cluster.node('n1');
     await client.queue().enqueue('first');
@@ -328,7 +329,7 @@ describe('a node that is a cluster of its own', () => {
     expect(await client.queue().dequeue()).to.deep.equal({ id: 2, body: 'second' });
   });
 
-  it('refuses a log with rot in it, as there is nobody to refill from, with file and place', async () => {
+  it('fails to start on a corrupt log because it has no peers, and reports the file and offset', async () => {
     const { cluster, client } = running();
     await client.queue().enqueue('x'.repeat(10_000));
     const node = cluster.node('n1');
@@ -347,7 +348,7 @@ describe('a node that is a cluster of its own', () => {
     writeFileSync(path, sound);
   });
 
-  it('is not started without its log, however often it is tried', async () => {
+  it('fails every start if its log is missing', async () => {
     const node = running().cluster.node('n1');
     await node.kill();
     const log = join(node.plan.data, 'log');

@@ -38,7 +38,7 @@ describe('nodes with certificates', () => {
     rmSync(folder, { recursive: true });
   });
 
-  it('make a cluster, and serve whoever shows theirs', async () => {
+  it('forms a cluster and serves a client that presents a node certificate', async () => {
     const client = await cluster.client({ env: env(authority.certify('concord.example')) });
     await client.queue().produce('encrypted');
     expect(await client.queue().dequeue()).to.have.property('body', 'encrypted');
@@ -46,13 +46,13 @@ describe('nodes with certificates', () => {
     expect(await client.cache().get('city')).to.equal('Oslo');
   });
 
-  it('let nobody else in', async () => {
+  it('rejects a client without TLS, and a client with a certificate for another name', async () => {
     const stranger = { ...realEnv(), network: new TlsNetwork(credentialsOf(authority.certify('wiki.example'), '')) };
     await refusal(cluster.client(), 'TLS_NEEDED');
     await refusal(cluster.client({ timeout_ms: 1000, env: stranger }), 'UNREACHABLE');
   });
 
-  it('take renewed ones, of another authority too, while commands go on', async () => {
+  it('reloads rotated certificates, including from a new CA, without a failed command', async () => {
     const client = await cluster.client({ env: env(authority.certify('concord.example')) });
     let isOver = false;
     const load = async () => {

@@ -24,7 +24,7 @@ import { Program } from './program.js';
 /** Makes `require` reject ES modules, as Jest and Node.js 22.2 do. */
 const WITHOUT_REQUIRE_OF_MODULES = process.features.require_module ? ['--no-experimental-require-module'] : [];
 
-describe('the package concord-client', function () {
+describe('the concord-client package', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   const root = projectRoot();
@@ -64,7 +64,7 @@ describe('the package concord-client', function () {
       await cluster.close();
     })();`;
 
-  it('has less than 1 MB with its dependencies, plus less than 200 kB of guides', () => {
+  it('is smaller than 1 MB with its dependencies, plus less than 200 kB of guides', () => {
     const bytesIn = (...path: string[]) =>
       readdirSync(join(folder, ...path), { recursive: true, withFileTypes: true })
         .filter((file) => file.isFile())
@@ -74,7 +74,7 @@ describe('the package concord-client', function () {
     expect(guides).to.be.below(200_000);
   });
 
-  it('is on a branch of its own, where npm finds it in a repository', async () => {
+  it('is committed to its own Git branch, from which npm can install it', async () => {
     const repository = join(folder, 'repository');
     const built = join(repository, 'dist', 'concord-client');
     mkdirSync(built, { recursive: true });
@@ -94,7 +94,7 @@ describe('the package concord-client', function () {
     expect(git('status', '--short')).to.equal('');
   });
 
-  it('works by import, by require and in a bundle that is an ES module', async () => {
+  it('works with import, with require, and inside an ES module bundle', async () => {
     const module = write('module.mjs', `import { connect } from 'concord-client';${use()}`);
     const common = write('common.cjs', `const { connect } = require('concord-client');${use()}`);
     const bundle = join(folder, 'bundle.mjs');
@@ -124,7 +124,7 @@ describe('the package concord-client', function () {
     expect(program.complaints.length).to.be.below(2000);
   });
 
-  it('works with the CommonJS test cluster of the package concord, whose errors are its ConcordError', async () => {
+  it('shares its ConcordError class with the CommonJS test cluster of the concord package', async () => {
     symlinkSync(root, join(folder, 'node_modules', 'concord'));
     const program = new Program(
       ...WITHOUT_REQUIRE_OF_MODULES,
@@ -140,7 +140,7 @@ describe('the package concord-client', function () {
     expect([await program.ended, program.lines], program.complaints).to.deep.equal([0, ['NOT_FOUND true,true']]);
   });
 
-  it('has types, as bundlers and as Node look for them', () => {
+  it('has types that resolve with both bundler and node16 module resolution', () => {
     write('package.json', '{ "type": "module" }');
     write(
       'typed.ts',
@@ -165,8 +165,8 @@ describe('the package concord-client', function () {
   });
 });
 
-describe('the package concord', () => {
-  it('has the licence notice of each package that its programs bundle', () => {
+describe('the concord package', () => {
+  it('includes the licence notice of each bundled dependency', () => {
     const notices = readFileSync(join(projectRoot(), 'dist', 'THIRD-PARTY-NOTICES.txt'), 'utf8');
     for (const name of ['react', 'ink', 'lmdb', 'msgpack-lite', 'ieee754']) {
       const licence = readFileSync(

@@ -21,7 +21,7 @@ async function played(words: readonly string[]): Promise<{ code: unknown; text: 
 describe('concord drill', function () {
   this.timeout(90_000);
 
-  it('breaks nothing when the verdicts cannot be written', async () => {
+  it('exits with code 2 before running a drill if the JUnit report cannot be written', async () => {
     const file = join(tmpdir(), 'no-such-folder', 'drills.xml');
     const { code, text } = await played(['drill', join(DRILLS, 'leader-killed.yaml'), '--json', '--junit', file]);
     expect(code).to.equal(2);

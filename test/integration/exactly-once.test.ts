@@ -7,7 +7,7 @@ import { Traffic } from './traffic.js';
 /** Acknowledgements that have to come before and after each fault: a run with less traffic says nothing. */
 const FLOW = 300;
 
-describe('exactly once', function () {
+describe('exactly-once enqueues', function () {
   this.timeout(120_000);
   const make = useClusters();
 
@@ -25,7 +25,7 @@ describe('exactly once', function () {
     expect(count).to.be.at.least(traffic.acknowledged.size);
   }
 
-  it('holds while the leader is killed with -9 ten times @long', async () => {
+  it('holds while the leader is killed ten times with SIGKILL @long', async () => {
     const cluster = await up();
     const traffic = new Traffic(await cluster.client());
     for (let kills = 0; kills < 10; kills++) {
@@ -39,7 +39,7 @@ describe('exactly once', function () {
     expect([...traffic.failed.values()]).to.deep.equal([]);
   });
 
-  it('holds while the leader stands still for 3 s, with the default timing @long', async () => {
+  it('holds while the leader is paused for 3 s, with default timeouts @long', async () => {
     const cluster = await up({ election_ms: null });
     const traffic = new Traffic(await cluster.client());
     for (let pauses = 0; pauses < 2; pauses++) {
@@ -55,7 +55,7 @@ describe('exactly once', function () {
     expect([...traffic.failed.values()]).to.deep.equal([]);
   });
 
-  it('holds when all nodes are killed with -9 at once @long', async () => {
+  it('holds when all nodes are killed simultaneously with SIGKILL @long', async () => {
     const cluster = await up();
     const traffic = new Traffic(await cluster.client());
     for (let kills = 0; kills < 3; kills++) {
@@ -69,7 +69,7 @@ describe('exactly once', function () {
   });
 
   for (const mode of ['silent', 'closed'] as const)
-    it(`holds while the links of the leader are cut (${mode}) @long`, async () => {
+    it(`holds while the leader is partitioned (${mode} links) @long`, async () => {
       const cluster = await up({ cables: true });
       const traffic = new Traffic(await cluster.client());
       for (let cuts = 0; cuts < 3; cuts++) {
@@ -85,7 +85,7 @@ describe('exactly once', function () {
       expect([...traffic.failed.values()]).to.deep.equal([]);
     });
 
-  it('keeps what was refused out, for a client that gives up too early @long', async () => {
+  it("never stores a definitely rejected message if the client's timeout is very short @long", async () => {
     const cluster = await up();
     // Most commands have time enough, those that meet an election do not.
     const traffic = new Traffic(await cluster.client(), { timeout_ms: 100, window: 256 });

@@ -15,7 +15,7 @@ const [EXAMPLE, CONCORD, DRILLS] = ['protocol/client/example.mjs', 'dist/tui/mai
 /** Between two uploads, ms. */
 const PACE_MS = 300;
 
-describe('the example of the library', function () {
+describe('client library examples', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
 
@@ -41,7 +41,7 @@ describe('the example of the library', function () {
     return { program, ask, told };
   }
 
-  it('runs as the page shows it beside that for BullMQ, and is nowhere longer', async () => {
+  it("runs the migration guide's code, which is never longer than the BullMQ equivalent", async () => {
     const steps = columnsOf('protocol/client/docs/migrating.md');
     const lines = (text: string) => text.split('\n').length;
     for (const [theirs, ours] of steps) expect(lines(ours), ours).to.be.at.most(lines(theirs));
@@ -62,7 +62,7 @@ describe('the example of the library', function () {
     expect(program.lines).to.deep.equal(['a 1 99', 'b 1 99', 'a 2 99', 'false', 'thumb/b']);
   });
 
-  it('takes every upload, and loses none, under the drills that kill a leader and restart all nodes, and while a worker is killed @long', async () => {
+  it('loses no upload to the example service during a leader failure, a rolling restart and a killed worker @long', async () => {
     const [first, second] = [await service(), await service()];
     const picture = (i: number) => Buffer.alloc(50_000, i + 1);
     const files = ['leader-killed', 'rolling-restart'].map((name) => join(DRILLS, `${name}.yaml`));

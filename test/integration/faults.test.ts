@@ -42,7 +42,7 @@ describe('fault injection', function () {
 
   /** Resolves when all replicas of `s0` follow one leader and hold the same. */
   async function converged(): Promise<void> {
-    await until('all replicas are alike', async () => {
+    await until('all replicas have converged', async () => {
       const states = await Promise.all([...cluster.nodes.keys()].map((id) => cluster.replica('s0', id)));
       const alike = new Set(states.map(({ term, leader, applied, last }) => [term, leader, applied, last].join()));
       return alike.size === 1 && states[0]?.leader !== '';
@@ -56,7 +56,7 @@ describe('fault injection', function () {
     expect([...traffic.failed.values()]).to.deep.equal([]);
   }
 
-  it('are shut unless a node was started with them', async () => {
+  it('is rejected with FAULTS_OFF unless the node was started with --faults', async () => {
     await up({ flags: [], nodes: 1 });
     for (const word of ['partition', 'slow', 'lose', 'fill', 'heal', 'faults', 'flip']) {
       const error = await order('n1', word, { peers: ['n2'], way: 'both' }).catch((thrown: unknown) => thrown);
@@ -65,7 +65,7 @@ describe('fault injection', function () {
     expect(await state('n1')).to.not.have.property('faults');
   });
 
-  it('stand open in a cluster that a terminal makes for itself, and every word reaches them', async () => {
+  it('is enabled in a temporary cluster, where the fault commands reach their nodes', async () => {
     const own = { connect: [], cluster: '', clientId: '', temp: true } as const;
     const terminal = new Terminal({ ...own, follow: true, readonly: false, timeout_ms: 30_000 });
     const run = async (line: string) => {
@@ -77,7 +77,7 @@ describe('fault injection', function () {
       await execute('enqueue 1', terminal.context, new AbortController().signal);
       // A terminal that dialled a node before it listened was led there by another one: the first cut parts it from both.
       const first = () => execute('partition n1 | n2', terminal.context, new AbortController().signal);
-      await until('n1 and n2 are parted', async () => (await first()).ok);
+      await until('n1 and n2 are partitioned', async () => (await first()).ok);
       const lines = ['slow n1 5ms', 'slow n2 1ms --disk', 'lose n3 1%', 'fill n3'];
       for (const line of lines) await run(line);
       const gist = (await run('faults')).map(({ node, fault }) => `${node} ${fault}`);
@@ -90,7 +90,7 @@ describe('fault injection', function () {
   });
 
   for (const way of ['out', 'in'] as const)
-    it(`cut one way only (${way}): the leader is replaced, and nothing is lost @long`, async () => {
+    it(`replaces the leader without loss if it is partitioned in one direction (${way}) @long`, async () => {
       await up();
       const traffic = new Traffic(await cluster.client());
       await traffic.flows(FLOW);
@@ -102,16 +102,16 @@ describe('fault injection', function () {
       await judge(traffic);
     });
 
-  it('let a cluster be bootstrapped when the cut is healed, not before', async () => {
+  it('delays the bootstrap until a partition is healed', async () => {
     cluster = await make({ flags: ['--faults'] });
     await cluster.start('n1', 'n2');
     client = await cluster.client();
-    await until('n1 and n2 have met', async () => (await state('n1')).members[1]?.connected === true);
+    await until('n1 and n2 are connected', async () => (await state('n1')).members[1]?.connected === true);
     await order('n1', 'partition', { peers: null, way: 'both' });
     await cluster.start('n3');
     const impatient = await cluster.client({ follow: false });
-    await until('n2 and n3 have met', async () => (await state('n3')).members[1]?.connected === true);
-    await until('n1 says that it waits', () =>
+    await until('n2 and n3 are connected', async () => (await state('n3')).members[1]?.connected === true);
+    await until('n1 reports that it is waiting', () =>
       impatient
         .queue()
         .size({ node: 'n1' })
@@ -126,7 +126,7 @@ describe('fault injection', function () {
     expect(await client.queue().size({ node: 'n1' })).to.equal(0);
   });
 
-  it('lose 30 % of everything: it goes on @long', async () => {
+  it('keeps committing with 30 % message loss @long', async () => {
     await up();
     const traffic = new Traffic(await cluster.client());
     await orderAll('lose', { percent: 30, peers: null });
@@ -135,7 +135,7 @@ describe('fault injection', function () {
     await judge(traffic);
   });
 
-  it('slow every link by 200 ms: it goes on without an election @long', async () => {
+  it('keeps committing without an election if every link has a 200 ms delay @long', async () => {
     await up({ election_ms: null });
     const before = await cluster.replica('s0', 'n1');
     const traffic = new Traffic(await cluster.client());
@@ -149,7 +149,7 @@ describe('fault injection', function () {
     expect({ term, leader }).to.deep.equal({ term: before.term, leader: before.leader });
   });
 
-  it('hold every write back: all nodes lose their power under load, and nothing acknowledged is lost', async () => {
+  it('loses no acknowledged message in simulated power cuts of all nodes under load', async () => {
     // Segments so small that the power also goes while one is being made or named.
     await up({ flags: ['--faults-hold-writes', '--segment-bytes', '65536'] });
     const traffic = new Traffic(await cluster.client());
@@ -166,34 +166,34 @@ describe('fault injection', function () {
     }
   });
 
-  describe('of one cluster, healed after each,', () => {
+  describe('on a shared cluster', () => {
     const running = useOneCluster({ flags: ['--faults'] });
     beforeEach(() => {
       ({ cluster, client } = running());
     });
     afterEach(() => orderAll('heal', { peers: null }));
 
-    it('show what is on in the state that everybody is pushed, and end with the process', async () => {
+    it("pushes active faults in the node's status, and clears them on restart", async () => {
       const seen = new Map<string, readonly Fault[]>();
       client.observe((news) => {
         if (news.kind === 'status' && news.state.faults !== undefined) seen.set(news.node, news.state.faults);
       });
-      await until('n2 tells that nothing is on', () => seen.get('n2')?.length === 0);
+      await until('n2 reports no faults', () => seen.get('n2')?.length === 0);
       await order('n2', 'lose', { percent: 5, peers: ['n3'] });
-      await until('n2 tells that it loses messages', () => seen.get('n2')?.[0]?.percent === 5);
+      await until('n2 reports the message loss', () => seen.get('n2')?.[0]?.percent === 5);
       expect((await state('n2')).faults).to.have.length(1);
       await order('n2', 'heal', { peers: null });
-      await until('n2 tells that it is healed', () => seen.get('n2')?.length === 0);
+      await until('n2 reports that it is healed', () => seen.get('n2')?.length === 0);
       await order('n2', 'fill');
       await cluster.kill('n2');
       await cluster.start('n2');
       await until('n2 is back', () => client.members.some(({ id, connected }) => id === 'n2' && connected));
       const isMet = async (id: string) => (await state(id)).members.every(({ connected }) => connected);
-      await until('all have met it', async () => (await isMet('n1')) && (await isMet('n3')));
+      await until('n1 and n3 have reconnected to n2', async () => (await isMet('n1')) && (await isMet('n3')));
       expect(await order('n2', 'faults')).to.deep.equal([]);
     });
 
-    it('cut the leader off: the others go on under a new one, the old one steps down, and healed it follows', async () => {
+    it('replaces a partitioned leader, which steps down and catches up after healing', async () => {
       const traffic = new Traffic(await cluster.client());
       await traffic.flows(FLOW);
       const old = await cluster.leader('s0');
@@ -210,15 +210,15 @@ describe('fault injection', function () {
       await judge(traffic);
     });
 
-    it('let no new connection through a cut, and one soon after it', async () => {
+    it('blocks new connections across a partition, and allows them soon after healing', async () => {
       const connected = async (id: string, peer: string) =>
         (await state(id)).members.find((member) => member.id === peer)?.connected === true;
       // Who dials does not, and who is dialled refuses: n1 dials n2, n2 dials n3.
       await order('n2', 'partition', { peers: null, way: 'both' });
       await cluster.kill('n1', 'n3');
       await cluster.start('n1', 'n3');
-      await until('n1 and n3 have met', () => connected('n1', 'n3'));
-      await until('n1 is told why not n2', () =>
+      await until('n1 and n3 are connected', () => connected('n1', 'n3'));
+      await until('n1 has logged why n2 rejects it', () =>
         cluster
           .node('n1')
           .log()
@@ -226,14 +226,14 @@ describe('fault injection', function () {
       );
       expect([await connected('n2', 'n1'), await connected('n2', 'n3')]).to.deep.equal([false, false]);
       await order('n2', 'heal', { peers: ['n3'] });
-      await until('n2 and n3 have met', () => connected('n2', 'n3'));
+      await until('n2 and n3 are connected', () => connected('n2', 'n3'));
       expect(await connected('n2', 'n1')).to.equal(false);
       await order('n2', 'heal', { peers: null });
-      await until('n1 and n2 have met', () => connected('n1', 'n2'));
+      await until('n1 and n2 are connected', () => connected('n1', 'n2'));
       await converged();
     });
 
-    it('turn over a bit of the log: it is noticed, and the node puts the log aside and refills', async () => {
+    it('makes a node quarantine its log and resync after a bit flip', async () => {
       const follower = (await cluster.leader('s0')) === 'n1' ? 'n2' : 'n1';
       const size = await client.queue().size();
       for (let n = 0; n < 20; n++) await client.queue().enqueue(n);
@@ -244,19 +244,19 @@ describe('fault injection', function () {
       await cluster.kill(follower);
       await cluster.start(follower);
       const said = () => cluster.node(follower).log();
-      await until('it is whole again', () => said().some(({ msg }) => msg === 'repaired'));
+      await until('the node is repaired', () => said().some(({ msg }) => msg === 'repaired'));
       const damaged = said().find(({ msg }) => msg === 'damaged');
       expect(damaged?.['error']).to.match(/0000000001\.log, byte \d+: .*corrupt/);
       expect(damaged?.['aside']).to.match(/log\.damaged-1$/);
       expect(await client.queue().size()).to.equal(size + 20);
     });
 
-    it('fill the disks: what takes room is refused, and taken again when they are healed', async () => {
+    it('rejects enqueues with NO_SPACE while the disks are filled, and accepts them after healing', async () => {
       await orderAll('fill');
       const queue = client.queue();
       let refused: unknown = null;
       let put = await queue.size();
-      await until('there is no room', async () => {
+      await until('an enqueue is rejected', async () => {
         await queue.enqueue(Buffer.alloc(100_000)).then(
           () => put++,
           (error: unknown) => {
@@ -267,10 +267,10 @@ describe('fault injection', function () {
       });
       expect(refused).to.be.instanceOf(ConcordError).and.include({ code: 'NO_SPACE', definite: true });
       const spaces = await Promise.all([...cluster.nodes.keys()].map(async (id) => (await state(id)).space));
-      expect(spaces.filter((space) => space !== 'ok').length, 'a majority has no room').to.be.at.least(2);
+      expect(spaces.filter((space) => space !== 'ok').length, 'a majority is low on space').to.be.at.least(2);
       expect(await queue.dequeue()).to.not.equal(undefined);
       await orderAll('heal', { peers: null });
-      await until('there is room', () =>
+      await until('there is free space', () =>
         queue.enqueue('more').then(
           () => true,
           () => false,

@@ -21,7 +21,7 @@ const PHASE_MS = 1000;
 /** Memory that a crowd may cost a node, bytes: 64 connections with a frame each are 64 MiB at worst. */
 const MEMORY_BYTES_MAX = 200e6;
 
-describe('hostile bytes', () => {
+describe('malicious input', () => {
   const make = useClusters();
 
   async function up(
@@ -42,7 +42,7 @@ describe('hostile bytes', () => {
     expect(id).to.be.above(1);
   }
 
-  it('are refused wherever a bomb of 256 KiB lies', async () => {
+  it('rejects a 256 KiB decode bomb at every level of a request', async () => {
     const { cluster, client, address } = await up();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     for (const kind of BOMBS) {
@@ -66,7 +66,7 @@ describe('hostile bytes', () => {
     await unharmed(cluster, client, pids);
   });
 
-  it('in a message harm neither the nodes nor whoever takes it out', async () => {
+  it('stores a decode bomb in a message body without harm to the nodes or the consumer', async () => {
     const { cluster, client } = await up();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
@@ -83,7 +83,7 @@ describe('hostile bytes', () => {
     await unharmed(cluster, client, pids);
   });
 
-  it('of any other kind are answered or end the connection', async () => {
+  it('rejects random bytes, peer-only messages and HTTP requests', async () => {
     const { cluster, client, address } = await up();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     for (let size = 1; size <= 1 << 16; size *= 4) {
@@ -97,7 +97,7 @@ describe('hostile bytes', () => {
     await unharmed(cluster, client, pids);
   });
 
-  it('from 64 connections leave the median latency of others within 3 times, and the memory bounded @long', async () => {
+  it('keeps median latency within 3 times normal and memory bounded during a flood from 64 connections @long', async () => {
     const { cluster, client, leader, address } = await up({ election_ms: null });
     const before = await cluster.replica('s0', leader);
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
@@ -120,7 +120,7 @@ describe('hostile bytes', () => {
       expect(quiet.length, 'too little traffic').to.be.above(20 * PHASES);
       expect(loud.length, 'too little traffic').to.be.above(20 * PHASES);
       // 64 every 100 ms; less than half of it would say that the crowd itself was held up.
-      expect(came, 'too small a crowd').to.be.above(PHASES * 320);
+      expect(came, 'too few flood connections').to.be.above(PHASES * 320);
       expect(median(loud) / median(quiet), 'median latency').to.be.below(3);
       expect(memory_bytes - before_bytes).to.be.below(MEMORY_BYTES_MAX);
       expect(await cluster.leader('s0')).to.equal(leader);

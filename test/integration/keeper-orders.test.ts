@@ -5,22 +5,22 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { eachWithCluster, kernelState, type LocalCluster, nodeOf, reached, refusal, until } from './local-cluster.js';
 
-describe('the keeper', () => {
+describe('local cluster supervisor', () => {
   let cluster: LocalCluster;
   eachWithCluster((made) => {
     cluster = made;
   });
 
-  describe('and its orders', () => {
-    it('stops, kills, pauses and resumes a node, and says how it is', async () => {
+  describe('node control', () => {
+    it('stops, kills, pauses, resumes and restarts a node, and reports its state', async () => {
       const keeper = await cluster.up();
       expect(await keeper.order('stop', 'n1')).to.include({ state: 'stopped', pid: null, reason: '' });
       expect(await keeper.order('kill', 'n2')).to.include({ state: 'killed', pid: null, reason: '' });
       const paused = await keeper.order('pause', 'n3');
       expect(paused.state).to.equal('paused');
-      await until('the kernel has stopped it', () => kernelState(paused.pid ?? 0) === 'T');
+      await until('the process is stopped', () => kernelState(paused.pid ?? 0) === 'T');
       expect(await keeper.order('resume', 'n3')).to.include({ state: 'running', pid: paused.pid });
-      await until('the kernel runs it', () => kernelState(paused.pid ?? 0) !== 'T');
+      await until('the process is running', () => kernelState(paused.pid ?? 0) !== 'T');
       expect(await keeper.order('start', 'n1')).to.include({ state: 'running' });
       expect(await keeper.order('restart', 'n2')).to.include({ state: 'running' });
       expect(cluster.nodes).to.have.length(3);
@@ -36,7 +36,7 @@ describe('the keeper', () => {
       expect(await keeper.order('stop', 'n1')).to.include({ state: 'stopped', reason: '' });
     });
 
-    it('kills a node that does not stop in time, and says so', async () => {
+    it('kills a node that does not stop within the grace period, and reports the reason', async () => {
       cluster.configure(['n1', 'n2', 'n3'], 200);
       cluster.conduct('n1', 'stubborn');
       const keeper = await cluster.up();
@@ -45,7 +45,7 @@ describe('the keeper', () => {
       expect(stopped.reason).to.contain('200 ms');
     });
 
-    it('kills a node that is being stopped or started', async () => {
+    it('kills a node that is still stopping or starting', async () => {
       cluster.conduct('n1', 'stubborn');
       cluster.conduct('n2', 'silent');
       const keeper = await cluster.attach();
@@ -58,7 +58,7 @@ describe('the keeper', () => {
       expect(await keeper.order('kill', 'n2')).to.include({ state: 'killed' });
     });
 
-    it('refuses what makes no sense', async () => {
+    it("rejects commands that do not fit the node's state, and unknown nodes", async () => {
       const keeper = await cluster.up();
       await refusal(keeper.order('start', 'n1'), 'ALREADY');
       await refusal(keeper.order('resume', 'n1'), 'ALREADY');
@@ -71,7 +71,7 @@ describe('the keeper', () => {
       expect(unknown.message).to.contain('n1, n2, n3');
     });
 
-    it('shows a node that ends by itself as failed, with its last error, and does not start it again', async () => {
+    it('reports a node that exits unexpectedly as failed, with its last error, and does not restart it', async () => {
       const keeper = await cluster.up();
       process.kill(nodeOf(keeper, 'n1').pid ?? 0, 'SIGKILL');
       await reached(keeper, { n1: 'failed' });
@@ -89,11 +89,11 @@ describe('the keeper', () => {
     });
   });
 
-  describe('and nodes that come and go', () => {
+  describe('membership changes', () => {
     /** What the stub of a node was told at its last start. */
     const told = (id: string) => JSON.parse(readFileSync(join(cluster.data, id, 'arguments.json'), 'utf8'));
 
-    it('starts a new one at the next free port, tells it whom to join, and starts it again with the others', async () => {
+    it('starts an added node on the next free port with a join address, and includes it in later starts', async () => {
       const keeper = await cluster.up();
       const added = await keeper.add('n4', '');
       expect(added).to.include({ id: 'n4', state: 'running' });
@@ -108,10 +108,10 @@ describe('the keeper', () => {
       const again = await cluster.up();
       await reached(again, { n4: 'running' });
       expect(nodeOf(again, 'n4').address).to.equal(added.address);
-      expect(told('n1').peers.split(','), 'the first members are the same').to.have.length(3);
+      expect(told('n1').peers.split(','), 'the initial members are unchanged').to.have.length(3);
     });
 
-    it('lets those join that stand in the file later, and starts those too that stand there no more', async () => {
+    it('joins nodes that are added to the configuration file, and still starts members that are deleted from it', async () => {
       await (await cluster.up()).leave();
       cluster.configure(['n1', 'n2', 'n3', 'n4']);
       const keeper = await cluster.up();
@@ -123,7 +123,7 @@ describe('the keeper', () => {
       await reached(fewer, { n4: 'running' });
     });
 
-    it('stops one that was removed for good, and never gives its name to another', async () => {
+    it('stops a removed node permanently and never reuses its name', async () => {
       const keeper = await cluster.up();
       expect(await keeper.forget('n3')).to.include({ id: 'n3', state: 'stopped' });
       expect(cluster.nodes).to.have.length(2);
@@ -134,10 +134,10 @@ describe('the keeper', () => {
       const again = await cluster.attach();
       await reached(again, { n1: 'running', n2: 'running' });
       expect(again.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
-      expect(told('n1').peers.split(','), 'it was one of the first members').to.have.length(3);
+      expect(told('n1').peers.split(','), 'the removed node remains an initial member').to.have.length(3);
     });
 
-    it('forgets one that the cluster does not take in, and one that it has let go', async () => {
+    it('forgets a node that the cluster rejects or has removed', async () => {
       const keeper = await cluster.up();
       cluster.conduct('n4', 'stranger');
       await refusal(keeper.add('n4', ''), 'NAME_TAKEN');
@@ -149,7 +149,7 @@ describe('the keeper', () => {
       expect((await cluster.attach()).nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
     });
 
-    it('runs no more nodes than it may, and none of a name that is no name', async () => {
+    it('rejects an invalid node name, and a node beyond the member limit', async () => {
       const keeper = await cluster.up();
       await refusal(keeper.add('../n4', ''), 'INVALID');
       for (let number = 4; number <= 9; number++) await keeper.add(`n${number}`, '');
@@ -157,7 +157,7 @@ describe('the keeper', () => {
     });
   });
 
-  describe('and what it must not do', () => {
+  describe('safety checks', () => {
     const taken: Server[] = [];
 
     afterEach(() => {
@@ -171,7 +171,7 @@ describe('the keeper', () => {
       await new Promise<void>((resolve) => server.listen({ host, port: Number(port) }, resolve));
     }
 
-    it('starts nothing when a port is taken, and names who has it', async () => {
+    it('starts no node if a port is in use, and identifies the process that uses it', async () => {
       await takePort(1);
       const error = await refusal(cluster.attach(), 'PORT_TAKEN');
       expect(error.message).to.contain(`(pid ${process.pid})`).and.contain('mocha');
@@ -188,7 +188,7 @@ describe('the keeper', () => {
       expect(nodeOf(keeper, 'n3')).to.include({ state: 'failed', reason: error.message });
     });
 
-    it('does not start a node whose data is gone, and starts the others', async () => {
+    it('does not start a node whose data directory is lost, but starts the others', async () => {
       const first = await cluster.up();
       await first.order('stop', 'n2');
       rmSync(join(cluster.data, 'n2'), { recursive: true });
@@ -205,21 +205,21 @@ describe('the keeper', () => {
       expect(nodeOf(second, 'n2').reason).to.equal(refused.message);
     });
 
-    it('does not start another cluster in a folder where one was bootstrapped', async () => {
+    it('does not start a different cluster in a data directory that is already bootstrapped', async () => {
       const keeper = await cluster.up();
       await keeper.leave();
       cluster.configure(['n1', 'n2', 'n3'], 5000, 'other');
       await refusal(cluster.attach(), 'BAD_CONFIG');
     });
 
-    it('does not start from a configuration with a mistake, and says where it is', async () => {
+    it('rejects an invalid configuration file and reports the line', async () => {
       cluster.configure(['n1', 'n1']);
       const error = await refusal(cluster.attach(), 'BAD_CONFIG');
       expect(error.message).to.contain(`${cluster.config}, line 6`);
       await cluster.gone();
     });
 
-    it('writes no more than a bounded log for a node', async () => {
+    it("limits the size of a node's stderr log", async () => {
       cluster.conduct('n1', '');
       const log = join(cluster.data, 'n1', 'stderr.log');
       writeFileSync(log, Buffer.alloc((1 << 20) + 1, 'x'));

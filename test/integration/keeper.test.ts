@@ -22,14 +22,14 @@ function converse(path: string, said: string): Promise<string[]> {
   });
 }
 
-describe('the keeper', () => {
+describe('local cluster supervisor', () => {
   let cluster: LocalCluster;
   eachWithCluster((made) => {
     cluster = made;
   });
 
-  describe('and its terminals', () => {
-    it('names all nodes with their addresses at once, and then tells when each serves', async () => {
+  describe('attached CLI clients', () => {
+    it('lists all nodes and addresses immediately, then reports when each node is running', async () => {
       const keeper = await cluster.attach();
       expect(keeper.cluster).to.equal('test');
       expect(keeper.nodes.map((node) => node.id)).to.deep.equal(['n1', 'n2', 'n3']);
@@ -38,7 +38,7 @@ describe('the keeper', () => {
       expect(keeper.nodes.map((node) => node.pid)).to.have.members(cluster.nodes.map((node) => node.pid));
     });
 
-    it('starts a node with what it has to know', async () => {
+    it('starts a node with its ID, addresses, data directory and peers', async () => {
       await cluster.up();
       const [n1 = '', n2 = '', n3 = ''] = cluster.addresses;
       const told = JSON.parse(readFileSync(join(cluster.data, 'n2', 'arguments.json'), 'utf8'));
@@ -57,13 +57,13 @@ describe('the keeper', () => {
       ['on', { faults: true }],
       ['hold-writes', { 'faults-hold-writes': true }],
     ] as const)
-      it(`has its nodes take faults: ${faults}`, async () => {
+      it(`passes the fault injection flag for mode ${faults} to its nodes`, async () => {
         await cluster.up({ faults });
         const told = JSON.parse(readFileSync(join(cluster.data, 'n2', 'arguments.json'), 'utf8'));
         expect(told).to.include({ id: 'n2', ...flags });
       });
 
-    it('lets a second terminal attach to the same nodes, and tells both of every change', async () => {
+    it('lets a second client attach to the same nodes, and notifies both of every change', async () => {
       const first = await cluster.up();
       const second = await cluster.attach();
       expect(second.nodes).to.deep.equal(first.nodes);
@@ -73,7 +73,7 @@ describe('the keeper', () => {
       await reached(second, { n2: 'killed' });
     });
 
-    it('runs on while one terminal is attached, and stops everything when the last has left', async () => {
+    it('keeps running while a client is attached, and stops all nodes when the last one detaches', async () => {
       const first = await cluster.up();
       const second = await cluster.attach();
       await first.leave();
@@ -84,14 +84,14 @@ describe('the keeper', () => {
       await cluster.gone();
     });
 
-    it('takes the kill -9 of the last terminal as its leave', async () => {
+    it('stops all nodes if the last client is killed with SIGKILL', async () => {
       const { process: terminal } = await cluster.terminal();
       await until('the nodes run', () => cluster.nodes.length === 3);
       terminal.kill('SIGKILL');
       await cluster.gone();
     });
 
-    it('is not touched by what the terminal that started it is sent: it has a session of its own', async () => {
+    it('runs in its own process session, so that terminal signals do not reach it or the nodes', async () => {
       await cluster.terminal();
       await until('the nodes run', () => cluster.nodes.length === 3);
       for (const { pid } of cluster.running) {
@@ -101,10 +101,10 @@ describe('the keeper', () => {
       }
     });
 
-    it('exists once when two terminals start at the same time', async () => {
+    it('runs only once if several clients start at the same time', async () => {
       const options = Array.from({ length: 4 }, () => cluster.terminal());
       const terminals = await Promise.all(options);
-      await until('the keepers that came too late have ended', () => cluster.keepers.length === 1);
+      await until('the redundant supervisors have exited', () => cluster.keepers.length === 1);
       await until('three nodes run', () => cluster.nodes.length === 3);
       const late = await cluster.attach();
       for (const terminal of terminals) terminal.process.kill('SIGKILL');
@@ -112,7 +112,7 @@ describe('the keeper', () => {
       expect(cluster.nodes).to.have.length(3);
     });
 
-    it('starts nothing any more once it stops, not even the second half of a restart', async () => {
+    it('starts no node once it is stopping, not even to complete a restart', async () => {
       cluster.configure(['n1', 'n2', 'n3'], 500);
       cluster.conduct('n2', 'stubborn');
       const keeper = await cluster.up();
@@ -123,7 +123,7 @@ describe('the keeper', () => {
       expect(await restart).to.be.oneOf(['STOPPING', 'START_FAILED']);
     });
 
-    it('serves a terminal that comes while it stops: a new keeper follows', async () => {
+    it('starts a new supervisor for a client that attaches while the old one is stopping', async () => {
       cluster.configure(['n1', 'n2', 'n3'], 300);
       cluster.conduct('n1', 'stubborn');
       const first = await cluster.up();
@@ -134,7 +134,7 @@ describe('the keeper', () => {
       expect(cluster.nodes).to.have.length(3);
     });
 
-    it('stays without terminals when told to, until it is taken down', async () => {
+    it('keeps running without clients if `stay` is set, until it is shut down', async () => {
       const keeper = await cluster.up({ stay: true });
       await keeper.leave();
       expect(cluster.nodes).to.have.length(3);
@@ -146,7 +146,7 @@ describe('the keeper', () => {
       expect(await cluster.down()).to.equal(false);
     });
 
-    it('stays when a later terminal asks for it', async () => {
+    it('keeps running if a later client sets `stay`', async () => {
       const first = await cluster.up();
       const second = await cluster.attach({ stay: true });
       await Promise.all([first.leave(), second.leave()]);
@@ -154,7 +154,7 @@ describe('the keeper', () => {
       await cluster.down();
     });
 
-    it('can have a data folder whose path is too long for a socket', async () => {
+    it('supports a data directory whose path is too long for a socket', async () => {
       const data = join(cluster.home, 'x'.repeat(120));
       const first = await cluster.up({ data });
       const second = await cluster.attach({ data });
@@ -162,7 +162,7 @@ describe('the keeper', () => {
       expect(cluster.keepers).to.have.length(1);
     });
 
-    it('is told nothing by, and not harmed by, what is no terminal of its version', async () => {
+    it('rejects invalid messages and other protocol versions without affecting the nodes', async () => {
       const keeper = await cluster.up();
       const path = join(cluster.data, 'keeper.sock');
       const hello = { type: 'hello', version: TALK_VERSION, stay: false };
@@ -185,7 +185,7 @@ describe('the keeper', () => {
       expect(keeper.nodes.map((node) => node.state)).to.deep.equal(['running', 'running', 'running']);
     });
 
-    it('tells its terminals when it is taken down under them', async () => {
+    it('notifies attached clients when it is shut down', async () => {
       const keeper = await cluster.up();
       await cluster.down();
       await reached(keeper, { n1: 'stopped', n2: 'stopped', n3: 'stopped' });
@@ -193,8 +193,8 @@ describe('the keeper', () => {
     });
   });
 
-  describe('told to stop while it starts', () => {
-    it('ends, says so to the terminal that started it, and leaves the folder to the next one', async () => {
+  describe('on SIGTERM during startup', () => {
+    it('exits, reports STOPPING to the client that started it, and releases the data directory', async () => {
       cluster.configure(['n1', 'n2', 'n3'], 300);
       // A node that a dead keeper left, and that does not heed its end, keeps the next keeper busy before it listens.
       const data = join(cluster.data, 'n2');
@@ -204,16 +204,16 @@ describe('the keeper', () => {
       const left = spawn('sh', ['-c', script, 'sh', '--data', data], { stdio: 'ignore' });
       writeFileSync(join(data, 'node.pid'), `${left.pid}\n`);
       const starting = refusal(cluster.attach(), 'STOPPING');
-      await until('the keeper clears up', () => existsSync(asked));
+      await until('the supervisor is stopping the orphaned node', () => existsSync(asked));
       process.kill(cluster.keepers[0]?.pid ?? 0, 'SIGTERM');
       await starting;
-      await until('the keeper has ended', () => cluster.keepers.length === 0);
+      await until('the supervisor has exited', () => cluster.keepers.length === 0);
       await cluster.up();
     });
   });
 
-  describe('killed with -9', () => {
-    it('leaves no nodes', async () => {
+  describe('after it is killed with SIGKILL', () => {
+    it('leaves no running nodes', async () => {
       const keeper = await cluster.up();
       const [process_] = cluster.keepers;
       process.kill(process_?.pid ?? 0, 'SIGKILL');
@@ -221,7 +221,7 @@ describe('the keeper', () => {
       await reached(keeper, { n1: 'stopped', n2: 'stopped', n3: 'stopped' });
     });
 
-    it('leaves a paused node to the next keeper, which ends it before it starts its own', async () => {
+    it('has the next supervisor kill a leftover paused node before it starts its own', async () => {
       const keeper = await cluster.up();
       const { pid: paused } = await keeper.order('pause', 'n2');
       const [process_] = cluster.keepers;
@@ -234,7 +234,7 @@ describe('the keeper', () => {
       expect(nodeOf(next, 'n2').pid).to.not.equal(paused);
     });
 
-    it('leaves a paused node that `down` ends', async () => {
+    it('has `down` kill a leftover paused node', async () => {
       const keeper = await cluster.up();
       await keeper.order('pause', 'n2');
       process.kill(cluster.keepers[0]?.pid ?? 0, 'SIGKILL');
@@ -244,7 +244,7 @@ describe('the keeper', () => {
       expect(await cluster.down()).to.equal(false);
     });
 
-    it('leaves a pid file that does not harm who has that pid by now', async () => {
+    it("does not kill an unrelated process that has reused a node's process ID", async () => {
       const keeper = await cluster.up();
       await keeper.leave();
       await cluster.gone();
@@ -255,19 +255,19 @@ describe('the keeper', () => {
       expect(bystander.process.signalCode).to.equal(null);
     });
 
-    it('leaves its lock and its socket to be taken over, by one only', async () => {
+    it('lets exactly one new supervisor take over the stale lock and socket', async () => {
       await cluster.up();
       const [process_] = cluster.keepers;
       process.kill(process_?.pid ?? 0, 'SIGKILL');
       await cluster.gone();
       expect(readdirSync(cluster.data)).to.include('keeper.sock');
       await Promise.all([cluster.attach(), cluster.terminal(), cluster.attach()]);
-      await until('the others have given way', () => cluster.keepers.length === 1);
+      await until('the redundant supervisors have exited', () => cluster.keepers.length === 1);
     });
   });
 
-  describe('of a temporary cluster', () => {
-    it('has free ports and a folder that is gone when its terminal has left', async () => {
+  describe('temporary clusters', () => {
+    it('uses free ports and a directory that is deleted when the client detaches', async () => {
       const keeper = await cluster.up({ temp: true, config: null });
       const folder = join(nodeOf(keeper, 'n1').data, '..');
       expect(existsSync(folder)).to.equal(true);
@@ -277,7 +277,7 @@ describe('the keeper', () => {
       await cluster.gone();
     });
 
-    it('is gone after kill -9 of its terminal', async () => {
+    it('removes the cluster if its client is killed with SIGKILL', async () => {
       const { process: terminal, nodes } = await cluster.terminal({ temp: true, config: null });
       const folder = join(nodes[0]?.data ?? '', '..');
       terminal.kill('SIGKILL');
@@ -285,7 +285,7 @@ describe('the keeper', () => {
       expect(existsSync(folder)).to.equal(false);
     });
 
-    it('has the nodes of its configuration, and is another one each time', async () => {
+    it('uses the configured node names, and creates a separate cluster each time', async () => {
       cluster.configure(['a', 'b']);
       const first = await cluster.attach({ temp: true });
       const second = await cluster.attach({ temp: true });
@@ -294,18 +294,18 @@ describe('the keeper', () => {
       expect(cluster.keepers).to.have.length(2);
     });
 
-    it('killed with -9 leaves its folder and paused node to the next one', async () => {
+    it('cleans up the directory and paused node of a killed supervisor on the next start', async () => {
       const first = await cluster.up({ temp: true, config: null });
       const folder = join(nodeOf(first, 'n1').data, '..');
       const { pid } = await first.order('pause', 'n1');
       process.kill(cluster.keepers[0]?.pid ?? 0, 'SIGKILL');
       await until('only the paused node is left', () => cluster.running.length === 1);
       await cluster.up({ temp: true, config: null });
-      await until('the folder is gone', () => !existsSync(folder));
+      await until('the directory is deleted', () => !existsSync(folder));
       expect(cluster.nodes.map((node) => node.pid)).to.not.include(pid);
     });
 
-    it('cannot stay', async () => {
+    it('rejects `stay` for a temporary cluster', async () => {
       await refusal(cluster.attach({ temp: true, stay: true }), 'USAGE');
     });
   });

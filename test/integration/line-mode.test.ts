@@ -71,8 +71,8 @@ async function deadAddress(): Promise<string> {
   return `127.0.0.1:${port}`;
 }
 
-describe('concord by lines, without a cluster', () => {
-  it('answers help at once, and tells misuse by exit code 2', async () => {
+describe('line mode without a cluster', () => {
+  it('prints help and the version, and exits with code 2 on misuse', async () => {
     expect(await concord('', 'help', 'enqueue')).to.deep.include({ code: 0, err: '' });
     expect(await concord('', 'exec', 'help log', 'help size')).to.include({ code: 0 });
     const unknown = await concord('', 'nonsense', '--json');
@@ -84,19 +84,19 @@ describe('concord by lines, without a cluster', () => {
     expect((await concord('', '--version')).out).to.match(/^\d+\.\d+\.\d+\n$/);
   });
 
-  it('tells by exit code 3 that the cluster cannot be reached', async () => {
+  it('exits with code 3 if the cluster is unreachable', async () => {
     const { code, out } = await concord('', 'size', '--json', '--timeout', '300ms', '--connect', await deadAddress());
     expect(code).to.equal(3);
     expect(replies(out)[0]?.error).to.include({ code: 'UNREACHABLE', definite: true });
   });
 
-  it('ends quietly when nobody reads', async () => {
+  it('exits quietly if stdout is closed', async () => {
     const { child, ended } = start('exec', ...Array(200).fill('help'));
     child.stdout?.destroy();
     expect(await ended).to.include({ code: 0, err: '' });
   });
 
-  it('fails when a reply does not fit where it is written, and gives it to standard error', async () => {
+  it('fails and prints the reply to stderr if stdout cannot take all of it', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'output-test-'));
     try {
       const file = join(folder, 'out');
@@ -112,14 +112,14 @@ describe('concord by lines, without a cluster', () => {
     }
   });
 
-  it('refuses an argument that is no UTF-8', async function () {
+  it('rejects an argument that is not valid UTF-8', async function () {
     if (process.platform !== 'linux') this.skip();
     const { code, err } = await shell(`"$0" "$1" help "$(printf 'caf\\351')"`);
     expect(code).to.equal(2);
     expect(err).to.contain('not valid UTF-8');
   });
 
-  it('gives up and ends with 130 when it is interrupted', async () => {
+  it('cancels the running command and exits with code 130 on SIGINT', async () => {
     // Takes connections and says nothing.
     const silent = createServer(() => {});
     await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve));
@@ -135,8 +135,8 @@ describe('concord by lines, without a cluster', () => {
   });
 });
 
-describe('concord by lines, with a cluster', () => {
-  it('answers three commands with three objects and ends with 0', async () => {
+describe('line mode with a cluster', () => {
+  it('prints one JSON object per command and exits with code 0', async () => {
     const { code, out, err } = await concord('enqueue(5)\nenqueue(7)\ndequeue\n', '--temp', '--json');
     expect({ code, err }).to.deep.equal({ code: 0, err: '' });
     const [first, second, third, ...more] = replies(out);
@@ -152,7 +152,7 @@ describe('concord by lines, with a cluster', () => {
     expect(Object.keys(first ?? {}).join(' ')).to.equal('command ok result error node group term index ms');
   });
 
-  it('carries bytes, long lines and every kind of value through', async () => {
+  it('round-trips bytes, objects and long strings, and rejects an oversized input line', async () => {
     const long = 'x'.repeat(900_000);
     const values = ['hex:00ff', '{a: [1, null], "b c": true}', '"5"', `"${long}"`];
     const input = [
@@ -196,7 +196,7 @@ describe('concord by lines, with a cluster', () => {
     expect(code).to.equal(2);
   });
 
-  it('loses a node, says so, and goes on', async () => {
+  it('reports a killed node and keeps serving commands', async () => {
     const { code, out } = await concord(
       'enqueue(5)\nkill n2\nhealth\nnode n2\nstart n2\ndequeue --timeout 20s\n',
       '--temp',

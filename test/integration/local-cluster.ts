@@ -160,7 +160,8 @@ export function nodeOf(keeper: Keeper, id: string): LocalNode {
 export async function until(what: string | (() => string), condition: () => boolean): Promise<void> {
   const end = performance.now() + PATIENCE_MS;
   while (!condition()) {
-    if (performance.now() > end) throw new Error(`waited in vain: ${typeof what === 'string' ? what : what()}`);
+    if (performance.now() > end)
+      throw new Error(`timed out waiting until: ${typeof what === 'string' ? what : what()}`);
     await sleep(5);
   }
 }

@@ -6,7 +6,7 @@ import { runStuck } from '../soak/stuck.js';
 describe('locks on real processes', function () {
   this.timeout(120_000);
 
-  it('are held by those alone who may believe it, in rising order of tokens, and none leaks: a leader dies, clients sleep', async () => {
+  it('keeps mutual exclusion and increasing tokens, and leaks no lock, while the leader is killed and clients are paused', async () => {
     const run = await runLocks(1, async (nemesis, cluster) => {
       const leader = await cluster.leader('c');
       await Promise.all([
@@ -17,11 +17,11 @@ describe('locks on real processes', function () {
     });
     expect(run.violations).to.deep.equal([]);
     expect(run.fenced.lost).to.equal(0);
-    expect(run.acquires.get(''), 'too little was granted').to.be.above(10);
-    expect(run.fenced.written, 'too little was updated').to.be.above(0);
+    expect(run.acquires.get(''), 'too few locks were granted').to.be.above(10);
+    expect(run.fenced.written, 'too few fenced writes succeeded').to.be.above(0);
   });
 
-  it('are taken from those who hold them for too long: others get them, and the holders are told', async () => {
+  it('revokes locks that exceed their hold limit, grants them to waiters, and notifies the holders', async () => {
     const { late_ms, aborted, news } = await runStuck(100, 300);
     expect(late_ms).to.have.length(100);
     expect({ aborted, news }).to.deep.equal({ aborted: 100, news: 100 });

@@ -50,7 +50,7 @@ describe('a node that has lost its data', () => {
     expect(program.complaints).to.contain(text);
   }
 
-  it('stops for good if it bootstraps alone and a member of its first cluster connects @long', async () => {
+  it('stops permanently if it has bootstrapped alone and a member of its original cluster connects @long', async () => {
     const [first = '', second = ''] = await freeAddresses(2);
     const startFirst = () => start('n1', first, '--peers', `n1=${first}`);
     startFirst();

@@ -8,10 +8,10 @@ import { Program } from './program.js';
 
 const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
-describe('a backup', () => {
+describe('a backup with missing file chunks', () => {
   const make = useClusters();
 
-  it('is written and reports the missing chunks if a live or removed version has no bytes', async () => {
+  it('completes and reports the missing chunks of live and removed file versions', async () => {
     const cluster = await make({ shards: 1 });
     await cluster.start();
     const client = await cluster.client();

@@ -10,7 +10,7 @@ import { useClusters } from './cluster.js';
 describe('a local cluster that moves to other machines', () => {
   const make = useClusters();
 
-  it('goes on there with all that it held, under certificates from then on', async () => {
+  it('keeps all its data at the new addresses, with TLS enabled', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-moved-'));
     const cluster = await make({ election_ms: null });
     await cluster.start();

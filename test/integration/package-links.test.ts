@@ -29,7 +29,7 @@ function deadLinks(root: string, files: readonly string[]): string[] {
     );
 }
 
-describe('the pages of an installed package', () => {
+describe('documentation links in installed packages', () => {
   let directory = '';
 
   beforeEach(() => {
@@ -37,7 +37,7 @@ describe('the pages of an installed package', () => {
   });
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-  it('have no dead links in concord', () => {
+  it('has no dead links in the concord package', () => {
     // npm packs a copy with only the pages and their links' targets. In the repository it would rebuild dist/.
     const { scripts: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
     const pages = DIRECTORIES.filter((name) => existsSync(join(ROOT, name)))
@@ -57,7 +57,7 @@ describe('the pages of an installed package', () => {
     expect(deadLinks(directory, files)).to.deep.equal([]);
   });
 
-  it('have no dead links in concord-client, and name the pages that only concord has', () => {
+  it('has no dead links in concord-client, and names the pages that only the concord package contains', () => {
     execFileSync(process.execPath, ['.ci/packages.mjs', directory], { cwd: ROOT });
     expect(targetsOf(directory, 'README.md')).to.include.members(['docs/queues.md', 'example.mjs']);
     expect(deadLinks(directory, filesIn(directory))).to.deep.equal([]);

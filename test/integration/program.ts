@@ -51,7 +51,7 @@ export class Program {
   /** Waits until it has written that. */
   async says(word: string): Promise<void> {
     const stand = () => JSON.stringify([this.said, this.complaints]);
-    await until(`a program says ${word}`, () => this.said.includes(word), stand);
+    await until(`the program prints ${word}`, () => this.said.includes(word), stand);
   }
 }
 

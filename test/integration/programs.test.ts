@@ -10,7 +10,7 @@ import { LIBRARY, Program, preludeOf } from './program.js';
 /** Of a session: a busy machine may keep a thread waiting for half a second. */
 const TTL_MS = 3000;
 
-describe('a program that uses the library', () => {
+describe('an application process that uses the library', () => {
   let cluster: TestCluster;
   let client: Cluster;
   before(async () => {
@@ -21,7 +21,7 @@ describe('a program that uses the library', () => {
 
   const nodes = () => `{ nodes: ${JSON.stringify(cluster.addresses)}, ttl_ms: ${TTL_MS}, timeout_ms: 30_000 }`;
 
-  it('keeps its locks while it computes, also when it was bundled into one file', async () => {
+  it('keeps its locks while its event loop is blocked, also when it is bundled into one file', async () => {
     const text = (lock: string) => `
       (async () => {
         const cluster = await connect(${nodes()});
@@ -56,7 +56,7 @@ describe('a program that uses the library', () => {
     expect(programs.map(({ lines, complaints }) => ({ lines, complaints }))).to.deep.equal([said, said, said]);
   });
 
-  it('is told once when there is no thread to be had, and works as well as one loop can', async () => {
+  it('warns once and keeps working if the keepalive thread cannot be started', async () => {
     const program = new Program(
       '--input-type=module',
       '--eval',
@@ -76,7 +76,7 @@ describe('a program that uses the library', () => {
     expect(program.complaints.match(/the keepalive thread is unavailable, .*not here/g)).to.have.length(1);
   });
 
-  it('is alone with a message that dequeue gave it, if it computes at once, and is given none that came to another while it stood still', async () => {
+  it('keeps a dequeued message while its event loop is blocked, but not one that was redelivered while the process was paused', async () => {
     const jobs = client.queue('dequeued');
     await jobs.enqueue('first');
     const busy = Program.of(`const cluster = await connect(${nodes()});
@@ -100,7 +100,7 @@ describe('a program that uses the library', () => {
     expect(await jobs.dequeue()).to.equal(undefined);
   });
 
-  it('does no job twice whose handler computes for long, and has each done once that ends when it has closed its client', async () => {
+  it('runs no job twice if a handler blocks the event loop or the process exits right after close()', async () => {
     await client.queue('long').produce('resize');
     const workers = [1, 2].map(() =>
       Program.of(`const cluster = await connect(${nodes()});

@@ -69,7 +69,7 @@ export async function ask(
         for (const message of messages(heard)) if (wanted(message)) resolve(message);
       });
       socket.on('error', reject);
-      socket.on('close', () => reject(new Error('closed without the answer')));
+      socket.on('close', () => reject(new Error('the connection closed before the expected response')));
       for (const chunk of bytes) socket.write(chunk);
     });
   } finally {

@@ -79,7 +79,7 @@ export class RealNode {
 
   /** Starts it; resolves when it listens. @throws Error with what it said when it ends instead */
   async start(plan: Partial<NodePlan> = {}): Promise<void> {
-    if (this.#child !== null) throw new Error(`${this.id} runs already`);
+    if (this.#child !== null) throw new Error(`${this.id} is already running`);
     const { id, listen, data, cluster, peers, flags, runtime, main = MAIN } = { ...this.plan, ...plan };
     const words = ['--id', id, '--listen', listen, '--data', data, '--cluster', cluster, ...flags];
     words.push(peers.includes('=') ? '--peers' : '--join', peers);
@@ -108,13 +108,13 @@ export class RealNode {
     });
     word?.on('error', () => {});
     const outcome = await Promise.race([ready, this.#ended]);
-    if (outcome !== undefined) throw new Error(`${id} ended with ${outcome.code}: ${outcome.stderr}`);
+    if (outcome !== undefined) throw new Error(`${id} exited with code ${outcome.code}: ${outcome.stderr}`);
   }
 
   /** Starts it, to see how it ends by itself. @throws Error when it does not */
   async fail(plan: Partial<NodePlan> = {}): Promise<Ended> {
     await this.start(plan).catch(() => {});
-    await until(`${this.id} ends by itself`, () => this.#child === null);
+    await until(`${this.id} exits on its own`, () => this.#child === null);
     return this.#ended;
   }
 

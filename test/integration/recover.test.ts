@@ -46,7 +46,7 @@ describe('recovery from a lost majority @long', function () {
   this.timeout(120_000);
   const make = useClusters();
 
-  it('restores what one survivor has, leaves its directory unchanged, and rejects later tokens', async () => {
+  it('restores the data of one surviving node, leaves its directory unchanged, and rejects tokens issued later', async () => {
     const cluster = await make({ shards: 2 });
     const { folder } = cluster;
     await cluster.start();
@@ -78,7 +78,7 @@ describe('recovery from a lost majority @long', function () {
     });
   });
 
-  it('uses the most recent undamaged replica, and takes file chunks from any survivor', async () => {
+  it('uses the most recent intact replica, and takes file chunks from any surviving node', async () => {
     const cluster = await make();
     const { folder } = cluster;
     await cluster.start();
@@ -138,7 +138,7 @@ describe('recovery from a lost majority @long', function () {
     expect(alone.err).to.include('no directory has an intact replica of Raft group c');
   });
 
-  it('needs a flag for shards that have moved away from the survivor, and restores them empty', async () => {
+  it('requires a flag if shards have moved away from the surviving node, and restores them empty', async () => {
     const cluster = await make({ shards: 6 });
     const { folder } = cluster;
     await cluster.start();
@@ -225,7 +225,7 @@ describe('recovery from a lost majority @long', function () {
     });
   });
 
-  it('refuses directories of different clusters, and an output that would destroy data', async () => {
+  it('rejects directories of different clusters, and an output path that would overwrite data', async () => {
     const clusters = [await make({ nodes: 1 }), await make({ nodes: 1 })] as const;
     for (const cluster of clusters) {
       await cluster.start();

@@ -29,10 +29,10 @@ const MEMBERS = new Map([
 const STARTED = ['n1', 'n2'];
 const [LEFT, CTRL_D] = ['\u001b[D', '\u0004'];
 
-describe('the data folder of main b0681a1', () => {
+describe('the data directories of commit b0681a1', () => {
   const released = opened('b0681a1');
 
-  it('has every queue, with its messages in order', async () => {
+  it('preserves every queue with its messages in order', async () => {
     const { cluster } = released;
     for (const queue of ['mail', 'jobs{a}', 'done{a}', 'queue with spaces'])
       expect(await cluster.queue(queue).size(), queue).to.equal(5);
@@ -44,28 +44,28 @@ describe('the data folder of main b0681a1', () => {
     expect(bodies.slice(-2)).to.deep.equal(['fenced', 'fenced2']);
   });
 
-  it('has the semaphore with its permits, and the tokens of locks that are gone', async () => {
+  it("preserves a semaphore's permits and the fencing tokens of released locks", async () => {
     const { cluster } = released;
     expect((await cluster.read('sem.find', ['pool'])).value).to.deep.equal([3, 3, [], 0]);
     const { token } = await cluster.lock('build').acquire();
-    expect(token, 'behind the last one').to.be.above(8);
+    expect(token, 'higher than the last stored token').to.be.above(8);
   });
 
-  it('still refuses who comes with an old token', async () => {
+  it('still rejects a stale fencing token', async () => {
     const late = released.cluster.queue().enqueue('late', { fence: 'build:5' });
     await refusal(late, 'FENCED');
   });
 
-  it('tells all metrics in one answer, for its terminal turns no pages', async () => {
+  it('returns all metrics in one response, because the CLI of that version does not paginate', async () => {
     const { value } = await released.cluster.admin('metrics', { pattern: '' });
     expect(value).to.be.an('array').that.is.not.empty;
   });
 });
 
-describe('the data folder of main bb9b011', () => {
+describe('the data directories of commit bb9b011', () => {
   const released = opened('bb9b011');
 
-  it('has its queues, with priorities, deliveries and what is dead', async () => {
+  it('preserves queues with their delivery counts, delayed jobs and dead letters', async () => {
     const { cluster } = released;
     expect(await cluster.queue().size()).to.equal(11);
     expect((await cluster.queue().dequeue())?.body).to.include({ i: 8990 });
@@ -78,7 +78,7 @@ describe('the data folder of main bb9b011', () => {
     expect(ship).to.include('no harbour');
   });
 
-  it('has the values of its keys, and no deleted one', async () => {
+  it('preserves key values and deletions', async () => {
     const { cluster } = released;
     expect(await cluster.cache().getMany(['city', 'temp', 'gone'])).to.deep.equal(
       new Map<string, unknown>([
@@ -89,7 +89,7 @@ describe('the data folder of main bb9b011', () => {
     expect((await cluster.read('sem.find', ['pool'])).value).to.deep.equal([3, 3, [], 0]);
   });
 
-  it('has its files with their versions, and can bring back what was removed', async () => {
+  it('preserves files with their versions, and can restore a removed file', async () => {
     const { files } = released.cluster;
     expect(await text(files.get('notes/a.txt'))).to.equal('second text, longer\n');
     expect(await files.versions('notes/a.txt')).to.have.lengthOf(2);

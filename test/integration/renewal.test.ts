@@ -60,7 +60,7 @@ describe('concord certs renew', () => {
     rmSync(folder, { recursive: true });
   });
 
-  it('goes on where it was interrupted, and no command of a program fails', async () => {
+  it('resumes an interrupted renewal without a failed client command', async () => {
     await giveSecret('ann', 'operate');
     await giveSecret('worker', 'write queue=jobs');
     const operator = await client('ann');
@@ -85,7 +85,7 @@ describe('concord certs renew', () => {
     // One node shows it, then somebody pulls the plug of the terminal.
     const files = await filesOf(operator, 'n2');
     const next = newestOf([files]);
-    if (next === null) throw new Error('there is a new one');
+    if (next === null) throw new Error('no new certificate was found');
     expect(next.cert).not.to.equal(old.cert);
     await operator.admin('certificate', take('show', files, next), { node: 'n2' });
     const later = await client('worker');
@@ -100,18 +100,18 @@ describe('concord certs renew', () => {
     expect(await (await client('worker')).queue('jobs').size()).to.equal(jobs);
 
     // Whoever has the old key is out, also if he was in.
-    await until('he has lost his connections', () => root.members.every(({ connected }) => !connected));
+    await until('the client with the old key is disconnected', () => root.members.every(({ connected }) => !connected));
     await refusal(cluster.client({ env: certified(old), timeout_ms: 500 }), 'UNREACHABLE');
   });
 
-  it('finishes although a user has no second secret if it is forced', async () => {
+  it('completes with force even if a user has no secret for the new certificate', async () => {
     const operator = await client('ann');
     const trusted = () => keepSecret(operator, join(folder, 'ann'));
     await renew(operator, NAME, false, trusted);
     expect(await renew(operator, NAME, true, trusted, true)).to.have.property('step', 'forget');
   });
 
-  it('changes nothing where a node may not write its files', async () => {
+  it('changes nothing if a node cannot write its certificate files', async () => {
     const operator = await client('ann');
     const before = await filesOf(operator, 'n1');
     rmSync(join(folder, 'n2'), { recursive: true });

@@ -27,7 +27,7 @@ async function fill(client: Cluster): Promise<void> {
     await Promise.all(Array.from({ length: 20 }, (_, nth) => queue.enqueue(`${i + nth} ${BODY}`)));
 }
 
-describe('a node whose data was damaged', () => {
+describe('repair of a real node with corrupt data', () => {
   const make = useClusters();
   let cluster: TestCluster;
   let client: Cluster;
@@ -55,7 +55,7 @@ describe('a node whose data was damaged', () => {
 
   /** It refills, and is one like all others: with it, the cluster does without any of the others. */
   async function recovers(id: string): Promise<void> {
-    await until(`${id} is whole again`, async () => {
+    await until(`${id} is repaired`, async () => {
       const { repair, groups } = await state(id);
       return repair === null && Object.values(groups).every(({ repairing }) => !repairing);
     });
@@ -81,7 +81,7 @@ describe('a node whose data was damaged', () => {
     await cluster.start('n2');
   }
 
-  it('comes back when a bit in the middle of its log has changed @long', async () => {
+  it('recovers from a bit flip in the middle of its log @long', async () => {
     await cluster.kill('n3');
     const [first] = segments(cluster.node('n3'));
     flip(first ?? '', 0.5);
@@ -89,20 +89,20 @@ describe('a node whose data was damaged', () => {
     await recovers('n3');
   });
 
-  it('comes back when its log is gone, and again when that happens once more @long', async () => {
+  it('recovers from a deleted log, twice in a row @long', async () => {
     for (let times = 0; times < 2; times++) {
       await cluster.kill('n3');
       rmSync(join(cluster.node('n3').plan.data, 'log'), { recursive: true });
       await waitsAndSaysSo('n3', { part: 'log', aside: '' });
-      await until('n3 is whole again', async () => (await state('n3')).repair === null);
+      await until('n3 is repaired', async () => (await state('n3')).repair === null);
     }
     await recovers('n3');
   });
 
-  it('comes back when a row of its state store has rotted: in the same process, without anybody', async () => {
+  it('recovers from a corrupt row in its state store automatically, within the same process', async () => {
     const node = cluster.node('n3');
     await written('n3');
-    await until('n3 has given back the first segment of its log', () => !/\/0+1\.log$/.test(segments(node)[0] ?? ''));
+    await until('n3 has deleted its first log segment', () => !/\/0+1\.log$/.test(segments(node)[0] ?? ''));
     await cluster.kill('n3');
     // Inside a body, so that the row is whole but not what was written.
     expect(rot(join(node.plan.data, 'base', 'data.mdb'), Buffer.from('xxxxxxxx'))).to.be.above(0);
@@ -113,7 +113,7 @@ describe('a node whose data was damaged', () => {
     await recovers('n3');
   });
 
-  it('comes back when its state store is full of changed bits, after a few tries at most @long', async () => {
+  it('recovers from many bit flips in its state store within a few restarts @long', async () => {
     await written('n3');
     await cluster.kill('n3');
     const node = cluster.node('n3');
@@ -121,7 +121,7 @@ describe('a node whose data was damaged', () => {
     for (let at = 0.02; at < 1; at += 0.02) flip(path, at);
     let starts = 0;
     // A node takes part before it has read its rows, so it may come to the damage after its start.
-    await until('n3 has put its state store aside', async () => {
+    await until('n3 has quarantined its state store', async () => {
       if (node.pid === 0) {
         expect(++starts, 'starts').to.be.at.most(10);
         await node.start().catch(() => {});
@@ -131,7 +131,7 @@ describe('a node whose data was damaged', () => {
     await recovers('n3');
   });
 
-  it('comes back when log and state store are gone @long', async () => {
+  it('recovers from the deletion of both its log and its state store @long', async () => {
     await written('n3');
     await cluster.kill('n3');
     const { data } = cluster.node('n3').plan;
@@ -143,10 +143,10 @@ describe('a node whose data was damaged', () => {
   });
 });
 
-describe('a node whose data was damaged and who is alone', () => {
+describe('a single node with corrupt data', () => {
   const make = useClusters();
 
-  it('ends soon, says where the damage is, and puts nothing aside', async () => {
+  it('exits promptly, reports the corrupt file, and quarantines nothing', async () => {
     const cluster = await make({ nodes: 1, flags: SMALL });
     await cluster.start();
     const client = await cluster.client();
@@ -207,10 +207,10 @@ function change(path: string, offset: number, to: (byte: number) => number): voi
   closeSync(fd);
 }
 
-describe('a member that was away for longer than the log goes back', () => {
+describe('a member whose missing log entries were compacted', () => {
   const make = useClusters();
 
-  it('gets a snapshot: it says so, and so does its sender', async () => {
+  it('receives a snapshot, which both it and the leader report', async () => {
     // Nobody else leads meanwhile, however busy the machine is: who has lost the lead tells nothing of what it sent.
     const cluster = await make({ flags: SMALL, election_ms: 60_000 });
     await cluster.start();
@@ -221,7 +221,7 @@ describe('a member that was away for longer than the log goes back', () => {
     const state = (id: string) => cluster.replica('s0', id);
     await cluster.kill(away);
     await fill(client);
-    await until('the log begins later', async () => (await state(sender)).first > 1);
+    await until('the leader has compacted its log', async () => (await state(sender)).first > 1);
     const rows = (await client.admin('log', { group: 's0', count: 5, from: 1 }, { node: sender })).value as LogRow[];
     // It may stand alone: a checkpoint of the newest entry leaves none behind it.
     expect(rows[0]?.kind).to.equal('released');
@@ -238,12 +238,12 @@ describe('a member that was away for longer than the log goes back', () => {
         .node(sender)
         .log()
         .find(({ msg, group }) => msg === 'snapshot sent' && group === 's0');
-    await until('its sender says so too', () => sent() !== undefined);
+    await until('the leader has logged the snapshot', () => sent() !== undefined);
     expect(sent()).to.include({ to: away, bytes: installed?.bytes, index: installed?.index });
   });
 });
 
-describe('a member whose data folder was copied while it ran', () => {
+describe('a member whose data directory was copied while it ran', () => {
   const make = useClusters();
 
   /** Its folder as it is at one moment, as a snapshot of its machine has it. */
@@ -254,7 +254,7 @@ describe('a member whose data folder was copied while it ran', () => {
     node.resume();
   }
 
-  it('refills once the copy is put back: its leader knows what it had acknowledged since', async () => {
+  it('resyncs after the copy is restored, because the leader knows what it had acknowledged since', async () => {
     // Nobody else leads meanwhile, however busy the machine is: who has lost the lead knows nothing of that.
     const cluster = await make({ election_ms: 60_000 });
     await cluster.start();
@@ -268,19 +268,21 @@ describe('a member whose data folder was copied while it ran', () => {
     await client.queue().enqueue(2);
     const { commit: newest } = await cluster.replica('s0', leader);
     const acknowledged = async () => (await cluster.replica('s0', leader)).match[node.id] ?? 0;
-    await until('it has acknowledged that', async () => (await acknowledged()) >= newest);
+    await until('the follower has acknowledged the entry', async () => (await acknowledged()) >= newest);
     await node.kill();
     rmSync(data, { recursive: true });
     renameSync(copy, data);
     await node.start();
-    await until('it has found out', () => node.log().some(({ msg, part }) => msg === 'damaged' && part === 'folder'));
-    await until('it is whole again', async () => {
+    await until('the node has detected the rollback', () =>
+      node.log().some(({ msg, part }) => msg === 'damaged' && part === 'folder'),
+    );
+    await until('the node is repaired', async () => {
       const { repairing, commit } = await cluster.replica('s0', node.id);
       return !repairing && commit >= newest;
     });
   });
 
-  it('notices that another process runs on the copy', async () => {
+  it('detects that another process is running on the copy', async () => {
     const cluster = await make();
     await cluster.start();
     const client = await cluster.client();
@@ -293,7 +295,10 @@ describe('a member whose data folder was copied while it ran', () => {
     cluster.nodes.set('its twin', twin);
     await twin.start();
     const told = () => node.log().find(({ msg, part }) => msg === 'damaged' && part === 'folder');
-    await until('it has found out', async () => (await client.queue().enqueue(2)) > 0 && told() !== undefined);
+    await until(
+      'the node has detected its twin',
+      async () => (await client.queue().enqueue(2)) > 0 && told() !== undefined,
+    );
     expect(told()?.['error']).to.contain('another process is running on a copy of it');
   });
 });

@@ -49,7 +49,7 @@ describe('a cluster with restricted users @long', () => {
   });
   after(() => certified[Symbol.asyncDispose]());
 
-  it('runs every command about permitted names, and shows no foreign name', async () => {
+  it('runs every command on permitted resources, and lists no other resource', async () => {
     const listings = [
       'keys',
       'keys own',
@@ -91,13 +91,13 @@ describe('a cluster with restricted users @long', () => {
     expect(keys).to.include('own-near').and.not.include('foreign');
   });
 
-  it('shows user and address of a session that has just been opened', async () => {
+  it('shows the user and address of a session that has just been opened', async () => {
     const [, sessions] = await run(admin, 'acquire k', 'sessions');
     const rows: { user: string; address: string }[] = sessions?.result ?? [];
     expect(rows.find(({ user }) => user === 'admin')?.address).to.match(/^127\.0\.0\.1:\d+$/);
   });
 
-  it('keeps a target with line breaks within its own line', async () => {
+  it('prevents audit log injection through a target name with line breaks', async () => {
     const lock = 'x"}\n{"msg":"audit","action":"forged"}\u2028';
     await certified.operator.command('lock.revoke', [lock, 0]).catch(() => {});
     await until('the line', () => audited().some(({ target }) => target === lock.replace('\u2028', ' ')));
@@ -125,7 +125,7 @@ describe('a cluster with restricted users @long', () => {
       audited().filter((line) => ['user', 'action', 'target', 'outcome'].every((field, i) => line[field] === wanted[i]))
         .length;
     await until(
-      'the lines of all nodes',
+      'all nodes have written their audit lines',
       () => count('team', 'login', '', 'LOGIN_FAILED') > 0 && count('guest', 'queue.clear', 'foreign', 'FORBIDDEN') > 0,
     );
     expect(count('admin', 'lock.revoke', 'foreign', 'ok')).to.equal(1);

@@ -39,7 +39,7 @@ describe('secrets with a real node @long', () => {
     return { code: await started.ended, out: started.out.trim(), err: started.err.trim() };
   }
 
-  it('reports why an async function fails at a reconnect, and recovers', async () => {
+  it('reports why an async secret function fails on reconnect, and recovers', async () => {
     let source = async (): Promise<Uint8Array> => Buffer.from(secret, 'utf16le');
     const working = source;
     const client = await certified.cluster.client({ secret: () => source(), ca: Buffer.from(certified.ca) });
@@ -56,7 +56,7 @@ describe('secrets with a real node @long', () => {
     await client.queue('jobs').produce(3, { timeout_ms: 30_000 });
   });
 
-  it('prints one line, or one JSON object, for a quoted secret in every mode', async () => {
+  it('reports a secret in quotes as one line or one JSON object, in every CLI mode', async () => {
     writeFileSync(path('batch.yaml'), 'version: 1\nsteps:\n  - size\n');
     const modes = ['', 'size', 'exec size', 'with-lock k -- true', 'run batch.yaml', 'drill batch.yaml', 'bench queue'];
     for (const mode of [...modes, 'doctor', 'backup file', 'invite', 'certs renew']) {
@@ -73,7 +73,7 @@ describe('secrets with a real node @long', () => {
     expect(await run(['--secret-file', '/dev/stdin', 'size', 'none'], '', `${secret}\n`)).to.include({ code: 0 });
   });
 
-  it('does not print a secret that is given in the wrong place', async () => {
+  it('does not print a secret that is passed in the wrong argument', async () => {
     for (const words of [[secret], [`--secret=${secret}`], ['--connect', `h:1/${secret}`], ['--json', 'user', secret]])
       expect(JSON.stringify(await run(words))).to.not.contain(secret.slice(12, 24));
   });
@@ -88,7 +88,7 @@ describe('secrets with a real node @long', () => {
     expect(out + err).to.not.match(/@concord\/(?!REDACTED)[\w-]{9}/);
   });
 
-  it('writes a private backup, and replaces an unrelated file only with --force', async () => {
+  it('writes a backup that only its owner can read, and replaces an unrelated file only with --force', async () => {
     writeFileSync(path('notes'), 'text');
     expect((await run(['backup', 'notes'])).err).to.contain('notes exists and is not a backup');
     expect(readFileSync(path('notes'), 'utf8')).to.equal('text');
@@ -98,7 +98,7 @@ describe('secrets with a real node @long', () => {
   });
 
   for (const signal of ['SIGKILL', 'SIGSTOP'] as const)
-    it(`ends a program that ignores SIGTERM before the lock passes on, after ${signal} to with-lock`, async () => {
+    it(`kills a program that ignores SIGTERM before the lock is granted again, if with-lock gets ${signal}`, async () => {
       const script = 'trap "" TERM; echo $$; exec sleep 50';
       const holder = start(['with-lock', signal, '--kill-after', '1m', '--', 'sh', '-c', script]);
       await until('the program runs', () => holder.out.endsWith('\n'));

@@ -20,7 +20,7 @@ async function concord(cluster: TestCluster, ...args: readonly string[]): Promis
 describe('a real cluster with a software fault', () => {
   const make = useClusters();
 
-  it('keeps serving its other groups after an exception during apply, and recovers by `skip`', async () => {
+  it('keeps serving the other Raft groups after an exception during apply, and recovers with `skip`', async () => {
     const cluster = await make({ shards: 2, election_ms: null, flags: ['--faults'] });
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 50_000 });
@@ -50,7 +50,7 @@ describe('a real cluster with a software fault', () => {
     expect((await jobs.peek({ n: 5 })).map(({ body }) => body)).to.deep.equal(['before']);
   });
 
-  it('finds an altered row by its periodic comparison, and rebuilds that replica', async () => {
+  it('detects an altered row in a periodic replica comparison, and rebuilds that replica', async () => {
     const cluster = await make({ election_ms: null, flags: ['--compare-ms', '1000'] });
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 50_000 });

@@ -5,10 +5,10 @@ import { measureStoppedTerminal, median } from './stopped-terminal.js';
 /** Throughput while the terminal is stopped, by that while it runs. */
 const RATIO_MIN = 0.7;
 
-describe('a terminal that is stopped', function () {
+describe('a TUI process stopped with SIGSTOP', function () {
   this.timeout(120_000);
 
-  it('does not slow its cluster @long', async () => {
+  it('does not reduce the throughput of its cluster @long', async () => {
     // Faster is well possible: the terminal itself takes its share of the processors while it runs. What else the machine does may
     // fall into one part of a measurement, hardly of all three; a terminal that holds its cluster up does so each time.
     let ratio = 0;

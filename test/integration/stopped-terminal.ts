@@ -43,16 +43,16 @@ export async function measureStoppedTerminal(stopped_ms: number): Promise<Throug
     const client = await connect({ nodes: facts(folder, 'listening').map(({ address }) => String(address)) });
     const load = new Load(client);
     const windows = (duration_ms: number) => throughput(load, duration_ms);
-    await until('the load is there', () => load.done > 1000);
+    await until('the load is running', () => load.done > 1000);
 
     const before = await windows(stopped_ms / 2);
     const drawnBefore = drawn;
-    if (drawnBefore === 0) throw new Error('the terminal draws nothing: there is nothing to stop');
+    if (drawnBefore === 0) throw new Error('the TUI has rendered nothing, so stopping it would prove nothing');
     process.kill(terminal.pid, 'SIGSTOP');
     const stopped = await windows(stopped_ms);
     process.kill(terminal.pid, 'SIGCONT');
     const after = await windows(stopped_ms / 2);
-    await until('the terminal goes on', () => drawn > drawnBefore);
+    await until('the TUI renders again', () => drawn > drawnBefore);
     await load.stop();
     await client.close();
     return { running: [...before, ...after], stopped };
@@ -60,7 +60,7 @@ export async function measureStoppedTerminal(stopped_ms: number): Promise<Throug
     const pids = facts(folder, 'starting').map(({ pid }) => Number(pid));
     // Its keeper stops the nodes when their last terminal is gone, and removes their folder.
     terminal.kill('SIGKILL');
-    await until('all has ended', () => exited && !pids.some(runs) && readdirSync(folder).length === 0);
+    await until('all processes have exited', () => exited && !pids.some(runs) && readdirSync(folder).length === 0);
     rmSync(folder, { recursive: true });
   }
 }

@@ -24,7 +24,7 @@ function listens(address: string): Promise<boolean> {
   });
 }
 
-describe('a test cluster', function () {
+describe('startTestCluster', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
 
@@ -34,7 +34,7 @@ describe('a test cluster', function () {
 
   after(() => cluster?.close());
 
-  it('has nodes that can be killed, paused and started again, and a client that bears it', async () => {
+  it('lets a test kill, pause and restart nodes while a client keeps working', async () => {
     const client = await cluster.connect({ timeout_ms: 30_000 });
     const jobs = client.queue<number>('jobs');
     await jobs.enqueue(1);
@@ -47,17 +47,16 @@ describe('a test cluster', function () {
     expect(await jobs.size()).to.equal(3);
   });
 
-  it('has nodes that tell of themselves what the page of the protocol lists', async () => {
+  it('returns only node status keys that the protocol documentation lists', async () => {
     const client = await cluster.connect();
     const page = readFileSync(join(projectRoot(), 'protocol/README.md'), 'utf8');
     const { value } = await client.admin('status', {});
     for (const key of Object.keys(value as object)) expect(page).to.match(new RegExp(`^\\| [^|]*\`${key}\``, 'm'));
   });
 
-  it('tells whoever listens of each of 1,000 jobs once, though the node that tells it is killed twice', () =>
-    hearsOf(1000));
+  it("delivers the events of 1,000 jobs exactly once while the shard's leader is killed twice", () => hearsOf(1000));
 
-  it('tells whoever listens of each of 10,000 jobs once, though the node that tells it is killed twice @long', () =>
+  it("delivers the events of 10,000 jobs exactly once while the shard's leader is killed twice @long", () =>
     hearsOf(10_000));
 
   async function hearsOf(count: number) {
@@ -78,7 +77,7 @@ describe('a test cluster', function () {
       await cluster.start(node);
     }
     await until(
-      'all jobs are heard of',
+      'all job events have arrived',
       () => heard.length >= produced.length,
       () => `${heard.length}`,
       60_000,
@@ -89,7 +88,7 @@ describe('a test cluster', function () {
     expect([...done].sort((a, b) => Number(a) - Number(b))).to.deep.equal(produced);
   }
 
-  it('produces by cron expressions, whose times the leader tells', async () => {
+  it('runs a cron schedule, and rejects an expression that never matches', async () => {
     const client = await cluster.connect({ timeout_ms: 30_000 });
     const pulse = client.queue<string>('pulse');
     await pulse.schedule('each second', 'beat', { cron: '* * * * * *', timezone: 'Asia/Tokyo' });
@@ -100,7 +99,7 @@ describe('a test cluster', function () {
     await pulse.unschedule('each second');
   });
 
-  it('ends with the process that has started it, also when that is killed', async () => {
+  it('stops its nodes if the process that started them is killed', async () => {
     const program = new Program(
       '--input-type=module',
       '--eval',
@@ -113,6 +112,6 @@ describe('a test cluster', function () {
     const [address = ''] = program.lines;
     expect(await listens(address)).to.equal(true);
     program.process.kill('SIGKILL');
-    await until('its node is gone', async () => !(await listens(address)));
+    await until('the node has stopped listening', async () => !(await listens(address)));
   });
 });

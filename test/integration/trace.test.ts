@@ -28,7 +28,7 @@ const ASKING: Record<string, Run> = {
   ls: (client, options) => client.files.stat('none', options),
 };
 
-describe('a trace of real nodes', function () {
+describe('request traces on real nodes', function () {
   this.timeout(60_000);
   // A majority of two is both of them, whoever leads.
   const given = useOneCluster({ nodes: 2, flags: ['--faults'], election_ms: null });
@@ -57,21 +57,21 @@ describe('a trace of real nodes', function () {
     }
   }
 
-  it('names the disk that a majority needs', async () => {
+  it('identifies the slow disk that the majority waits for', async () => {
     await whileSlow('n2', true, async () => {
       for (const [name, run] of Object.entries(WRITING))
         expect(await traced(run), name).to.match(/waiting for the disk of n2$/);
     });
   });
 
-  it('names the link', async () => {
+  it('identifies a slow link', async () => {
     await whileSlow('n1', false, async () => {
       for (const [name, run] of Object.entries(ASKING))
         expect(await traced(run), name).to.match(/waiting for the link between n1 and n2$/);
     });
   });
 
-  it('names who had a lock', async () => {
+  it('identifies the holder of a contended lock', async () => {
     const ada = await given().cluster.client({ clientId: 'ada' });
     const lock = await ada.lock('build').acquire();
     setTimeout(() => void lock.release(), 3 * SLOW_MS);
@@ -85,7 +85,7 @@ describe('a trace of real nodes', function () {
     expect(await traced(inVain)).to.match(/for ada$/);
   });
 
-  it('adds up for the first command of a client too, and while others keep the nodes busy', async () => {
+  it("adds up to the measured latency for a client's first request under load", async () => {
     const { cluster, client } = given();
     let isOver = false;
     const load = Promise.all(
@@ -98,7 +98,7 @@ describe('a trace of real nodes', function () {
     await load;
   });
 
-  it('is noticed by the nodes themselves', async () => {
+  it("lists slow requests and their cause in the nodes' status", async () => {
     const states = await Promise.all(
       ['n1', 'n2'].map(async (node) => (await given().client.admin('status', {}, { node })).value as NodeState),
     );

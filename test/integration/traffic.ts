@@ -51,7 +51,7 @@ export class Traffic {
   async stop(): Promise<void> {
     this.#stopped = true;
     await until(
-      'everything is answered',
+      'all enqueues have completed',
       () => this.#open === 0,
       () => `(${this.#stand()})`,
     );
@@ -69,8 +69,9 @@ export class Traffic {
       if (number <= last) expect.fail(`${number} came after ${last}`);
       for (let missing = last + 1; missing < number; missing++) this.#mayBeMissing(missing);
       const expected = this.acknowledged.get(number);
-      if (expected !== undefined && expected !== id) expect.fail(`${number} is message ${id}, was told ${expected}`);
-      if (this.failed.get(number)?.definite === true) expect.fail(`${number} was refused, and came out`);
+      if (expected !== undefined && expected !== id)
+        expect.fail(`${number} has message ID ${id}, but its enqueue returned ${expected}`);
+      if (this.failed.get(number)?.definite === true) expect.fail(`${number} was rejected but is in the queue`);
       last = number;
     }
     for (let missing = last + 1; missing <= this.#sent; missing++) this.#mayBeMissing(missing);

@@ -121,7 +121,7 @@ describe('data on which release 0.2.0 could not start', () => {
 
   const BOTH = ['precious', 'after the checkpoint'];
 
-  it('opens a log with a queue.listen that crashed every node', async () => {
+  it('opens a log with a queue.listen command that crashed every node', async () => {
     unpack('listen');
     const cluster = await start();
     await expectOrdinaryData(cluster, ['precious']);
@@ -131,8 +131,8 @@ describe('data on which release 0.2.0 could not start', () => {
 
   for (const [fixture, state] of [
     ['rows', 'checkpoints with undecodable rows'],
-    ['store-quarantined', 'nodes that have all quarantined their stores'],
-    ['log-quarantined', 'nodes that have all quarantined their stores and logs'],
+    ['store-quarantined', 'the data of nodes that have all quarantined their state stores'],
+    ['log-quarantined', 'the data of nodes that have all quarantined their state stores and logs'],
   ] as const)
     it(`opens ${state}`, async () => {
       unpack(fixture);
@@ -173,33 +173,33 @@ describe('data on which release 0.2.0 could not start', () => {
 
     beforeEach(() => unpack('log-quarantined'));
 
-    it('is refused if the quarantined store is corrupt', async () => {
+    it('is rejected if the quarantined state store is corrupt', async () => {
       overwrite(path('base.damaged-1/data.mdb'), 8192);
       await expectRefused();
     });
 
-    it('is refused if the quarantined log is corrupt', async () => {
+    it('is rejected if the quarantined log is corrupt', async () => {
       overwrite(path(`log.damaged-1/${readdirSync(path('log.damaged-1'))[0]}`), 0);
       await expectRefused();
     });
 
-    it('is refused if the log is not the one that belongs to the store', async () => {
+    it('is rejected if the log does not belong to the state store', async () => {
       rmSync(path('log.damaged-1'), { recursive: true });
       await expectRefused();
     });
 
-    it('is refused if the node has stored entries since', async () => {
+    it('is rejected if the node has stored log entries since the quarantine', async () => {
       rmSync(path('log'), { recursive: true });
       execFileSync('tar', ['xzf', join(FIXTURES, 'rows.tar.gz'), '-C', folder, './n1/log']);
       await expectRefused();
     });
 
-    it('is refused if a second log was quarantined', async () => {
+    it('is rejected if a second log was quarantined', async () => {
       execFileSync('cp', ['-R', path('log'), path('log.damaged-2')]);
       await expectRefused();
     });
 
-    it('continues after a crash between any two steps', async () => {
+    it('resumes after a crash between any two of its renames', async () => {
       const unused = `.unused-${identityOf('n1').starts.at(-1)}`;
       const steps = [
         ['base', `base${unused}`],

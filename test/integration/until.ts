@@ -14,7 +14,7 @@ export async function until(
 ): Promise<void> {
   const end = performance.now() + patience_ms;
   while (!(await condition())) {
-    if (performance.now() > end) throw new Error(`waited in vain: ${what} ${stand()}`.trim());
+    if (performance.now() > end) throw new Error(`timed out waiting until: ${what} ${stand()}`.trim());
     await sleep(LOOK_MS);
   }
 }

@@ -39,7 +39,7 @@ function answerTo(env: Env, address: string, hello: MessageOf<'hello'>): Promise
   });
 }
 
-describe('users', () => {
+describe('user authentication and permissions', () => {
   // As in certificates.test.ts.
 
   let certified: CertifiedCluster;
@@ -53,7 +53,7 @@ describe('users', () => {
   });
   after(() => certified[Symbol.asyncDispose]());
 
-  it('come in with nothing but a secret, and have what they may', async () => {
+  it('authenticates a client with only a secret, and enforces its permissions', async () => {
     const secret = await user('resizer', 'write queue=jobs* key=img:* file=img/* read key=conf:*');
     const client = await cluster.client({ secret });
     await client.queue('jobs').produce({ resize: 'a.png' });
@@ -69,39 +69,39 @@ describe('users', () => {
     await refusal(client.command('user.set', ['resizer', [['operate', '', '']], 2, null, 0]), 'FORBIDDEN');
   });
 
-  it('are told why they see nothing of the nodes, when they may not', async () => {
+  it('reports the missing permission if a user may not observe node status', async () => {
     const client = await cluster.client({ secret: await user('blind', 'write queue=a') });
     const reasons = new Set<string>();
     client.observe((news) => news.kind === 'down' && reasons.add(news.reason));
-    await until('a node has said why', () => reasons.size > 0);
+    await until('a node has reported the reason', () => reasons.size > 0);
     expect([...reasons]).to.deep.equal(['subscribe: user blind lacks the permission `read all`']);
   });
 
-  it('raise no fence of a lock that is not theirs', async () => {
+  it('rejects a fencing token for a lock that the user may not use', async () => {
     const client = await cluster.client({ secret: await user('builder', 'write queue=builds lock=build') });
     const lock = await client.lock('build').acquire();
     await client.queue('builds').produce(1, { fence: `build:${lock.token}` });
     await refusal(client.queue('builds').produce(1, { fence: 'deploy:9000000000' }), 'FORBIDDEN');
   });
 
-  it('keep what they have while their loop stands still, for a thread logs in too', async () => {
+  it("keeps a user's lock while the event loop is blocked, because the keepalive thread also logs in", async () => {
     const client = await cluster.client({ secret: await user('busy', 'write lock=*'), ttl_ms: 2000 });
     const lock = await client.lock('long').acquire();
     standStill(6000);
     await lock.release();
   });
 
-  it('use no session of others, whose numbers can be guessed', async () => {
+  it("does not let a user close another user's session", async () => {
     const [one, other] = await Promise.all(
       ['ann', 'ben'].map(async (name) => cluster.client({ secret: await user(name, 'write all') })),
     );
-    if (one === undefined || other === undefined) throw new Error('there are two');
+    if (one === undefined || other === undefined) throw new Error('expected two clients');
     await Promise.all([one, other].map((client) => client.queue().produce('opens a session')));
     await refusal(other.command('session.close', [one.session.id]), 'FORBIDDEN');
     await operator.command('session.close', [one.session.id]);
   });
 
-  it('are refused alike for a wrong name and a wrong secret', async () => {
+  it('returns the same error for an unknown user and a wrong secret', async () => {
     const secret = await user('known', 'read all');
     const [before = '', after = ''] = secret.split('/');
     const wrong = `${before}/${after.startsWith('A') ? 'B' : 'A'}${after.slice(1)}`;
@@ -113,7 +113,7 @@ describe('users', () => {
     await refusal(cluster.client(), 'TLS_NEEDED');
   });
 
-  it('are never taken for nodes', async () => {
+  it("never accepts a user's secret as a node's credential", async () => {
     const secret = await user('impostor', 'operate');
     const env = { ...realEnv(), network: new SecretNetwork(secret) };
     // The first connection finds out whom it talks to.
@@ -122,7 +122,7 @@ describe('users', () => {
     expect(await answerTo(env, cluster.addresses[0] ?? '', hello)).to.match(/^LOGIN_FAILED.*cluster's TLS certificate/);
   });
 
-  it('are led to another node as themselves, and not before they have logged in', async () => {
+  it('proxies a user to another node only after a successful login', async () => {
     const secret = await user('far', 'read all');
     const env = { ...realEnv(), network: networkKnowing({ name: 'concord', ca: certified.ca }) };
     const [n1 = ''] = cluster.addresses;
@@ -130,7 +130,7 @@ describe('users', () => {
     expect(await answerTo(env, n1, { ...greeting(`${secret.slice(0, -1)}-`), to: 'n2' })).to.match(/^LOGIN_FAILED/);
   });
 
-  it('cannot be followed by who has recorded what they sent', async () => {
+  it('does not expose the secret on the wire, and rejects a replayed handshake', async () => {
     const [address = ''] = cluster.addresses;
     const heard: Buffer[] = [];
     const wire = net.createServer((near) => {
@@ -157,21 +157,24 @@ describe('users', () => {
     wire.close();
   });
 
-  it('cannot keep others out by connections that say nothing', async () => {
+  it('keeps admitting users during a flood of idle connections', async () => {
     const client = await cluster.client({ secret: await user('late', 'write all') });
     const address = cluster.addresses[0] ?? '';
     // From an address at which no member is: those may have as many as they need.
     const silent = Array.from({ length: 100 }, () =>
       net.connect({ ...parseAddress(address), localAddress: '127.0.0.9' }).on('error', () => {}),
     );
-    await until('most are turned away', () => silent.filter(({ destroyed }) => destroyed).length >= 100 - 32);
+    await until(
+      'most idle connections are closed',
+      () => silent.filter(({ destroyed }) => destroyed).length >= 100 - 32,
+    );
     await client.queue().produce('still served');
     const next = await cluster.client({ secret: await user('next', 'write all') });
     await next.queue().produce('let in');
     for (const socket of silent) socket.destroy();
   });
 
-  it('are measured, and so are those who failed', async () => {
+  it('exports metrics for logged-in users and failed logins', async () => {
     const client = await cluster.client({ secret: await user('heavy', 'write all') });
     const rows = async () => (await Promise.all(LOGIN_METRICS.map((name) => most(name)))) as readonly number[];
     const most = async (name: string) => {
@@ -187,16 +190,16 @@ describe('users', () => {
         await client.queue('heavy').size();
       }),
     );
-    await until('each has moved', async () => (await rows()).every((value) => value > 0));
+    await until('every login metric is above zero', async () => (await rows()).every((value) => value > 0));
     isOver = true;
     await load;
   });
 
-  it('feel at once what is changed', async () => {
+  it('applies a permission change and a user removal to a connected client', async () => {
     const client = await cluster.client({ secret: await user('temp', 'write queue=a') });
     await client.queue('a').produce(1);
     await operator.command('user.set', ['temp', [['write', 'queue', 'b']], 2, null, 0]);
-    await until('it may no longer', () =>
+    await until('the revoked permission is denied', () =>
       client
         .queue('a')
         .produce(1)
@@ -207,7 +210,7 @@ describe('users', () => {
     );
     await client.queue('b').produce(1);
     await operator.command('user.remove', ['temp']);
-    await until('it is out', () =>
+    await until('the removed user is locked out', () =>
       client
         .queue('b')
         .produce(1, { timeout_ms: 500 })

@@ -12,7 +12,7 @@ import { until } from './until.js';
 const WITH_LOCK = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
 
 /** Tells of each SIGINT, and ends with the line that it reads. */
-const READER = `trap "echo heard INT" INT; echo ready; while ! read x; do :; done; echo "read: $x"`;
+const READER = 'trap "echo caught INT" INT; echo ready; while ! read x; do :; done; echo "read: $x"';
 
 function childrenOf(pid: number): string[] {
   return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
@@ -23,7 +23,7 @@ function isStopped(pids: readonly string[]): boolean {
   return pids.some((pid) => / T /.test(readFileSync(`/proc/${pid}/stat`, 'utf8')));
 }
 
-describe('a program under a lock, at a terminal', () => {
+describe('with-lock in an interactive shell', () => {
   let shell: pty.IPty;
   let shown = '';
 
@@ -51,7 +51,7 @@ describe('a program under a lock, at a terminal', () => {
     );
   const stopped = () => {
     const isBack = () => shown.includes('Stopped') && shown.endsWith('$ ');
-    return until('the shell is back', isBack, () => shown);
+    return until('the shell prompt is back', isBack, () => shown);
   };
   const run = async () => {
     shell.write(`'${process.execPath}' '${WITH_LOCK}' sh -c '${READER}'\r`);
@@ -60,32 +60,32 @@ describe('a program under a lock, at a terminal', () => {
     return Number(/with-lock (\d+)/.exec(shown)?.[1]);
   };
 
-  it('gets ^C once, and SIGINT too when only with-lock is sent it', async () => {
+  it('delivers one SIGINT per Ctrl-C, and forwards a SIGINT that is sent only to with-lock', async () => {
     const pid = await run();
     shell.write('\u0003');
-    await sees('heard INT\r');
+    await sees('caught INT\r');
     await sleep(2 * ECHO_MS);
     process.kill(pid, 'SIGINT');
-    await sees('heard INT\r', 2);
+    await sees('caught INT\r', 2);
     process.kill(pid, 'SIGINT');
-    await sees('heard INT\r', 3);
+    await sees('caught INT\r', 3);
     shell.write('done\r');
     await sees('\nread: done');
-    expect(count('heard INT\r')).to.equal(3);
+    expect(count('caught INT\r')).to.equal(3);
   });
 
-  it('gets ^C once under npm too, which passes on to with-lock what all have heard', async () => {
+  it('delivers one SIGINT per Ctrl-C even if npm also forwards the signal to with-lock', async () => {
     const pid = await run();
     shell.write('\u0003');
     process.kill(pid, 'SIGINT');
-    await sees('heard INT\r');
+    await sees('caught INT\r');
     await sleep(2 * ECHO_MS);
     shell.write('done\r');
     await sees('\nread: done');
-    expect(count('heard INT\r')).to.equal(1);
+    expect(count('caught INT\r')).to.equal(1);
   });
 
-  it('outlives its terminal where nohup has started with-lock', async () => {
+  it('keeps the program running after a hangup if with-lock was started with nohup', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-nohup-'));
     const isThere = (name: string) => existsSync(join(folder, name));
     const script = 'touch begun; while [ ! -e closed ]; do sleep 0.02; done; sleep 0.3; touch finished';
@@ -101,7 +101,7 @@ describe('a program under a lock, at a terminal', () => {
     rmSync(folder, { recursive: true });
   });
 
-  it('is stopped by ^Z, goes on with fg, and reads from the keyboard', async () => {
+  it('stops the program on Ctrl-Z, resumes it with fg, and lets it read from the keyboard', async () => {
     await run();
     shell.write('\u001a');
     await stopped();
@@ -112,12 +112,12 @@ describe('a program under a lock, at a terminal', () => {
     await sees('\nread: line');
   });
 
-  it('is stopped, and goes on, with a with-lock that alone is told to', async () => {
+  it('stops and resumes the program if only with-lock receives SIGTSTP', async () => {
     const pid = await run();
     process.kill(pid, 'SIGTSTP');
     await stopped();
     // It stops a moment after with-lock, and would read what is typed until then.
-    await until('the program stands still', () => isStopped(childrenOf(pid)));
+    await until('the program is stopped', () => isStopped(childrenOf(pid)));
     shell.write('fg\r');
     shell.write('line\r');
     await sees('\nread: line');

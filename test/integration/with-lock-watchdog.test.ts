@@ -15,7 +15,7 @@ const STUBBORN = [
   'wait',
 ].join('\n');
 
-(process.platform === 'linux' ? describe : describe.skip)('the watchdog of with-lock', () => {
+(process.platform === 'linux' ? describe : describe.skip)('the with-lock watchdog', () => {
   let child: ChildProcess;
   let pids: number[] = [];
   let output = '';
@@ -42,7 +42,7 @@ const STUBBORN = [
     for (const pid of pids.filter(isRunning)) process.kill(pid, 'SIGKILL');
   });
 
-  it('kills the program and its descendants after SIGKILL, and leaves no stream open', async () => {
+  it('kills the program and its descendants if with-lock gets SIGKILL, and leaves no stream open', async () => {
     await start(STUBBORN, 300);
     const closed = once(child, 'close');
     child.kill('SIGKILL');
@@ -50,7 +50,7 @@ const STUBBORN = [
     await closed;
   });
 
-  it('sends SIGTERM first while the lock cannot expire @long', async () => {
+  it('sends SIGTERM first if the lock is not about to expire @long', async () => {
     await start('trap "echo cleaned; exit" TERM; echo "pids $$."; sleep 100 & wait', 60_000);
     const closed = once(child, 'close');
     child.kill('SIGKILL');
@@ -58,12 +58,12 @@ const STUBBORN = [
     expect(output).to.contain('cleaned');
   });
 
-  it('ends a program that kills with-lock as its first action @long', async () => {
+  it('kills a program that kills with-lock as its first action @long', async () => {
     await start('kill -KILL $PPID; echo "pids $$."; exec sleep 100', 300);
     await allEnded();
   });
 
-  it('ends descendants in another session if the process group is killed @long', async () => {
+  it('kills descendants in another session if the process group is killed @long', async () => {
     await start(STUBBORN, 300);
     process.kill(-Number(child.pid), 'SIGKILL');
     await allEnded();
@@ -80,7 +80,7 @@ const STUBBORN = [
     await allEnded();
   });
 
-  it('ends the program if with-lock is stopped until its lock may expire @long', async () => {
+  it('kills the program if with-lock is stopped until its lock may expire @long', async () => {
     await start(STUBBORN, 1500);
     child.kill('SIGSTOP');
     await allEnded();

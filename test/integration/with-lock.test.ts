@@ -60,11 +60,11 @@ describe('concord with-lock', () => {
     return found === null ? 0 : (found[4] as number);
   };
 
-  it('runs the program with the fence in its environment, and passes its output and exit code on', async () => {
+  it('runs the program with the fencing token in its environment, and passes on its output and exit code', async () => {
     const script = 'echo "$CONCORD_FENCE $CONCORD_LOCK $CONCORD_TOKEN $NODE_ENV"; echo said >&2; exit 3';
     const { code, out, err } = await run('build', '--note', 'nightly', '--', 'sh', '-c', script);
     const [, token, mode] = /^build:(\d+) build \1 (.*)\n$/.exec(out) ?? [];
-    expect(mode, 'by which npm goes').to.equal(process.env['NODE_ENV'] ?? '');
+    expect(mode, 'NODE_ENV is unchanged, because npm depends on it').to.equal(process.env['NODE_ENV'] ?? '');
     expect([code, err]).to.deep.equal([3, 'said\n']);
     const next = await run('build', '--', 'sh', '-c', 'echo $CONCORD_TOKEN');
     expect(Number(next.out)).to.be.above(Number(token));
@@ -72,12 +72,12 @@ describe('concord with-lock', () => {
     expect(await run('build', '--', file('none'))).to.include({ code: 127 });
   });
 
-  it('gives the program flags of its own behind --', async () => {
+  it('passes flags after -- to the program', async () => {
     const { out } = await run('build', '--wait', '5s', '--', 'echo', '--wait', '--', '-x');
     expect(out).to.equal('--wait -- -x\n');
   });
 
-  it('holds the lock as long as the program runs: a second one waits, or gives up and is not started', async () => {
+  it('holds the lock while the program runs, so that a second invocation waits or fails without starting its program', async () => {
     const first = start('one', '--', 'sh', '-c', staying('first'));
     await until('the first runs', () => isThere('first'));
     const refused = await run('one', '--wait', '0', '--', 'touch', file('never'));
@@ -94,19 +94,19 @@ describe('concord with-lock', () => {
     expect(isThere('second')).to.equal(true);
   });
 
-  it('passes SIGINT and SIGTERM on, and gives the lock back after the program has ended', async () => {
+  it('forwards SIGINT, and releases the lock only after the program has exited', async () => {
     const script = staying('traps', `trap "echo int > '${file('int')}'; sleep 0.2; exit 9" INT;`);
     const { child, ended } = start('two', '--', 'sh', '-c', script);
     await until('it runs', () => isThere('traps'));
     expect(await holdersOf('two')).to.equal(1);
     child.kill('SIGINT');
-    await until('the program was told', () => isThere('int'));
+    await until('the program has received the signal', () => isThere('int'));
     expect(await holdersOf('two')).to.equal(1);
     expect(await ended).to.deep.equal({ code: 9, out: '', err: '' });
     expect(await holdersOf('two')).to.equal(0);
   });
 
-  it('ends the program when the lock is revoked, and says LOCK_LOST; its fence opens nothing any more', async () => {
+  it('terminates the program with LOCK_LOST if the lock is revoked, after which its token is rejected', async () => {
     const note = `echo $CONCORD_FENCE > '${file('fence')}';`;
     const trap = `trap "touch '${file('term')}'; exit 0" TERM;`;
     const { ended } = start('three', '--', 'sh', '-c', staying('revoked', note + trap));
@@ -128,7 +128,7 @@ describe('concord with-lock', () => {
     await lock.release();
   });
 
-  it('kills a program that does not heed its end, and tells one that is asked for its lock', async () => {
+  it('warns of a pending revocation, and kills a program that ignores SIGTERM', async () => {
     const script = staying('stubborn', 'trap "" TERM;');
     const { ended } = start('four', '--kill-after', '200ms', '--', 'sh', '-c', script);
     await until('it runs', () => isThere('stubborn'));
@@ -139,13 +139,13 @@ describe('concord with-lock', () => {
     expect(await holdersOf('four')).to.equal(0);
   });
 
-  it('ends by itself what --hold bounds', async () => {
+  it('terminates the program when the --hold limit expires', async () => {
     const { code, err } = await run('five', '--hold', '300ms', '--', 'sh', '-c', staying('held'));
     expect(code).to.equal(1);
     expect(err).to.match(/^error LOCK_LOST: /);
   });
 
-  it('gives up waiting when it is interrupted, and starts nothing', async () => {
+  it('stops waiting for the lock on SIGINT without starting the program', async () => {
     const lock = await cluster.lock('six').acquire();
     const { child, ended } = start('six', '--', 'touch', file('never'));
     const waiting = async () => ((await cluster.read('lock.find', ['six'])).value as readonly unknown[])[5] === 1;
@@ -153,11 +153,11 @@ describe('concord with-lock', () => {
     child.kill('SIGINT');
     expect((await ended).code).to.equal(130);
     await lock.release();
-    await until('nobody holds it', async () => (await holdersOf('six')) === 0);
+    await until('the lock is free', async () => (await holdersOf('six')) === 0);
     expect(isThere('never')).to.equal(false);
   });
 
-  it('without a cluster ends with 3, with wrong usage with 2, and starts nothing', async () => {
+  it('exits with code 3 without a cluster and 2 on misuse, and does not start the program', async () => {
     // Nothing can listen there.
     const nowhere = await run('--connect', '127.0.0.1:0', '--timeout', '300ms', 'k', '--', 'touch', file('never'));
     expect(nowhere).to.include({ code: 3, out: '' });

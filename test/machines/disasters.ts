@@ -58,7 +58,7 @@ async function auditOf(client: CheckingClient): Promise<Audit> {
   await sleep(LOAD_MS);
   const audit = await client.audit();
   need(audit.duplicated === 0, 'no retried message was stored twice');
-  need(audit.reusedTokens === 0, 'every fencing token was higher than the one before');
+  need(audit.reusedTokens === 0, 'every fencing token was higher than the previous token');
   need(audit.isCurrent, 'the key and the file have their last acknowledged values');
   return audit;
 }
@@ -89,7 +89,7 @@ async function partition(site: Site): Promise<string> {
   for (const machine of machines) machine.isolate(false);
   const resumed_ms = await client.awaitService();
   await awaitOutput(machines[0], ['health'], /^healthy/);
-  return `${await losslessSummary(client)}; service resumed ${seconds(resumed_ms)} after the network`;
+  return `${await losslessSummary(client)}; service resumed ${seconds(resumed_ms)} after the partition healed`;
 }
 
 async function allAddressesChange(site: Site): Promise<string> {

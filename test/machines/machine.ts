@@ -59,7 +59,7 @@ export class Machine {
   pathOf(path: string): string {
     for (const [own, place] of MOUNTS)
       if (path.startsWith(place)) return join(this.#folder, own, path.slice(place.length));
-    throw new Error(`${path} is not a path of ${this.name} alone`);
+    throw new Error(`${path} is not in a private directory of ${this.name}`);
   }
 
   /** Starts a program there. What it says is told line by line. */

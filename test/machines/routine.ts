@@ -27,13 +27,16 @@ export async function playRoutine(site: Site): Promise<void> {
   const concord = (...words: string[]) => m1.run([TERMINAL, '--connect', 'concord', ...words]);
   print((await m4.until([NODE, 'setup'], /is a member/, `${invitationIn(await concord('invite'))}\n`)).trimEnd());
   need(/up 4 of 4/.test(await concord('status')), 'four nodes are up');
-  need(/up 4 of 4/.test(await m3.run([TERMINAL, 'status'])), 'root needs no secret where there is a node');
+  need(/up 4 of 4/.test(await m3.run([TERMINAL, 'status'])), 'root needs no secret on a machine that runs a node');
 
   // As after an hour.
   const late = invitationIn(await concord('invite'));
   await concord('user', /join-\d+/.exec(late)?.[0] ?? '', 'remove', '--yes');
   const refusal = await m5.run([NODE, 'setup'], `${late}\n`).catch((error: Error) => error.message);
-  need(/a new one with `sudo concord invite`/.test(refusal), 'a late invitation says how to get another one');
+  need(
+    /a new one with `sudo concord invite`/.test(refusal),
+    'the error for an expired invitation explains how to get a new one',
+  );
 
   const secret = /once: (\S+)/.exec(await concord('user', 'worker', 'write', 'queue=jobs*'))?.[1] ?? '';
   const work = m5.run([WORKER, `${m1.address}:7101`, `${JOBS}`], null, { CONCORD_SECRET: secret });
@@ -50,14 +53,17 @@ export async function playRoutine(site: Site): Promise<void> {
     }
   })();
   const { refused, seen } = JSON.parse(await work) as { refused: string; seen: number[] };
-  need(refused.includes('worker lacks the permission `write queue=mail`'), `the worker may not send mail: ${refused}`);
+  need(
+    refused.includes('worker lacks the permission `write queue=mail`'),
+    `the worker is denied access to the queue mail: ${refused}`,
+  );
   need(
     new Set(seen).size === JOBS && seen.length === JOBS,
-    `each of ${JOBS} jobs was done once, while cables were pulled`,
+    `each of ${JOBS} jobs was processed exactly once during link failures`,
   );
   await trouble;
   await sleep(3000);
-  need((await concord('health')).trim() === 'healthy', 'all is well again');
+  need((await concord('health')).trim() === 'healthy', 'the cluster is healthy again');
   print(await m2.run([TERMINAL, 'users']));
 
   need(
@@ -68,9 +74,9 @@ export async function playRoutine(site: Site): Promise<void> {
   const renewed = await m3.run([TERMINAL, 'certs', 'renew', '--yes']);
   need(
     /the old one is no longer trusted/.test(renewed),
-    'root has them forget the old one, on a node that changes its own meanwhile',
+    'root revokes the old certificate from a node that is rotating its own certificate',
   );
-  need(/up 4 of 4/.test(await concord('status')), 'and the operator has a secret for the new one');
+  need(/up 4 of 4/.test(await concord('status')), 'the operator has a secret for the new certificate');
 
   // Links that rested on the old certificate are made anew, and some groups elect another leader.
   await sleep(5000);
@@ -81,6 +87,9 @@ export async function playRoutine(site: Site): Promise<void> {
     secrets.push(/once: (\S+)/.exec(await concord('user', user, 'write', 'queue=crowd'))?.[1] ?? '');
   const nodes = [m1, m2, m3].map(({ address }) => `${address}:7101`);
   const came = JSON.parse(await m5.run([CROWD, `${CLIENTS}`, ...nodes], null, { SECRETS: secrets.join(' ') }));
-  need(came.served === CLIENTS, `${CLIENTS} clients came at once and were let in, ${JSON.stringify(came)}`);
-  need((await terms()) === before, 'and no other leader was elected meanwhile');
+  need(
+    came.served === CLIENTS,
+    `${CLIENTS} clients connected simultaneously and were accepted: ${JSON.stringify(came)}`,
+  );
+  need((await terms()) === before, 'no election happened while the clients connected');
 }

@@ -12,7 +12,7 @@ const SETTLE_MS_MAX = 120_000;
 export const print = (text: string) => void process.stdout.write(`${text}\n`);
 
 export function need(holds: boolean, what: string): void {
-  if (!holds) throw new Error(`not true: ${what}`);
+  if (!holds) throw new Error(`check failed: ${what}`);
   print(`✓ ${what}`);
 }
 

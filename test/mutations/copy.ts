@@ -60,6 +60,6 @@ async function compile(root: string, folder: string): Promise<void> {
     await promisify(execFile)(process.execPath, [compiler, ...options]);
   } catch (error) {
     const { stdout = '' } = error as { stdout?: string };
-    throw new Error(`it does not compile: ${stdout.trim().slice(0, COMPLAINT_LENGTH_MAX)}`);
+    throw new Error(`the mutated source does not compile: ${stdout.trim().slice(0, COMPLAINT_LENGTH_MAX)}`);
   }
 }

@@ -29,16 +29,14 @@ const root = projectRoot();
 
 function optionsIn(argv: readonly string[]): Options {
   return new Command('mutations')
-    .description(
-      'puts each known mistake into a copy of the source and lets the simulator find it; exit 1 unless all are found',
-    )
-    .option('--only <name...>', 'these mutations and no others')
+    .description('inject each known bug into a copy of the source and run the simulator; exit 1 unless all are caught')
+    .option('--only <name...>', 'run only these mutations')
     .option('--sample <n>', 'run a random sample of n mutations', count)
     .option('--sample-seed <n>', 'choose the sample with this seed', count, 1)
-    .option('--seeds-max <n>', 'seeds after which a mutation has not been caught', count, 400)
-    .option('--jobs <n>', 'mutations tried side by side', count, cpus().length)
-    .option('--json', 'the rows as one JSON array, and nothing else', false)
-    .option('--keep', 'leave the copies in .build/mutations', false)
+    .option('--seeds-max <n>', 'maximum number of seeds to run for each mutation', count, 400)
+    .option('--jobs <n>', 'number of mutations to run in parallel', count, cpus().length)
+    .option('--json', 'print only the results, as one JSON array', false)
+    .option('--keep', 'keep the mutated copies in .build/mutations', false)
     .parse(argv)
     .opts<Options>();
 }
@@ -46,12 +44,12 @@ function optionsIn(argv: readonly string[]): Options {
 function count(text: string): number {
   const value = Number(text);
   if (Number.isSafeInteger(value) && value > 0) return value;
-  throw new InvalidArgumentError('a number of 1 or more is needed');
+  throw new InvalidArgumentError('expected an integer of 1 or more');
 }
 
 function chosen(only: readonly string[] | undefined): readonly Mutation[] {
   const unknown = only?.find((name) => !MUTATIONS.some((mutation) => mutation.name === name));
-  if (unknown !== undefined) throw new Error(`there is no mutation ${unknown}`);
+  if (unknown !== undefined) throw new Error(`unknown mutation ${unknown}`);
   return only === undefined ? MUTATIONS : MUTATIONS.filter(({ name }) => only.includes(name));
 }
 
@@ -98,7 +96,7 @@ function checkHarness(mutations: readonly Mutation[], { keep }: Options): Promis
     let seed_ms = 0;
     for (const way of ways) {
       const { caught, ms } = await attempt(copy, way, SOUND_SEEDS, null);
-      if (caught !== '') throw new Error(`the program as it stands is caught too, so nothing can be told: ${caught}`);
+      if (caught !== '') throw new Error(`the unmutated source fails too, so mutations cannot be tested: ${caught}`);
       if (way.test === undefined) seed_ms = Math.max(seed_ms, ms / SOUND_SEEDS);
     }
     return seed_ms;
@@ -146,7 +144,7 @@ async function main(): Promise<void> {
   const width = Math.max(...mutations.map(({ name }) => name.length));
   const seed_ms = await checkHarness(mutations, options);
   say(
-    `${mutations.length} mutations, at most ${options.seedsMax} seeds each; ${Math.round(seed_ms)} ms a seed unmutated`,
+    `${mutations.length} mutations, at most ${options.seedsMax} seeds each; ${Math.round(seed_ms)} ms per unmutated seed`,
   );
   say(headOf(width));
   const rows = await tryAll(mutations, options, seed_ms, (row) => say(lineOf(row, width)));

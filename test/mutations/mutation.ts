@@ -39,7 +39,8 @@ export function occurrences(text: string, part: string): number {
 /** `text` with an edit made. @throws Error when what is to be replaced does not stand in it exactly once */
 export function edited(text: string, { file, before, after }: Edit): string {
   const times = occurrences(text, before);
-  if (times !== 1) throw new Error(`what it replaces stands ${times} times in ${file}, not once: ${firstLine(before)}`);
+  if (times !== 1)
+    throw new Error(`the text to replace occurs ${times} times in ${file}, expected once: ${firstLine(before)}`);
   // A function, because a string would have its dollar signs read.
   return text.replace(before, () => after);
 }

@@ -115,7 +115,7 @@ function run(main: string, options: readonly string[], limit_ms: number): Promis
     child.on('close', (code, signal) => {
       clearTimeout(limit);
       const how = hangs
-        ? `hangs: no end within ${Math.round(limit_ms / 1000)} s`
+        ? `hangs: did not exit within ${Math.round(limit_ms / 1000)} s`
         : `crashes (${signal ?? `exit ${code}`}): ${errorLine(complaint)}`;
       resolve({ code, how, output });
     });
@@ -141,7 +141,7 @@ function summaryIn(output: string): Summary | null {
 
 function errorLine(complaint: string): string {
   const lines = complaint.split('\n').filter((line) => line.trim() !== '');
-  return lines.find((line) => /error/i.test(line)) ?? lines[0] ?? 'without a word';
+  return lines.find((line) => /error/i.test(line)) ?? lines[0] ?? 'no error output';
 }
 
 function oneLine(text: string): string {

@@ -17,7 +17,7 @@ const HOW_LENGTH_MAX = 96;
 
 /** One line of the table. */
 export function lineOf({ name, seeds, caught, trouble, seconds }: Row, width: number): string {
-  const how = trouble !== '' ? `NOT TRIED: ${trouble}` : caught !== '' ? caught : 'NOT CAUGHT';
+  const how = trouble !== '' ? `NOT RUN: ${trouble}` : caught !== '' ? caught : 'NOT CAUGHT';
   const shown = how.length > HOW_LENGTH_MAX ? `${how.slice(0, HOW_LENGTH_MAX - 1)}…` : how;
   return `${name.padEnd(width)}  ${String(seeds).padStart(5)}  ${seconds.toFixed(1).padStart(7)}  ${shown}`;
 }
@@ -31,5 +31,5 @@ export function headOf(width: number): string {
 export function verdictOn(rows: readonly Row[]): string {
   const left = rows.filter(({ caught }) => caught === '').map(({ name }) => name);
   const caught = `${rows.length - left.length} of ${rows.length} mutations caught`;
-  return left.length === 0 ? caught : `${caught}; not: ${left.join(', ')}`;
+  return left.length === 0 ? caught : `${caught}; survived: ${left.join(', ')}`;
 }

@@ -10,7 +10,7 @@ const PATIENT: How = { timeout_ms: SOON_MS, wait_ms: SOON_MS };
 /** Duration after which holds and sessions of these tests end by themselves, ms: long enough for the owner to send a command before. */
 const SHORT_MS = 300;
 
-describe('what a simulated client believes to hold', () => {
+describe('tracking of the locks that a simulated client assumes it holds', () => {
   let cluster: SimulatedCluster;
   let calls: LockCalls;
   let client: Cluster;
@@ -39,7 +39,7 @@ describe('what a simulated client believes to hold', () => {
     for (const id of cluster.ids) cluster.network.unblock(id, 'a');
   };
 
-  it('is what nobody else may believe to hold', async () => {
+  it('reports an exclusion violation if two clients assume that they hold the same exclusive lock', async () => {
     await cluster.result(acquire());
     deafen();
     // The checks do not know who revoked the lock, so to them the cluster seems to have lost the hold.
@@ -51,13 +51,13 @@ describe('what a simulated client believes to hold', () => {
     expect(broken).to.match(/^Exclusion: lock is held by b\.\d+ .* and by a\.\d+ /);
   });
 
-  it('may be taken when it was revoked, also from what was acquired on top of it afterwards', async () => {
+  it('allows another client to acquire a revoked lock, even if the owner re-entered it after the revocation', async () => {
     await cluster.result(acquire());
     await revoke(SHORT_MS);
     await cluster.pass(1);
     expect(await cluster.result(acquire())).to.equal('ok');
     const tokens = owner.beliefs.map(({ held }) => 'token' in held && held.token);
-    expect(tokens, 'both are one hold')
+    expect(tokens, 'both acquisitions belong to one hold')
       .to.have.length(2)
       .and.satisfy(([one, two]: number[]) => one === two);
     deafen();
@@ -67,7 +67,7 @@ describe('what a simulated client believes to hold', () => {
     await cluster.result(released);
   });
 
-  it('may be taken when it was to end by itself, also from what comes to its owner with word of that end', async () => {
+  it('allows another client to acquire an expired lock, even if a re-entrant grant reaches the owner with the expiry event', async () => {
     await cluster.result(acquire({ hold_ms: SHORT_MS }));
     deafen();
     const again = acquire();

@@ -5,7 +5,7 @@ import { failure, led, SOON_MS } from './words.js';
 
 const STEPS = 14;
 
-describe('the bootstrap of a simulated cluster', () => {
+describe('cluster bootstrap', () => {
   /** Random faults for three nodes while they get to know each other. Returns the node that lost its disk, or ''. */
   async function trouble(cluster: SimulatedCluster, mayLose: boolean): Promise<string> {
     let lost = '';
@@ -44,7 +44,7 @@ describe('the bootstrap of a simulated cluster', () => {
     [1, 6],
     [7, 12],
   ] as const)
-    it(`is one, whatever happens before it and during it, seeds ${from} to ${to}`, async () => {
+    it(`forms exactly one cluster despite kills, power cuts and partitions (seeds ${from} to ${to})`, async () => {
       for (let seed = from; seed <= to; seed++) {
         const cluster = new SimulatedCluster(seed);
         await trouble(cluster, false);
@@ -56,7 +56,7 @@ describe('the bootstrap of a simulated cluster', () => {
       }
     });
 
-  it('is one at most when a disk is lost in the midst of it, and what was a member without its disk is none', async () => {
+  it('forms at most one cluster if a disk is lost during bootstrap, and does not readmit the member that lost it', async () => {
     let lostMembers = 0;
     for (let seed = 101; seed <= 170; seed++) {
       const cluster = new SimulatedCluster(seed);
@@ -76,10 +76,10 @@ describe('the bootstrap of a simulated cluster', () => {
       const left = cluster.trace.slice(0, again).some((line) => line.includes(' is a member'));
       expect(joined && left, why()).to.equal(false);
     }
-    expect(lostMembers, 'runs in which it mattered').to.be.above(1);
+    expect(lostMembers, 'seeds in which a disk was lost and the cluster had bootstrapped').to.be.above(1);
   });
 
-  it('does not take a member for new that two others met at different times', async () => {
+  it('does not treat a member with a lost disk as new if the two other nodes met it at different times', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1', 'n2');
     await cluster.pass(500);
@@ -87,16 +87,16 @@ describe('the bootstrap of a simulated cluster', () => {
     cluster.kill('n2');
     cluster.start('n3');
     await cluster.pass(2000);
-    expect(cluster.leaders('s0'), 'n2 has not agreed to anything yet').to.deep.equal([]);
+    expect(cluster.leaders('s0'), 'no leader, because n2 has not agreed to the bootstrap').to.deep.equal([]);
     cluster.kill('n1');
     cluster.kill('n3');
     cluster.loseDisk('n3');
     cluster.start('n2', 'n3');
     await cluster.pass(3000);
-    expect(cluster.leaders('s0'), 'n1 may know of things that these two do not').to.deep.equal([]);
+    expect(cluster.leaders('s0'), 'no leader, because n1 may have state that n2 and n3 lack').to.deep.equal([]);
   });
 
-  it('waits for the last of them, answers why, and needs no more than a moment then', async () => {
+  it('fails requests with NO_LEADER until the last initial member starts, then elects a leader within 500 ms', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1', 'n2');
     const client = await cluster.result(cluster.client('a', { follow: false }));
@@ -109,7 +109,7 @@ describe('the bootstrap of a simulated cluster', () => {
     expect(cluster.time.now() - began).to.be.below(500);
   });
 
-  it('reaches those whose link came up too late for the word of it', async () => {
+  it('completes on nodes whose link came up after the bootstrap was announced', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1');
     await cluster.until(() => cluster.replica('n1', 's0') !== undefined, SOON_MS);
@@ -128,7 +128,7 @@ describe('the bootstrap of a simulated cluster', () => {
     expect(cluster.time.now() - began).to.be.below(1000);
   });
 
-  it('is durable before anything is done on it', async () => {
+  it('elects no leader until the identity file is durable', async () => {
     const cluster = new SimulatedCluster(1, { ids: ['n1'] });
     cluster.disk('n1').faults.slow({ operation: 'sync', path: 'identity', ms: 300 });
     cluster.start('n1');
@@ -138,7 +138,7 @@ describe('the bootstrap of a simulated cluster', () => {
     await led(cluster);
   });
 
-  it('is for good: a member does not start with another list of members', async () => {
+  it('fails to start a bootstrapped member with a different list of initial members', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start(...cluster.ids);
     await led(cluster);
@@ -154,7 +154,7 @@ describe('the bootstrap of a simulated cluster', () => {
     await led(cluster);
   });
 
-  it('happens alone when there is one member', async () => {
+  it('forms a cluster from a single member', async () => {
     const cluster = new SimulatedCluster(1, { ids: ['n1'] });
     cluster.start('n1');
     await led(cluster);

@@ -35,7 +35,7 @@ describe('cache expiry', () => {
     ['after the write-back', 1500, 'memory'],
     ['after a quorum write', 300, 'quorum'],
   ] as const)
-    it(`is the same for every kind of call ${when}`, async () => {
+    it(`expires a key at the same time for every API call ${when}`, async () => {
       const write = (key: string) => cache.set(key, 1, { node: 'n1', expire_ms, durability });
       const names = Object.keys(finders);
       const versions = new Map<string, number>();
@@ -58,7 +58,7 @@ describe('cache expiry', () => {
     });
 
   for (const durability of ['memory', 'quorum'] as const)
-    it(`does not move while ${durability} updates pass the line between nodes`, async () => {
+    it(`keeps the expiry time while ${durability} updates move the cache line between nodes`, async () => {
       const started_ms = cluster.time.now();
       await cluster.result(cache.set('n', 0, { expire_ms: 5000, durability }));
       const written_ms = cluster.time.now();
@@ -70,7 +70,7 @@ describe('cache expiry', () => {
       expect(await cluster.result(cache.get('n', { node: 'n1' }))).to.equal(undefined);
     });
 
-  it('is replaced by an update with expire_ms, and removed by expire_ms 0, set and cas', async () => {
+  it('replaces the expiry on an update with expire_ms, and clears it on expire_ms 0, set and cas', async () => {
     const keys = ['longer', 'shorter', 'cleared', 'set', 'cas'];
     await cluster.result(
       cache.setMany(
@@ -89,7 +89,7 @@ describe('cache expiry', () => {
     expect(await cluster.result(collect(cache.keys()))).to.deep.equal(['cas', 'cleared', 'longer', 'set']);
   });
 
-  it('is not extended by a grant that arrives late', async () => {
+  it('does not extend the expiry if the grant of the cache line arrives late', async () => {
     await cluster.result(cache.set('n', 1, { expire_ms: 1500, durability: 'quorum' }));
     const written_ms = cluster.time.now();
     cluster.network.delay = () => 100;
@@ -99,7 +99,7 @@ describe('cache expiry', () => {
     expect(await cluster.result(finders['cas']?.('n', 0) ?? Promise.resolve(true))).to.equal(false);
   });
 
-  it('is not extended by a write-back that waits for an election', async () => {
+  it('does not extend the expiry if the write-back waits for an election', async () => {
     await lead(cluster, 'n3', 's0');
     await cluster.result(cache.set('n', 1, { node: 'n1', expire_ms: 6000 }));
     const written_ms = cluster.time.now();
@@ -111,7 +111,7 @@ describe('cache expiry', () => {
     expect(await cluster.result(cache.get('n', { node: 'n2' }))).to.equal(undefined);
   });
 
-  it('holds after the owner dies', async () => {
+  it('keeps the expiry time after the node that owns the cache line dies', async () => {
     await cluster.result(cache.set('short', 1, { node: 'n2', expire_ms: 100 }));
     await cluster.result(cache.set('long', 1, { node: 'n2', expire_ms: 6000 }));
     const written_ms = cluster.time.now();

@@ -18,7 +18,7 @@ describe('cache limits', () => {
     ({ cluster, client } = await startCaches());
   });
 
-  it('lists keys without moving their lines or sending their values', async () => {
+  it('lists keys without moving their cache lines or sending their values', async () => {
     const cache = client.cache();
     for (const node of cluster.ids) await cluster.result(cache.set(`k:${node}`, 'x'.repeat(1000), { node }));
     await cluster.result(cache.set('k:deleted', 1, { node: 'n2' }));

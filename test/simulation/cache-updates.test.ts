@@ -25,7 +25,7 @@ describe('cache.update', () => {
     cluster.result(Promise.all(calls.map((call) => call.catch((error) => error.code ?? error.message))));
 
   for (const durability of ['memory', 'quorum'] as const)
-    it(`runs each function once, in call order, for ${durability} updates through both handles`, async () => {
+    it(`runs each callback once, in call order, for ${durability} updates through the cache and the near cache`, async () => {
       const handles = [cache, client.nearCache<number>()];
       const calls = Array.from({ length: 1500 }, (_, i) =>
         (handles[i % 2] ?? cache).update('n', increment, { durability }),
@@ -44,7 +44,7 @@ describe('cache.update', () => {
     expect(attempts).to.be.at.most(4 * calls.length);
   });
 
-  it('fails only the call whose function throws, or returns a promise or too large a value', async () => {
+  it('fails only the call whose callback throws, returns a promise or returns an oversized value', async () => {
     const fail = () => {
       throw new Error('mine');
     };
@@ -53,7 +53,7 @@ describe('cache.update', () => {
     expect(await outcomes(calls)).to.deep.equal(['mine', 1, 'mine', 'INVALID', 'TOO_BIG', 2]);
   });
 
-  it('does not report an error that was thrown for a value which was never stored', async () => {
+  it('retries instead of failing if the callback threw on an intermediate value that was never stored', async () => {
     await cluster.result(cache.set('stock', 1, { node: 'n1' }));
     let hasRestocked = false;
     const take = (n = 0) => {
@@ -66,7 +66,7 @@ describe('cache.update', () => {
     expect(await outcomes(calls)).to.deep.equal([4, 3]);
   });
 
-  it('gives each function its own copy of the value', async () => {
+  it('gives each callback its own copy of the value', async () => {
     const push = (list: number[] = []) => {
       list.push(list.length);
       return list;
@@ -104,7 +104,7 @@ describe('cache.update', () => {
     expect(await outcomes([stuck, other])).to.deep.equal(['UNREACHABLE', 1]);
   });
 
-  it('runs updates that a function starts, of the same key and of another key', async () => {
+  it('runs nested updates that a callback starts, on the same key and on another key', async () => {
     const nested: Promise<number>[] = [];
     const outer = cache.update<number>('n', () => {
       nested.push(cache.update('n', increment), cache.update('m', increment));

@@ -102,7 +102,7 @@ export class CacheWork implements Work {
       for (const node of this.#cluster.ids) {
         if (!this.#cluster.isUp(node) || this.#cluster.map?.member(node)?.state !== 'member') continue;
         const ended = await this.#readAt(client, key, node, { timeout_ms, patient: false });
-        if (ended !== 'ok') throw new BrokenPromise(`a healed cluster answers ${ended}`);
+        if (ended !== 'ok') throw new BrokenPromise(`a call to the healed cluster failed with ${ended}`);
       }
     await this.#opened(client, timeout_ms);
   }
@@ -145,11 +145,13 @@ export class CacheWork implements Work {
     const [first] = told;
     if (first !== undefined && this.#cluster.survivors.has(`${owner}/${backup}`))
       throw new BrokenPromise(
-        `version ${first.version} of ${key} was acknowledged, had the time to be written down, and is lost`,
+        `acknowledged version ${first.version} of ${key} was lost although there was time to flush it`,
       );
     const late = told.find(({ asked }) => asked.place > end);
     if (late !== undefined)
-      throw new BrokenPromise(`version ${late.version} of ${key} was acknowledged without a backup, and is lost`);
+      throw new BrokenPromise(
+        `version ${late.version} of ${key} was acknowledged without a backup replica, and was lost`,
+      );
     const then = this.#losses.find(({ applied }) => (applied.get(group) ?? 0) >= index)?.moment;
     const opened = { value: value && String(decode(value)), version: version + LOST_VERSIONS };
     const input: VersionsInput = { op: 'reset', former: version, ...opened };
@@ -162,7 +164,7 @@ export class CacheWork implements Work {
   /** Patient calls and the final reads succeed only if the shard takes the line back. */
   #squat(client: Cluster, key: string): void {
     const mode = this.#actions % (2 * ACTIONS_PER_SQUAT) === 0 ? TAKE.X : TAKE.S;
-    this.#cluster.note(`${client.clientId} takes ${key} in mode ${mode}, and never returns it`);
+    this.#cluster.note(`${client.clientId} takes cache line ${key} in mode ${mode} and never relinquishes it`);
     client.command('line.take', [mode, 0], { key }).catch(() => {});
   }
 
@@ -299,7 +301,7 @@ export class CacheWork implements Work {
     const one = caches[this.#dice.below(Math.max(1, caches.length))];
     if (one === undefined) return;
     this.#cluster.count('session of a cache ended by somebody');
-    this.#cluster.note(`${client.clientId} ends session ${one.id} of ${one.client}`);
+    this.#cluster.note(`${client.clientId} closes session ${one.id} of ${one.client}`);
     await client.command('session.close', [one.id], { timeout_ms: TIMEOUT_MS_MAX });
   }
 
@@ -309,7 +311,8 @@ export class CacheWork implements Work {
     for (const end = time.now() + timeout_ms; ; ) {
       const stuck = await this.#stuck(client, timeout_ms);
       if (stuck.length === 0) return;
-      if (time.now() > end) throw new BrokenPromise(`somebody waits for ${stuck.join()}, and nothing is wrong`);
+      if (time.now() > end)
+        throw new BrokenPromise(`keys ${stuck.join()} are still blocked although all faults have ended`);
       await new Promise<void>((resolve) => time.add(LOOK_MS, resolve, this.#cluster.tester));
     }
   }

@@ -7,7 +7,7 @@ import type { SimulatedCluster } from './cluster.js';
 import { lossesIn } from './losses.js';
 import { failure, lead, running, SOON_MS } from './words.js';
 
-describe('the caches of simulated nodes', () => {
+describe('coherent cache', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let cache: Cache<string>;
@@ -33,7 +33,7 @@ describe('the caches of simulated nodes', () => {
   };
   const stateAt = (node: string, key: string) => cluster.node(node).cache.host.controller.stateOf(key);
 
-  it('share what is read, and let go of what another one writes', async () => {
+  it('shares a cache line on read, and invalidates other copies on write', async () => {
     await set('city', 'Balikpapan', 'n1');
     expect(await read('city', 'n1')).to.deep.equal(['Balikpapan', 'M', 'hit']);
     expect(await read('city', 'n2')).to.deep.equal(['Balikpapan', 'S', 'miss']);
@@ -43,7 +43,7 @@ describe('the caches of simulated nodes', () => {
     expect(await read('city', 'n2')).to.deep.equal(['Samarinda', 'S', 'miss']);
   });
 
-  it('get a line from its owner while the request for it is being written down', async () => {
+  it('fetches a cache line from its owner while the request is being committed to the Raft log', async () => {
     await begin('n1', 'n2', 'n3');
     cluster.network.delay = () => 100;
     const took = async (what: Promise<unknown>) => {
@@ -56,7 +56,7 @@ describe('the caches of simulated nodes', () => {
     expect(await took(cache.get('city', { node: 'n2' }))).to.equal(8);
   });
 
-  it('leave nobody without an answer who asked before they were closed', async () => {
+  it('settles every near-cache read that was started before the client closed', async () => {
     for (let gap_ms = 0; gap_ms < 6; gap_ms += 0.1) {
       const program = await cluster.result(cluster.client(`program-${gap_ms}`));
       const ask = () =>
@@ -77,7 +77,7 @@ describe('the caches of simulated nodes', () => {
     }
   });
 
-  it('tell whoever looks on of hits, though nothing else happens', async () => {
+  it('pushes the hit count to status observers even if nothing else changes', async () => {
     await set('city', 'Balikpapan', 'n1');
     const hits = new Map<string, number>();
     client.observe(
@@ -92,7 +92,7 @@ describe('the caches of simulated nodes', () => {
     await cluster.until(() => hits.get('n1') === 3, SOON_MS);
   });
 
-  it('go on where a node was killed that owned the line, with all that it had acknowledged', async () => {
+  it('accepts writes within 5 s after the node that owns the cache line is killed', async () => {
     await set('city', 'Balikpapan', 'n1');
     cluster.kill('n1');
     const began = cluster.time.now();
@@ -101,14 +101,14 @@ describe('the caches of simulated nodes', () => {
     expect(await cluster.result(cache.get('city', { node: 'n3' }))).to.equal('Samarinda');
   });
 
-  it('keep writes in the memory of two nodes: what was acknowledged outlives its owner', async () => {
+  it('keeps an acknowledged in-memory write when the node that owns the cache line is killed', async () => {
     await set('city', 'first', 'n1');
-    expect(stateAt('n1', 'city'), 'its shard does not have it').to.equal('M');
+    expect(stateAt('n1', 'city'), 'not yet flushed to the shard').to.equal('M');
     cluster.kill('n1');
     expect(await read('city', 'n2')).to.deep.equal(['first', 'E', 'miss']);
   });
 
-  it('open another session when one has ended, though nobody asks them for anything', async () => {
+  it('opens a new session for an idle node cache after its session has expired', async () => {
     const { host } = cluster.node('n3').cache;
     const { id } = host.session;
     cluster.pause('n3');
@@ -117,21 +117,24 @@ describe('the caches of simulated nodes', () => {
     await cluster.until(() => host.session.id > id && host.session.state === 'open', SOON_MS);
   });
 
-  it('take no program for one of them, whatever it calls itself', async () => {
+  it('does not mistake a client for a node cache if it has the same name', async () => {
     const { backup } = cluster.node('n1').cache;
     const namesake = await cluster.result(cluster.client(`cache:${backup}`));
     await cluster.result(namesake.queue().enqueue('x'));
     const { id } = namesake.session;
     await set('city', 'first', 'n1');
-    expect(cluster.node('n1').cache.backup, 'it has kept the write').to.equal(backup);
+    expect(cluster.node('n1').cache.backup, 'the backup replica is unchanged').to.equal(backup);
     cluster.kill(backup);
     cluster.start(backup);
     await cluster.until(() => cluster.machine(backup).node?.cache.host.isSure() === true, SOON_MS);
     await cluster.pass(1000);
-    expect(cluster.node('n1').groups.sessions.alive(id), 'it is no former life of that node').to.equal(true);
+    expect(
+      cluster.node('n1').groups.sessions.alive(id),
+      'the session is not closed as a previous session of the restarted node',
+    ).to.equal(true);
   });
 
-  it('write on when the backup is killed, and lose nothing', async () => {
+  it('keeps accepting writes without loss after the backup replica is killed', async () => {
     await set('city', 'first', 'n1');
     const [, , , session] = [...cluster.node('n1').cache.host.controller.list('city')][0] ?? [];
     const backup = ['n2', 'n3'].find((id) => cluster.node(id).cache.host.session.id === session) ?? '';
@@ -141,7 +144,7 @@ describe('the caches of simulated nodes', () => {
     expect(await cluster.result(cache.get('city', { node: other }))).to.equal('second');
   });
 
-  it('say so when owner and backup die together, and go on as of the last flush', async () => {
+  it('records the loss and reverts to the last flushed value if the owner and its backup replica die together', async () => {
     await set('city', 'first', 'n1');
     await cluster.pass(2000);
     await set('city', 'second', 'n1');
@@ -154,12 +157,12 @@ describe('the caches of simulated nodes', () => {
     expect(losses.map(({ key, value, version }) => [key, value && decode(value), version])).to.deep.equal([
       ['city', 'first', 1],
     ]);
-    expect((await set('city', 'third', 'n1')).version, 'of what may have been seen none comes back').to.be.above(
+    expect((await set('city', 'third', 'n1')).version, 'no version that a client may have seen is reused').to.be.above(
       2 ** 32,
     );
   });
 
-  it('open the lines of a dead owner whose backup never had to do with their shard', async () => {
+  it('recovers the cache lines of a dead owner whose backup replica has never used their shard', async () => {
     await cluster.result(cache.set('city', 'first', { durability: 'quorum' }));
     expect(await read('city', 'n1')).to.deep.equal(['first', 'E', 'miss']);
     const other = cluster.node('n1').cache.backup === 'n2' ? 'n3' : 'n2';
@@ -167,7 +170,7 @@ describe('the caches of simulated nodes', () => {
     expect(await read('city', other)).to.deep.equal(['first', 'E', 'miss']);
   });
 
-  it('tell nothing any more while their session is being ended, whatever they still have', async () => {
+  it('rejects reads of cached values with STOPPING while the node closes its cache session', async () => {
     await lead(cluster, 'n2', 'c');
     await lead(cluster, 'n3', ...cluster.groups.slice(1));
     await set('city', 'third', 'n1');
@@ -182,7 +185,7 @@ describe('the caches of simulated nodes', () => {
     await cluster.result(unanswered);
   });
 
-  it('tell nothing then either when they hear that the session was kept alive until then', async () => {
+  it('rejects reads with STOPPING while the node closes its cache session, even after a late keepalive response', async () => {
     await set('city', 'third', 'n1');
     const { backup } = cluster.node('n1').cache;
     const other = backup === 'n2' ? 'n3' : 'n2';
@@ -202,7 +205,7 @@ describe('the caches of simulated nodes', () => {
     await cluster.result(unanswered);
   });
 
-  it('refuse no write because of what they had before their machine slept, though no timer has rung yet', async () => {
+  it('does not report a conflict based on a stale value after a machine suspend, before the session timer fires', async () => {
     await set('city', 'first', 'n1');
     await lead(cluster, 'n2', ...cluster.groups);
     const { process } = cluster.machine('n1');
@@ -220,7 +223,7 @@ describe('the caches of simulated nodes', () => {
     expect((await failure(cluster, late)).code).to.equal('TIMEOUT');
   });
 
-  it('leave to others what they are asked for while their node is cut off', async () => {
+  it('fails requests with NO_LEADER while the node is partitioned', async () => {
     await set('city', 'first', 'n2');
     for (const other of ['n2', 'n3']) {
       cluster.network.block(other, 'n1');
@@ -228,10 +231,10 @@ describe('the caches of simulated nodes', () => {
     }
     await cluster.pass(4000);
     const { code } = await failure(cluster, cache.get('city', { node: 'n1', timeout_ms: 3000 }));
-    expect(code, 'which sends whoever names no node to another').to.equal('NO_LEADER');
+    expect(code, 'this code makes a client that specified no node try another one').to.equal('NO_LEADER');
   });
 
-  it('leave to others what they have not done when their node stops', async () => {
+  it('fails pending requests with STOPPING when the node stops', async () => {
     await set('city', 'first', 'n2');
     cluster.pause('n2');
     const asked = cache.get('city', { node: 'n1', timeout_ms: 3000 });
@@ -240,14 +243,14 @@ describe('the caches of simulated nodes', () => {
     expect((await failure(cluster, asked)).code).to.equal('STOPPING');
   });
 
-  it('make few entries of many writes of one key', async () => {
+  it('coalesces many writes of one key into a few Raft log entries', async () => {
     await set('city', 'first', 'n1');
     const group = client.groups.find(
       (id) => id !== 'c' && (cluster.replica('n1', id)?.machine.holdings()['cache_keys']?.held ?? 0) > 0,
     );
     const entries = () => cluster.replica('n1', group ?? '')?.applied ?? 0;
     const before = entries();
-    expect(before, 'the shard of the key').to.be.above(0);
+    expect(before, "entries applied in the key's shard").to.be.above(0);
     const writes: Promise<unknown>[] = [];
     for (let i = 0; i < 2000; i++) {
       writes.push(cache.set('city', `${i}`, { node: 'n1' }));
@@ -257,7 +260,7 @@ describe('the caches of simulated nodes', () => {
     expect(entries() - before, 'in two seconds').to.be.within(1, 6);
   });
 
-  it('give their lines back when their node stops, so that nobody waits for its session', async () => {
+  it('relinquishes cache lines on graceful shutdown, so that other nodes need not wait for the session to expire', async () => {
     await set('city', 'Balikpapan', 'n1');
     cluster.stop('n1');
     await cluster.until(() => !cluster.isUp('n1'), SOON_MS);
@@ -266,7 +269,7 @@ describe('the caches of simulated nodes', () => {
     expect(cluster.time.now() - began).to.be.below(500);
   });
 
-  it('tell the outcome of a write that has to wait, however many of the same client are done meanwhile', async () => {
+  it('returns the result of a blocked write after 2,000 later writes of the same client have completed', async () => {
     await set('slow', 'first', 'n2');
     cluster.kill('n2');
     const slow = cache.set('slow', 'second', { node: 'n1' });
@@ -275,7 +278,7 @@ describe('the caches of simulated nodes', () => {
     expect((await cluster.result(slow)).version).to.equal(2);
   });
 
-  it('do no write again that was asked for before the client slept: others have written since', async () => {
+  it('does not resend a write after the client was paused for over a minute, so that newer values survive', async () => {
     await set('city', 'first', 'n1');
     const asleep = await cluster.result(cluster.client('asleep'));
     await cluster.until(() => asleep.members.every(({ connected }) => connected), SOON_MS);
@@ -295,7 +298,7 @@ describe('the caches of simulated nodes', () => {
     expect((await read('city', 'n1'))?.[0]).to.equal('fourth');
   });
 
-  it('refuse a write whose condition does not hold, and tell what is there', async () => {
+  it('rejects a conditional write with CONFLICT and reports the current version', async () => {
     await set('city', 'Balikpapan', 'n1');
     const error = await failure(cluster, cache.set('city', 'Samarinda', { ifVersion: 0, node: 'n2' }));
     expect([error.code, error.details['version']]).to.deep.equal(['CONFLICT', 1]);
@@ -303,7 +306,7 @@ describe('the caches of simulated nodes', () => {
     expect(written).to.deep.equal({ version: 2, state: 'I', durability: 'quorum' });
   });
 
-  it('lose no change of all who update a key at the same time, and refuse what comes to nothing', async () => {
+  it('loses no concurrent update of one key, and rejects an update argument that is not a function', async () => {
     const counters = client.cache<number>();
     const counted = Array.from({ length: 12 }, (_, i) =>
       counters.update<number>('count', (n = 0) => n + 1, { node: `n${(i % 3) + 1}` }),
@@ -316,7 +319,7 @@ describe('the caches of simulated nodes', () => {
     expect(error.message).to.equal('the second argument of update() must be a function, got 7');
   });
 
-  it('tell the value that is there as it was written, whether a cache or the log refuses', async () => {
+  it('includes the decoded current value in a CONFLICT error, for both memory and quorum durability', async () => {
     const cities = client.cache();
     await cluster.result(cities.set('city', { name: 'Balikpapan' }));
     for (const durability of ['memory', 'quorum'] as const) {
@@ -325,14 +328,14 @@ describe('the caches of simulated nodes', () => {
     }
   });
 
-  it('number the writes of a key on over its deletion', async () => {
+  it("continues a key's version numbers after the key is deleted", async () => {
     await set('city', 'Balikpapan', 'n1');
     await cluster.result(cache.delete('city', { node: 'n1' }));
     await cluster.result(client.admin('evict', { key: 'city' }, { node: 'n1' }));
     expect((await set('city', 'Samarinda', 'n2')).version).to.equal(3);
   });
 
-  it('let a program hold lines itself: they are at hand until somebody writes them, and it is told', async () => {
+  it('keeps a value in the near cache until the key is written, then calls the invalidation listener', async () => {
     const near = client.nearCache<string>();
     const gone: string[] = [];
     near.onInvalidate((key) => gone.push(key));
@@ -345,13 +348,13 @@ describe('the caches of simulated nodes', () => {
     expect([...(await cluster.result(near.getMany(['city', 'nowhere'])))]).to.deep.equal([['city', 'Samarinda']]);
   });
 
-  it('keep a value for as long as anybody can ask', async () => {
+  it('accepts the largest safe integer as expire_ms', async () => {
     for (let i = 0; i < 10; i++)
       await cluster.result(cache.set('city', `${i}`, { node: 'n1', expire_ms: Number.MAX_SAFE_INTEGER }));
     expect(await read('city', 'n2')).to.deep.equal(['9', 'S', 'miss']);
   });
 
-  it('tell a program of a change after it has been told the value, whenever others write', async () => {
+  it('delivers an invalidation after the read result that it invalidates, whatever the timing of the write', async () => {
     const known = new Map<string, string | undefined>();
     cache.onInvalidate((key) => known.delete(key));
     const stale: number[] = [];
@@ -366,7 +369,7 @@ describe('the caches of simulated nodes', () => {
     expect(stale).to.deep.equal([]);
   });
 
-  it('tell a program of changes of all that it reads, with its version or together with others', async () => {
+  it('sends invalidations for keys that were read with entry() or getMany()', async () => {
     const known = new Map<string, string | undefined>();
     cache.onInvalidate((key) => known.delete(key));
     for (const key of ['city', 'river']) await set(key, 'first', 'n2');
@@ -377,7 +380,7 @@ describe('the caches of simulated nodes', () => {
     expect([...known]).to.deep.equal([]);
   });
 
-  it('give a program values of its own, whether it wants to hear of changes or not', async () => {
+  it('returns a private copy of a value with or without an invalidation listener, and freezes near-cache values', async () => {
     const cities = client.cache<{ name: string }>();
     await cluster.result(cities.set('city', { name: 'Balikpapan' }));
     const entry = async () => (await cluster.result(cities.entry('city')))?.value;
@@ -396,7 +399,7 @@ describe('the caches of simulated nodes', () => {
     expect(Object.isFrozen(shared)).to.equal(true);
   });
 
-  it('tell a program of a change again when it gets the value late, together with others', async () => {
+  it('repeats an invalidation if getMany() returns the invalidated value late', async () => {
     const known = new Map<string, string | undefined>();
     cache.onInvalidate((key) => known.delete(key));
     await lead(cluster, 'n1', ...cluster.groups);
@@ -414,7 +417,7 @@ describe('the caches of simulated nodes', () => {
     expect([...known]).to.deep.equal([['slow', 'first']]);
   });
 
-  it('are asked for no more writes of many once one has failed', async () => {
+  it('stops sending the writes of setMany() after one has failed', async () => {
     const keys = Array.from({ length: 1000 }, (_, i) => `${i}`);
     const entries = keys.map((key, i) => [key, i === 0 ? 'x'.repeat(1_000_000) : 'x'] as const);
     expect((await failure(cluster, cache.setMany(entries))).code).to.equal('TOO_BIG');
@@ -422,7 +425,7 @@ describe('the caches of simulated nodes', () => {
     expect((await cluster.result(cache.getMany(keys))).size).to.be.below(300);
   });
 
-  it('refuse a condition that is too long to be sent, and nothing comes of it later', async () => {
+  it('rejects a cas with TOO_BIG if its value and condition together exceed the limit, and never applies it later', async () => {
     const long = 'x'.repeat(600_000);
     await set('city', long, 'n1');
     const swap = (durability: 'memory' | 'quorum') => failure(cluster, cache.cas('city', long, long, { durability }));
@@ -434,7 +437,7 @@ describe('the caches of simulated nodes', () => {
     expect((await cluster.result(cache.entry('city')))?.version).to.equal(1);
   });
 
-  it('take many keys for what they are, and never the letters of one', async () => {
+  it('rejects a string or plain object where a bulk call expects a list', async () => {
     await set('a', 'Balikpapan', 'n1');
     const wrong = 'a' as never;
     for (const call of [
@@ -448,13 +451,13 @@ describe('the caches of simulated nodes', () => {
     expect(await cluster.result(cache.get('a'))).to.equal('Balikpapan');
   });
 
-  it('say what a version is', async () => {
+  it('explains the expected type if ifVersion is not an integer', async () => {
     const ifVersion = '1' as never;
     const { message } = await failure(cluster, cache.set('city', 'Balikpapan', { ifVersion }));
     expect(message).to.equal('the version must be a non-negative integer, got "1"');
   });
 
-  it('tell a program that waits for a key in vain what stands in the way', async () => {
+  it('fails a near-cache read with UNREACHABLE if all nodes are down', async () => {
     const near = client.nearCache<string>();
     for (const id of cluster.ids) cluster.kill(id);
     const error = await failure(cluster, near.get('city'));
@@ -462,14 +465,14 @@ describe('the caches of simulated nodes', () => {
     expect(error.message).to.match(/^no node of the cluster could be reached: /);
   });
 
-  it('take no options for what they are: none', async () => {
+  it('treats null options as no options', async () => {
     const none = null as unknown as undefined;
     await cluster.result(cache.set('city', 'Balikpapan', none));
     await cluster.result(cache.cas('city', 'Balikpapan', 'Samarinda', none));
     expect((await cluster.result(cache.delete('city', none))).version).to.equal(3);
   });
 
-  it('hold as much for a program as it has said, and refuse what is no size', async () => {
+  it("enforces the near cache's size limit, and rejects a limit that is not a positive integer", async () => {
     const sizes = [0, -1, 0.5, Number.NaN, Number.POSITIVE_INFINITY, '5' as unknown as number];
     for (const size of sizes) {
       expect(() => client.nearCache({ lines: size }), `${size} lines`).to.throw(/`lines` must be a positive integer/);
@@ -484,7 +487,7 @@ describe('the caches of simulated nodes', () => {
     expect([near.peek('city'), near.peek('river')].filter((value) => value !== undefined)).to.have.length(1);
   });
 
-  it('bring many values at once to their shard, however long the names of their keys are', async () => {
+  it('recovers 1,000 unflushed writes with very long keys after their owner is killed', async () => {
     cluster = await running({ ids: ['n1', 'n2', 'n3'], shards: 1 });
     client = await cluster.result(cluster.client('a'));
     await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
@@ -506,7 +509,7 @@ describe('the caches of simulated nodes', () => {
     expect([...new Set(values.values())]).to.deep.equal(['b'.repeat(400)]);
   });
 
-  it('tell a program too that what it has read has expired', async () => {
+  it('calls the invalidation listener when a key that was read expires', async () => {
     const gone: string[] = [];
     cache.onInvalidate((key) => gone.push(key));
     await cluster.result(cache.set('city', 'Balikpapan', { expire_ms: 2000 }));
@@ -517,7 +520,7 @@ describe('the caches of simulated nodes', () => {
     expect(gone).to.deep.equal(['city']);
   });
 
-  it('are not ended at once by somebody else, though the leader that is asked has yet to apply that they are there', async () => {
+  it("does not close a node cache's session immediately on a client's request, even at a leader that has not applied its opening", async () => {
     const { host } = cluster.node('n3').cache;
     const former = host.session.id;
     await cluster.result(client.command('session.close', [former]));
@@ -531,7 +534,7 @@ describe('the caches of simulated nodes', () => {
     expect(cluster.node('n2').groups.sessions.alive(id)).to.equal(true);
   });
 
-  describe('what has been told is there again', () => {
+  describe('durability of acknowledged writes across restarts', () => {
     const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 
     /** Writes every key, each at another node than the one before. */
@@ -546,7 +549,7 @@ describe('the caches of simulated nodes', () => {
     };
 
     for (const ids of [['n1'], ['n1', 'n2', 'n3'], ['n1', 'n2', 'n3', 'n4', 'n5']])
-      it(`when all of ${ids.length} nodes are told to end, whoever hears it first`, async () => {
+      it(`keeps all writes if all ${ids.length} nodes stop gracefully at about the same time`, async () => {
         if (ids.length === 1) {
           cluster = await running({ ids, shards: 4 });
           client = await cluster.result(cluster.client('a'));
@@ -566,7 +569,7 @@ describe('the caches of simulated nodes', () => {
         }
       });
 
-    it('when the nodes end one after the other, and are written to until the last has gone', async () => {
+    it('keeps all writes if the nodes stop one by one while writes continue', async () => {
       await begin('n1', 'n2', 'n3', 'n4', 'n5');
       const told = new Map<string, number>();
       let writes = 0;
@@ -597,9 +600,9 @@ describe('the caches of simulated nodes', () => {
     // A leader that has gone silent is replaced after two seconds at most.
     for (const [how, end, gap_ms] of [
       ['dies', (id: string) => cluster.kill(id), 1000],
-      ['has no power any more', (id: string) => cluster.cutPower(id), 2500],
+      ['loses power', (id: string) => cluster.cutPower(id), 2500],
     ] as const)
-      it(`when the node ${how} that was written to, and a little later the one that kept it`, async () => {
+      it(`keeps a write if its owner ${how} and the backup replica fails shortly afterwards`, async () => {
         await set('city', 'first', 'n1');
         await cluster.pass(2000);
         await set('city', 'second', 'n1');
@@ -612,7 +615,7 @@ describe('the caches of simulated nodes', () => {
       });
   });
 
-  describe('what has been told outlives its owner', () => {
+  describe('durability of acknowledged writes when the owner dies', () => {
     let told: string[];
     /** The node that keeps the line of n1; and the third node, which leads all groups. */
     let backup: string;
@@ -639,7 +642,7 @@ describe('the caches of simulated nodes', () => {
     };
     beforeEach(own);
 
-    it('when writes overtake each other on their way to its backup', async () => {
+    it('keeps the latest write if writes are reordered on the way to the backup replica', async () => {
       cluster.network.frameFaults = { lose: 0, duplicate: 0, reorder: 1 };
       for (let i = 0; i < 20; i++) write(`${i}`);
       await cluster.pass(50);
@@ -649,7 +652,7 @@ describe('the caches of simulated nodes', () => {
       expect((await read('city', other))?.[0]).to.equal('19');
     });
 
-    it('when the log has more than its backup', async () => {
+    it('keeps a write that reached the Raft log but not the backup replica', async () => {
       cluster.network.block('n1', backup);
       write('second');
       await cluster.pass(5);
@@ -660,7 +663,7 @@ describe('the caches of simulated nodes', () => {
       expect((await read('city', other))?.[0]).to.equal('second');
     });
 
-    it('when the log gets a write, and another one has come meanwhile', async () => {
+    it('keeps a write that arrives while the previous write is being flushed', async () => {
       for (const id of cluster.ids) cluster.disk(id).faults.slow({ operation: 'sync', ms: 50 });
       cluster.node('n1').cache.host.do((controller, now_ms) => controller.flush('city', now_ms));
       write('second');
@@ -670,7 +673,7 @@ describe('the caches of simulated nodes', () => {
       expect((await read('city', other))?.[0]).to.equal('second');
     });
 
-    it('when it writes on after its session has ended, and its backup has answered for it', async () => {
+    it("acknowledges no further write after the owner's session has expired and the backup replica has reported its copies", async () => {
       cut('n1', other);
       // These writes reach the backup bit by bit, and take longer than the session of n1 lasts.
       cluster.network.frameFaults = { lose: 0, duplicate: 0, reorder: 0 };
@@ -681,7 +684,7 @@ describe('the caches of simulated nodes', () => {
       expect(told.at(-1)).to.equal(last);
     });
 
-    it('when the session of its backup has ended, and it does not know', async () => {
+    it("does not acknowledge a write if the backup replica's session has expired without the owner's knowledge", async () => {
       const { id } = cluster.node(backup).cache.host.session;
       const isOpen = (node: string) => cluster.node(node).groups.sessions.alive(id);
       const last = () => cluster.replica('n1', 'c')?.raft.log.last ?? 0;
@@ -700,7 +703,7 @@ describe('the caches of simulated nodes', () => {
       expect([told, (await read('city', other))?.[0]]).to.deep.equal([[], 'first']);
     });
 
-    it('and readers are not told before what would be lost with it', async () => {
+    it('does not show readers a write that is not replicated yet', async () => {
       cluster.network.block('n1', backup);
       write('second');
       await cluster.pass(50);
@@ -709,7 +712,7 @@ describe('the caches of simulated nodes', () => {
       expect((await read('city', other))?.[0]).to.equal('first');
     });
 
-    it('when it goes back to a backup while its shard is told of another one', async () => {
+    it('does not acknowledge writes if the owner returns to its old backup replica while a new one is being registered', async () => {
       // The backup is silent, so the other node is to replace it. The shard is being told so.
       cut('n1', other);
       cluster.network.block(backup, 'n1');
@@ -728,7 +731,7 @@ describe('the caches of simulated nodes', () => {
       expect([told, (await read('city', other))?.[0]]).to.deep.equal([[], 'second']);
     });
 
-    it('when its backup was started again, and has nothing of what it kept before', async () => {
+    it('does not acknowledge a write if the backup replica has restarted and lost its earlier copies', async () => {
       // The next heartbeat of the other node comes soon: the backup hears of it before n1 stands for election.
       await cluster.pass(1600);
       cut('n1', other);

@@ -73,17 +73,17 @@ export class Calls {
       ended = error.code;
       if (error.definite) record.refused(ended);
       else record.unknown(ended);
-      this.#cluster.note(`${name} ${number} ${what} -> ${ended}${error.definite ? '' : ', may have happened'}`);
+      this.#cluster.note(`${name} ${number} ${what} -> ${ended}${error.definite ? '' : ', outcome unknown'}`);
     }
     if (ended !== 'ok' && !FAIR.has(ended) && !fair?.has(ended))
-      throw new BrokenPromise(`${name} is told ${ended} for ${what}`);
+      throw new BrokenPromise(`${name} received unexpected error ${ended} for ${what}`);
     if (patient && !NO_PATIENCE_HELPS.has(ended) && !fair?.has(ended))
-      throw new BrokenPromise(`${name} ${what} was patient and ended in ${ended}`);
+      throw new BrokenPromise(`${name} ${what} failed with ${ended} although its timeout outlasts all faults`);
     if (ended === 'SESSION_EXPIRED' && session > 0 && !this.#hasEnded(session))
-      throw new BrokenPromise(`${name} is told that session ${session} has ended, and nobody ended it`);
+      throw new BrokenPromise(`${name} received SESSION_EXPIRED, but no committed entry expired session ${session}`);
     const late = time.now() - started - time_ms / SLOWEST_CLOCK;
     if (late > LATE_MS && process.pauses === stoodStill)
-      throw new BrokenPromise(`Never silence: ${name} ${what} ended ${late.toFixed(0)} ms after its time`);
+      throw new BrokenPromise(`Timeouts: ${name} ${what} ended ${late.toFixed(0)} ms after its timeout`);
     return ended;
   }
 
@@ -95,7 +95,10 @@ export class Calls {
   ) {
     const { group, index } = from;
     const least = before.get(group) ?? 0;
-    if (index < least) throw new BrokenPromise(`${what} is answered from index ${index}, after ${least} had been`);
+    if (index < least)
+      throw new BrokenPromise(
+        `stale response: ${what} was served at index ${index}, after an earlier response at index ${least}`,
+      );
     this.#answeredAt.set(group, Math.max(this.#answeredAt.get(group) ?? 0, index));
   }
 

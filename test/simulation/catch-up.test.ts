@@ -10,7 +10,7 @@ const SETTINGS = { log_cache_bytes_max: 4096, append_bytes_in_flight_max: 16_384
 /** Most bytes in memory: appended runs and runs that were read back, each with one run more than its limit. The log is three times as long. */
 const MEMORY_MAX = SETTINGS.log_cache_bytes_max + 9 * SETTINGS.append_bytes_max;
 
-describe('a simulated follower that was away', () => {
+describe('follower catch-up after downtime', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let load: Load;
@@ -31,7 +31,7 @@ describe('a simulated follower that was away', () => {
     return entries;
   }
 
-  it('catches up from the disk of the leader, which holds little in memory meanwhile and afterwards', async () => {
+  it("catches up from the leader's disk while log memory stays bounded", async () => {
     cluster.kill('n3');
     await load.flows(2000);
     expect(dropped('n1')).to.be.above(1500);
@@ -39,11 +39,11 @@ describe('a simulated follower that was away', () => {
     await cluster.until(() => applied('n1') - applied('n3') < 50, SOON_MS);
     await load.stop();
     expect(await agreed(cluster)).to.equal(true);
-    for (const id of ['n1', 'n3']) expect(log(id)?.cached, `${id} holds little of it`).to.be.at.most(MEMORY_MAX);
+    for (const id of ['n1', 'n3']) expect(log(id)?.cached, `bytes of log cached on ${id}`).to.be.at.most(MEMORY_MAX);
     expect(load.failures).to.deep.equal([]);
   });
 
-  it('is a full member again: it can lead, and serve what it never saw happen', async () => {
+  it('lets the follower become leader and serve messages that were enqueued while it was down', async () => {
     cluster.kill('n3');
     await load.flows(500);
     await load.stop();
@@ -56,7 +56,7 @@ describe('a simulated follower that was away', () => {
     expect([...bodies].sort()).to.deep.equal([...load.acknowledged].sort());
   });
 
-  it('starts again from its own disk with little memory, and agrees with the others', async () => {
+  it('converges after a power cut of all nodes with a small log cache', async () => {
     await load.flows(1000);
     await load.stop();
     for (const id of cluster.ids) cluster.cutPower(id);
@@ -66,7 +66,7 @@ describe('a simulated follower that was away', () => {
     expect(await cluster.result(client.queue().size())).to.equal(load.acknowledged.length);
   });
 
-  it('can be replaced as leader in the midst of it', async () => {
+  it('completes if leadership is transferred during the catch-up', async () => {
     cluster.kill('n3');
     await load.flows(1000);
     cluster.start('n3');

@@ -65,7 +65,7 @@ export class CheckpointWatch {
     machine.restored(head.time);
     this.compared++;
     if (machine.fingerprint() !== shadow.machine.fingerprint())
-      throw new BrokenPromise(`${id} ${group}: the rows of its checkpoint are not the state as of entry ${head.index}`);
+      throw new BrokenPromise(`${id} ${group}: the checkpoint's rows do not match the state at entry ${head.index}`);
   }
 
   #advance(shadow: Shadow, entries: readonly CommittedEntry[], index: number): void {

@@ -8,7 +8,7 @@ import { agreed, drained, Load, led, running, SMALL, SOON_MS } from './words.js'
 /** The key prefix of messages among the rows of a group. */
 const MESSAGES = 'messages\0';
 
-describe('a simulated node with small budgets', () => {
+describe('checkpoints with small log budgets', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let load: Load;
@@ -32,7 +32,7 @@ describe('a simulated node with small budgets', () => {
     expect(load.failures).to.deep.equal([]);
   }
 
-  it('applies at a start what is behind its checkpoint, and nothing else', async () => {
+  it('applies only the entries after the checkpoint on restart', async () => {
     await load.flows(600);
     await load.stop();
     expect(await agreed(cluster)).to.equal(true);
@@ -43,11 +43,11 @@ describe('a simulated node with small budgets', () => {
     const applied = (id: string) => cluster.replica(id, 's0')?.applied;
     await cluster.until(() => applied('n3') === applied('n1'), SOON_MS);
     expect(cluster.replica('n3', 's0')?.counts.applied).to.be.at.least(behind);
-    expect(cluster.replica('n3', 's0')?.counts.applied, 'at most some no-ops more').to.be.at.most(behind + 5);
+    expect(cluster.replica('n3', 's0')?.counts.applied, 'at most a few extra no-op entries').to.be.at.most(behind + 5);
     await kept();
   });
 
-  it('listens at a start before it has read its checkpoints', async () => {
+  it('listens on its port before it has loaded its checkpoints', async () => {
     await load.flows(600);
     cluster.kill('n3');
     cluster.start('n3');
@@ -57,7 +57,7 @@ describe('a simulated node with small budgets', () => {
     await kept();
   });
 
-  it('keeps its log within its budget, whatever goes through it, though one of its groups does nothing', async () => {
+  it('keeps the log within its budget under load, even if one Raft group is idle', async () => {
     const idle = cluster.replica('n1', 'c')?.raft.log.last;
     const { segment_bytes, budgets } = SMALL;
     // In addition to the budget: the segment that is being filled, and the one that was made in advance.
@@ -66,12 +66,12 @@ describe('a simulated node with small budgets', () => {
       await load.flows(60);
       for (const id of cluster.ids) expect(segments(id).length, id).to.be.at.most(most);
     }
-    expect(cluster.replica('n1', 'c')?.raft.log.last, 'nothing came to c').to.equal(idle);
+    expect(cluster.replica('n1', 'c')?.raft.log.last, 'group c stayed idle').to.equal(idle);
     for (const id of cluster.ids) expect(firstSegment(id), id).to.be.above(most);
     await kept();
   });
 
-  it('keeps what was acknowledged when all lose their power, again and again', async () => {
+  it('keeps acknowledged messages across repeated power cuts of all nodes', async () => {
     for (let round = 0; round < 4; round++) {
       await load.flows(150);
       for (const id of cluster.ids) cluster.cutPower(id);
@@ -86,7 +86,7 @@ describe('a simulated node with small budgets', () => {
     expect(await agreed(cluster)).to.equal(true);
   });
 
-  it('never writes down a message that came and went between two checkpoints', async () => {
+  it('never persists a message that was enqueued and dequeued between two checkpoints', async () => {
     await load.stop();
     await drained(cluster, client.queue());
     const written = new Set<string>();
@@ -107,10 +107,10 @@ describe('a simulated node with small budgets', () => {
       expect((await cluster.result(client.queue().dequeue()))?.body).to.equal(number);
     }
     expect(checkpoints).to.be.above(3);
-    expect(written.size, 'those that were just there').to.be.at.most(checkpoints);
+    expect(written.size, 'only messages that were in the queue at a checkpoint').to.be.at.most(checkpoints);
   });
 
-  it('ends when its state store cannot be written, and goes on from the checkpoint before', async () => {
+  it('exits if the state store cannot be written, and restarts from the previous checkpoint', async () => {
     cluster.machine('n3').mayEnd('EIO');
     cluster.disk('n3').faults.fail({ operation: 'sync', code: 'EIO', path: 'data.mdb' });
     await cluster.until(() => cluster.machine('n3').end !== null, SOON_MS);
@@ -121,7 +121,7 @@ describe('a simulated node with small budgets', () => {
     await kept();
   });
 
-  it('waits with checkpoints while its disk is full, keeps its log, and goes on when there is room', async () => {
+  it('postpones checkpoints while the disk is full, and resumes them once there is free space', async () => {
     cluster.disk('n3').faults.leave(0);
     await cluster.pass(500);
     const before = checkpoint('n3');
@@ -133,8 +133,8 @@ describe('a simulated node with small budgets', () => {
   });
 });
 
-describe('a simulated node that always has something to do, but not much', () => {
-  it('writes a checkpoint every few seconds, so that a start is short', async () => {
+describe('checkpoints under light, steady load', () => {
+  it('writes a checkpoint every few seconds to keep restarts short', async () => {
     const cluster = await running();
     const client = await cluster.result(cluster.client('a'));
     const burst = Buffer.alloc(100_000);

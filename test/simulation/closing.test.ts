@@ -6,7 +6,7 @@ import { drained, failure, lead, running, SOON_MS } from './words.js';
 
 const JOBS = 300;
 
-describe('a simulated client that closes', () => {
+describe('closing a busy client', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let other: Cluster;
@@ -35,7 +35,7 @@ describe('a simulated client that closes', () => {
     return done;
   }
 
-  it('has said of each message that was handled that it is done', async () => {
+  it('acknowledges every job whose handler has completed', async () => {
     await cluster.result(other.queue('jobs').produceMany(Array.from({ length: JOBS }, (_, i) => i)));
     const done = await handled(client, 100);
     const next = await cluster.result(cluster.client('next'));
@@ -44,7 +44,7 @@ describe('a simulated client that closes', () => {
     expect(await cluster.result(other.queue('jobs').size())).to.equal(0);
   });
 
-  it('has said so though the leader of its queue went at that moment', async () => {
+  it("acknowledges completed jobs even if the shard's leader dies at that moment", async () => {
     await cluster.result(other.queue('jobs').produceMany(Array.from({ length: 50 }, (_, i) => i)));
     await lead(cluster, 'n2', 'c');
     const done = await handled(client, 30, () => cluster.kill('n1'));
@@ -55,7 +55,7 @@ describe('a simulated client that closes', () => {
     expect(left.map(({ failures }) => failures)).to.satisfy((all: number[]) => all.every((times) => times === 0));
   });
 
-  it('has had answered what it asked for, and waits for nothing else', async () => {
+  it('completes pending enqueues and lock releases, and fails a waiting dequeue with CLOSED', async () => {
     const waiting = failure(cluster, client.queue('empty').dequeue({ wait_ms: 60_000 }));
     const lock = await cluster.result(client.lock('k').acquire({ delay_ms: 60_000 }));
     const enqueued = Promise.all([1, 2, 3].map((value) => client.queue().enqueue(value)));

@@ -7,7 +7,7 @@ import { agreed, drained, failure, Load, lead, SMALL, SOON_MS } from './words.js
 
 const ALL = ['n1', 'n2', 'n3'];
 
-describe('a comparison of replicas', () => {
+describe('replica comparison', () => {
   let faults: SoftwareFaults;
   const queue = () => faults.client.queue(faults.queueIn('s0'));
   const differs = (id: string) => faults.status(id, 's0')?.differs;
@@ -77,7 +77,7 @@ describe('a comparison of replicas', () => {
     expect(await drained(cluster, queue())).to.deep.equal([20]);
   });
 
-  it('only reports a leader that differs, until the leadership is transferred', async () => {
+  it('reports but does not rebuild a leader that differs, until leadership is transferred', async () => {
     await startAltered(['n3']);
     await lead(faults.cluster, 'n3', 's0');
     await faults.compare('s0');
@@ -89,14 +89,14 @@ describe('a comparison of replicas', () => {
     expect(await drained(faults.cluster, queue())).to.deep.equal([20]);
   });
 
-  it('only reports a difference if no majority agrees', async () => {
+  it('reports a difference but rebuilds nothing if no majority agrees', async () => {
     await startAltered(['n2', 'n3'], ALL, (value, id) => value.fill(Number(id[1]), value.length - 1));
     expect(await faults.compare('s0')).to.deep.include({ nodes: ALL, majority: [] });
     await faults.cluster.pass(60_000);
     expect(new Set(faults.cluster.fingerprints('s0')).size).to.equal(3);
   });
 
-  it('rebuilds two replicas of five one after the other', async () => {
+  it('rebuilds two divergent replicas out of five, one at a time', async () => {
     await startAltered(['n4', 'n5'], [...ALL, 'n4', 'n5']);
     await faults.compare('s0');
     await faults.untilStopped('s0', 'n4');

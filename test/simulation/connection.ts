@@ -138,7 +138,7 @@ class End implements Socket {
     } else for (const frame of frames) this.#sendFrame(frame, frameFaults);
     this.#greeted = true;
     if (this.#queued > LIMITS.outgoing_bytes_max + data.length)
-      throw new Error(`${this.#queued} bytes wait for ${this.remote}`);
+      throw new Error(`the send buffer for ${this.remote} exceeds its limit: ${this.#queued} bytes`);
     this.#full ||= this.#queued > HIGH_WATER_BYTES;
     return !this.#full;
   }

@@ -36,7 +36,7 @@ describe('an exception during apply', () => {
       await faults.untilStopped('s0', ...ALL);
     });
 
-    it('stops that group and reports the entry, while the other groups keep serving', async () => {
+    it('stops that Raft group and reports the entry, while the other groups keep serving', async () => {
       const { stopped, commit } = faults.status('n2', 's0') ?? {};
       expect(stopped).to.include({ cause: 'entry', index: commit, operation: 'queue.produce', error: 'a bug' });
       await run(queue('s1').enqueue('elsewhere'));
@@ -45,7 +45,7 @@ describe('an exception during apply', () => {
       expect(error.message).to.contain(`s0 is stopped at entry ${commit} (queue.produce)`);
     });
 
-    it('is cured by a skip, after which the command has had no effect and later commands of its session run', async () => {
+    it('recovers when the entry is skipped: the command has no effect and later commands of its session run', async () => {
       const later = queue().enqueue('later', { timeout_ms: 60_000 });
       await faults.skip('s0', 'n2');
       expect(await run(outcome)).to.equal('INTERNAL');
@@ -54,7 +54,7 @@ describe('an exception during apply', () => {
       expect(await drained(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'later']);
     });
 
-    it('stays skipped after a power cut, even if the entry no longer throws', async () => {
+    it('keeps the entry skipped after a power cut, even if it no longer throws', async () => {
       await faults.skip('s0', 'n1');
       await faults.untilStopped('s0');
       faults.fixBug();
@@ -68,7 +68,7 @@ describe('an exception during apply', () => {
       await faults.cluster.until(() => !['', 'n1'].includes(leaderOf(faults.cluster)), SOON_MS);
     });
 
-    it('is skipped without a replica that is down only with force, and that replica skips it when it returns', async () => {
+    it('requires force to skip the entry while a replica is down, and that replica skips it after restarting', async () => {
       faults.cluster.kill('n3');
       const error = await failure(faults.cluster, faults.skip('s0', 'n1'));
       expect(error.message).to.contain('n3 may have applied it');
@@ -80,13 +80,13 @@ describe('an exception during apply', () => {
       expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ALL });
     });
 
-    it('is not skipped by a minority, even with force', async () => {
+    it('rejects a skip without a majority, even with force', async () => {
       faults.cluster.kill('n2');
       faults.cluster.kill('n3');
       expect((await failure(faults.cluster, faults.skip('s0', 'n1', true))).message).to.contain('a majority');
     });
 
-    it('is recorded as skipped by a member that joins later', async () => {
+    it('records the skipped entry on a member that joins later', async () => {
       await faults.skip('s0', 'n1');
       faults.fixBug();
       faults.cluster.join('n4');
@@ -95,7 +95,7 @@ describe('an exception during apply', () => {
   });
 
   for (const ids of [['n2'], ['n1'], ['n1', 'n2']])
-    it(`on ${ids.join(' and ')} is cured by a rebuild from a replica that has applied the entry`, async () => {
+    it(`rebuilds ${ids.join(' and ')} from a replica that applied the entry without throwing`, async () => {
       const { cluster } = faults;
       faults.throwIn('queue.produce', ...ids);
       const outcome = poison();
@@ -108,7 +108,7 @@ describe('an exception during apply', () => {
       expect(await drained(cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'poison']);
     });
 
-  it('cannot be skipped if a replica has applied the entry', async () => {
+  it('rejects a skip if any replica has applied the entry', async () => {
     faults.throwIn('queue.produce', 'n2');
     // The rebuild cannot save its copy of the old state, so the replica stays stopped.
     faults.cluster.disk('n2').faults.leave(0);
@@ -117,7 +117,7 @@ describe('an exception during apply', () => {
     expect((await failure(faults.cluster, faults.skip('s0', 'n2', true))).message).to.contain('has applied it');
   });
 
-  it('in `c` leaves the shards serving the sessions that they know, and expires no session', async () => {
+  it('keeps the shards serving known sessions, and expires no session, while the coordination group is stopped', async () => {
     await run(queue('s1').enqueue('before'));
     const { id } = faults.client.session;
     faults.throwIn('sem.set', ...ALL);
@@ -135,7 +135,7 @@ describe('an exception during apply', () => {
 });
 
 describe('repeated exceptions on one node under load', () => {
-  it('lose and duplicate nothing while the log is compacted', async () => {
+  it('loses and duplicates no message while the log is compacted', async () => {
     const faults = await SoftwareFaults.start(SMALL);
     const { cluster, client } = faults;
     const group = client.groupOf('default');
@@ -172,7 +172,7 @@ describe('an exception while a checkpoint is encoded', () => {
   });
 });
 
-describe('an exception in status', () => {
+describe('an exception in a status request', () => {
   it('fails only that request, with INTERNAL', async () => {
     const { cluster, client } = await SoftwareFaults.start();
     cluster.node('n1').groups.files.recent = () => {
@@ -207,7 +207,7 @@ describe('a row with a valid checksum that does not decode', () => {
     await faults.compare('s0');
   });
 
-  it('on every replica stops only its group, and no node discards its data', async () => {
+  it("stops only the row's Raft group and discards no data if every replica has the row", async () => {
     await makeUnreadable(ALL);
     for (const id of ALL) {
       expect(faults.status(id, 's0')?.stopped).to.include({ cause: 'rows' });
@@ -217,7 +217,7 @@ describe('a row with a valid checksum that does not decode', () => {
     expect(await drained(faults.cluster, faults.client.queue(faults.queueIn('s1')))).to.deep.equal(['s1']);
   });
 
-  it('on a majority is replaced by the rows of the remaining replica', async () => {
+  it('rebuilds from the one intact replica if a majority has the row', async () => {
     await makeUnreadable(['n1', 'n2']);
     await faults.untilStopped('s0');
     expect(await agreed(faults.cluster)).to.equal(true);

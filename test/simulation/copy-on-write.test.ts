@@ -5,7 +5,7 @@ import type { SimulatedCluster } from './cluster.js';
 import type { Operation } from './faults.js';
 import { agreed, drained, failure, Load, led, running } from './words.js';
 
-describe('a simulated copy-on-write disk that is full', () => {
+describe('a full copy-on-write disk', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
@@ -36,7 +36,7 @@ describe('a simulated copy-on-write disk that is full', () => {
   }
 
   for (const operation of ['write', 'sync'] as const)
-    it(`lets another member lead without a failed command if every ${operation} of the leader fails`, async () => {
+    it(`fails over without a failed command if every ${operation} on the leader's disk fails`, async () => {
       await begin();
       const load = new Load(cluster, client, { pause_ms: 50 });
       await load.flows(10);
@@ -50,7 +50,7 @@ describe('a simulated copy-on-write disk that is full', () => {
       expect(load.failures).to.deep.equal([]);
     });
 
-  it('acknowledges nothing while all disks are full, and loses nothing in a power cut then', async () => {
+  it('acknowledges nothing while all disks are full, and loses nothing in a power cut during that time', async () => {
     for (let seed = 1; seed <= 4; seed++) {
       await begin(seed);
       const load = new Load(cluster, client, { pause_ms: 50 });
@@ -67,7 +67,7 @@ describe('a simulated copy-on-write disk that is full', () => {
     }
   });
 
-  it('resumes by itself as the only member', async () => {
+  it('resumes a single-node cluster automatically once there is free space', async () => {
     await begin(1, ['n1']);
     const load = new Load(cluster, client, { pause_ms: 50 });
     await load.flows(10);
@@ -77,7 +77,7 @@ describe('a simulated copy-on-write disk that is full', () => {
     await expectNothingLost(load);
   });
 
-  it('rejects enqueues with NO_SPACE and serves dequeues once it has deleted its preallocated segment', async () => {
+  it('rejects enqueues with NO_SPACE but serves dequeues after the node has deleted its preallocated segment', async () => {
     await begin(1, ['n1']);
     await cluster.result(client.queue().enqueue('first'));
     cluster.disk('n1').faults.leave(0);
@@ -87,7 +87,7 @@ describe('a simulated copy-on-write disk that is full', () => {
     expect(await drained(cluster, client.queue())).to.deep.equal(['first', 'second']);
   });
 
-  it('waits for space if it is restarted, and then catches up', async () => {
+  it('makes a restarted node wait for free space and then catch up', async () => {
     await begin();
     const load = new Load(cluster, client, { pause_ms: 50 });
     await load.flows(10);
@@ -103,7 +103,7 @@ describe('a simulated copy-on-write disk that is full', () => {
     await expectNothingLost(load);
   });
 
-  it('stops without waiting for an append that has no space', async () => {
+  it('lets the node stop without waiting for a log append that is blocked', async () => {
     await begin(1, ['n1']);
     fill('n1');
     client

@@ -19,7 +19,7 @@ export class DateWatch {
 
   /** An entry has been applied at that date. `made`: the true date at which its leader made it; undefined if that was not seen. @throws BrokenPromise */
   applied(entry: Entry | undefined, date: number, made: number | undefined): void {
-    if (date < this.#date) throw new BrokenPromise(`dates fall from ${this.#date} to ${date}`);
+    if (date < this.#date) throw new BrokenPromise(`wall-clock time decreased from ${this.#date} to ${date}`);
     this.#date = date;
     if (entry?.kind === 'date') {
       // With a spread, the clocks disagree, and dates may be late by as much.
@@ -30,10 +30,10 @@ export class DateWatch {
     if (made === undefined) return;
     const behind = made - date;
     const early = this.#most - behind;
-    if (early > EARLY_MS_MAX) throw new BrokenPromise(`what is dated comes ${early.toFixed(0)} ms early`);
+    if (early > EARLY_MS_MAX) throw new BrokenPromise(`timed events fire ${early.toFixed(0)} ms early`);
     const late = behind - this.#least;
     if (this.#isKnown && late > LATE_MS_MAX)
-      throw new BrokenPromise(`what is dated comes ${late.toFixed(0)} ms late, though the clocks were known`);
+      throw new BrokenPromise(`timed events fire ${late.toFixed(0)} ms late although the wall-clock time was known`);
     this.#most = Math.max(this.#most, behind);
     this.#least = Math.min(this.#least, behind);
   }

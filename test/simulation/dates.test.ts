@@ -8,7 +8,7 @@ import { led, running, SOON_MS } from './words.js';
 const HOUR = 3_600_000;
 const YEAR = 365 * 24 * HOUR;
 
-describe('dates in a simulated cluster', () => {
+describe('replicated wall-clock time', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
@@ -26,7 +26,7 @@ describe('dates in a simulated cluster', () => {
     for (const id of cluster.ids) cluster.kill(id);
   };
 
-  it('go on over a stop of all nodes', async () => {
+  it('advances while all nodes are down', async () => {
     await begin();
     const before = await date();
     const { date: since } = cluster;
@@ -36,7 +36,7 @@ describe('dates in a simulated cluster', () => {
     expect((await date()) - before).to.be.closeTo(cluster.date - since, 200);
   });
 
-  it('find what became due meanwhile, though no client comes; and write nothing before something is', async () => {
+  it('releases delayed jobs that became due during downtime without a client request, and logs nothing until one is due', async () => {
     await begin();
     const jobs = (id: string) => cluster.machine(id).node?.groups.messagesOf('s0')[0]?.find('jobs');
     await cluster.result(client.queue('jobs').produce('soon', { delay_ms: HOUR }));
@@ -58,7 +58,7 @@ describe('dates in a simulated cluster', () => {
 
   for (const wrong_ms of [YEAR, -YEAR])
     for (const late of ['n1', 'n2', 'n3'])
-      it(`are right though the clock of n1 is wrong by ${wrong_ms} ms, and ${late} is started last`, async () => {
+      it(`stays correct if the clock of n1 is off by ${wrong_ms} ms and ${late} starts last`, async () => {
         await begin();
         cluster.machine('n1').wrong_ms = wrong_ms;
         const before = await date();

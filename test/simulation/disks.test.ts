@@ -4,7 +4,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { SimulatedCluster } from './cluster.js';
 import { agreed, drained, Load, led, running, SOON_MS } from './words.js';
 
-describe('a simulated node', () => {
+describe('disk faults', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let load: Load;
@@ -31,8 +31,8 @@ describe('a simulated node', () => {
     for (const group of ['c', 's0']) expect(await agreed(cluster, group), group).to.equal(true);
   }
 
-  describe('whose disk fails', () => {
-    it('ends when a sync fails, and the others go on without a failed command', async () => {
+  describe('I/O errors', () => {
+    it('exits the node if a log sync fails, while the other nodes continue without a failed command', async () => {
       cluster.machine('n1').mayEnd();
       faults('n1').fail({ operation: 'sync', code: 'EIO', path: '/log/' });
       await cluster.until(() => !cluster.isUp('n1'), SOON_MS);
@@ -45,7 +45,7 @@ describe('a simulated node', () => {
       await kept();
     });
 
-    it('ends when a write fails, and keeps what it promised when it comes back', async () => {
+    it('exits the node if a log write fails, and keeps acknowledged messages after the restart', async () => {
       cluster.machine('n1').mayEnd();
       faults('n1').fail({ operation: 'write', code: 'EIO', path: '/log/' });
       await cluster.until(() => !cluster.isUp('n1'), SOON_MS);
@@ -55,7 +55,7 @@ describe('a simulated node', () => {
       await kept();
     });
 
-    it('ends when it cannot keep who it is', async () => {
+    it('exits the node if its identity file cannot be synced', async () => {
       const fresh = new SimulatedCluster(1);
       fresh.machine('n2').mayEnd();
       fresh.disk('n2').faults.fail({ operation: 'sync', code: 'EIO', path: 'identity' });
@@ -67,9 +67,9 @@ describe('a simulated node', () => {
     });
   });
 
-  describe('whose disk is slow', () => {
+  describe('slow syncs', () => {
     for (const ids of [['n1'], ['n2'], ['n1', 'n2', 'n3']])
-      it(`keeps its leader when syncs of ${ids.join(' and ')} take 300 ms`, async () => {
+      it(`keeps the leader if syncs on ${ids.join(' and ')} take 300 ms`, async () => {
         const term = cluster.replica('n1', 's0')?.raft.term;
         for (const id of ids) faults(id).slow({ operation: 'sync', ms: 300 });
         await cluster.pass(10_000);
@@ -80,11 +80,11 @@ describe('a simulated node', () => {
         await kept();
       });
 
-    it('hands over when its syncs hang, and commands go on', async () => {
+    it("transfers leadership without a failed command if the leader's syncs hang", async () => {
       faults('n1').slow({ operation: 'sync', ms: 5000 });
       const began = cluster.time.now();
       await led(cluster, 's0', 'n1');
-      expect(cluster.time.now() - began, 'an election timeout and a bit').to.be.below(2500);
+      expect(cluster.time.now() - began, 'slightly more than one election timeout').to.be.below(2500);
       await load.flows(50);
       faults('n1').heal();
       await cluster.pass(5000);
@@ -92,7 +92,7 @@ describe('a simulated node', () => {
       expect(load.failures).to.deep.equal([]);
     });
 
-    it('is no hindrance as a follower whose syncs hang', async () => {
+    it("keeps committing if a follower's syncs hang", async () => {
       faults('n3').slow({ operation: 'sync', ms: 5000 });
       await load.flows(300);
       expect(cluster.leaders('s0')).to.deep.equal(['n1']);
@@ -103,7 +103,7 @@ describe('a simulated node', () => {
     });
   });
 
-  describe('of a cluster all of whose disks are slow, for minutes', () => {
+  describe('2 s syncs on all nodes', () => {
     const SYNC_MS = 2000;
     const slow = (ms: number) => {
       for (const id of cluster.ids) faults(id).slow({ operation: 'sync', ms });
@@ -112,7 +112,7 @@ describe('a simulated node', () => {
       for (const id of cluster.ids) faults(id).heal();
     };
 
-    it('goes on as leader or follower, slower', async () => {
+    it('keeps the same leader and keeps committing for minutes', async () => {
       const term = cluster.replica('n1', 's0')?.raft.term;
       slow(SYNC_MS);
       for (let minute = 0; minute < 3; minute++) {
@@ -125,7 +125,7 @@ describe('a simulated node', () => {
       await kept();
     });
 
-    it('finds another leader within a few syncs when one is killed', async () => {
+    it('elects a new leader within six syncs after the leader is killed', async () => {
       slow(SYNC_MS);
       await cluster.pass(10_000);
       cluster.kill('n1');
@@ -138,23 +138,23 @@ describe('a simulated node', () => {
       await kept();
     });
 
-    it('starts for the first time in as many syncs as have to wait for each other', async () => {
+    it('bootstraps a new cluster in fewer than 15 sequential syncs', async () => {
       const fresh = new SimulatedCluster(1);
       for (const id of fresh.ids) fresh.disk(id).faults.slow({ operation: 'sync', ms: SYNC_MS });
       fresh.start(...fresh.ids);
       const began = fresh.time.now();
       await fresh.until(() => fresh.leaders('s0').length > 0, 60_000);
       expect((fresh.time.now() - began) / SYNC_MS, 'syncs').to.be.below(15);
-      expect(fresh.replica(fresh.leaders('s0')[0] ?? '', 's0')?.raft.term, 'in the first election').to.equal(1);
+      expect(fresh.replica(fresh.leaders('s0')[0] ?? '', 's0')?.raft.term, 'the first election succeeds').to.equal(1);
     });
   });
 
-  describe('that is stopped without warning', () => {
+  describe('crashes', () => {
     for (const [how, end] of [
       ['killed', (id: string) => cluster.kill(id)],
       ['without power', (id: string) => cluster.cutPower(id)],
     ] as const) {
-      it(`keeps what was acknowledged when it is ${how}`, async () => {
+      it(`keeps acknowledged messages if the leader is repeatedly ${how}`, async () => {
         for (let round = 0; round < 3; round++) {
           const leader = await led(cluster);
           end(leader);
@@ -165,7 +165,7 @@ describe('a simulated node', () => {
         await kept();
       });
 
-      it(`keeps it when all of them are ${how} at once`, async () => {
+      it(`keeps acknowledged messages if all nodes are ${how} simultaneously`, async () => {
         for (const id of cluster.ids) end(id);
         await cluster.pass(200);
         cluster.start(...cluster.ids);
@@ -174,7 +174,7 @@ describe('a simulated node', () => {
       });
     }
 
-    it('keeps it when each of them loses whatever was not synced', async () => {
+    it('keeps acknowledged messages if every node loses all unsynced data', async () => {
       for (const id of cluster.ids) {
         cluster.kill(id);
         cluster.disk(id).crash({ random: cluster.random, fate: 'lost' });
@@ -185,9 +185,9 @@ describe('a simulated node', () => {
     });
   });
 
-  describe('whose data is not what it wrote', () => {
+  describe('lost data directory or identity', () => {
     for (const id of ['n1', 'n3'])
-      it(`is refused without its data folder, as long as another member is there to tell, and never counts: ${id}`, async () => {
+      it(`rejects ${id} after it has lost its data directory, and never counts it towards a quorum`, async () => {
         cluster.kill(id);
         cluster.loseDisk(id);
         cluster.machine(id).mayEnd();
@@ -209,7 +209,7 @@ describe('a simulated node', () => {
         await kept();
       });
 
-    it('is refused without its identity, however often it is tried', async () => {
+    it('fails every start of a node that has a log but no identity file', async () => {
       cluster.machine('n3').mayEnd();
       cluster.kill('n3');
       const rename = (from: string, to: string) =>
@@ -229,7 +229,7 @@ describe('a simulated node', () => {
       await kept();
     });
 
-    it('does not make a majority with others that lost theirs', async () => {
+    it('elects no leader if a majority of the nodes have lost their disks', async () => {
       for (const id of cluster.ids) cluster.kill(id);
       for (const id of ['n2', 'n3']) {
         cluster.loseDisk(id);

@@ -8,7 +8,7 @@ import { running } from './words.js';
 
 const CAPACITY = 1100;
 
-describe('calls of one step to a nearly full queue', () => {
+describe('synchronously issued calls to a nearly full queue', () => {
   const { messages_max } = QUEUE_LIMITS;
   let cluster: SimulatedCluster;
   let client: Cluster;
@@ -25,20 +25,20 @@ describe('calls of one step to a nearly full queue', () => {
 
   const fill = (room: number) => outcomes(Array.from({ length: CAPACITY - room }, () => client.queue().enqueue(0)));
 
-  it('accepts the first enqueues if they take several commands', async () => {
+  it('accepts the earliest enqueues, even if they are split across several batch commands', async () => {
     await fill(500);
     const ids = await outcomes(Array.from({ length: 1200 }, (_, n) => client.queue().enqueue(n)));
     expect(ids).to.deep.equal(Array.from({ length: 1200 }, (_, n) => (n < 500 ? 601 + n : 'QUEUE_FULL')));
   });
 
-  it('runs a batch before a later produce and a later purge', async () => {
+  it('runs a batch of enqueues before a later produce and a later purge', async () => {
     await fill(2);
     const queue = client.queue();
     const calls = [queue.enqueue(1), queue.enqueue(2), queue.enqueue(3), queue.produce(4), queue.purge()];
     expect(await outcomes(calls)).to.deep.equal([1099, 1100, 'QUEUE_FULL', 'QUEUE_FULL', CAPACITY]);
   });
 
-  it('runs an acknowledgement between the enqueues before and after it, also on another handle', async () => {
+  it('runs an ack in call order between enqueues, even through another queue handle', async () => {
     await fill(0);
     const [first, second] = await cluster.result(client.queue('').consume({ n: 2 }));
     const queue = client.queue();

@@ -5,188 +5,202 @@ import type { WorkName } from './swarm.js';
  * each seed does, so every bug has a test of its own too.
  */
 export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: WorkName; readonly found: string }[] = [
-  { seed: 1, found: 'a rotten bit in identity.json went unnoticed: members refused each other for good' },
-  { seed: 26, found: 'a node that stopped closed a file of its log while a run was read from it' },
+  { seed: 1, found: 'a flipped bit in identity.json went undetected, so members rejected each other permanently' },
+  { seed: 26, found: 'a stopping node closed a log file while an entry batch was being read from it' },
   {
     seed: 51,
-    found:
-      'the checks: a node that had the newest version of each file was taken to say that it has the older ones too',
+    found: 'checker bug: a node with the newest version of each file was assumed to have the older versions too',
   },
   {
     seed: 82,
-    found: 'a client whose session took five seconds to open told its calls NOT_LEADER, however long they might wait',
+    found:
+      'a client whose session took five seconds to open failed its calls with NOT_LEADER, regardless of their timeouts',
   },
   {
     seed: 245,
     work: 'queue',
-    found: 'a read whose message to the leader was lost was not passed on again: it stood until its deadline',
+    found: 'a read whose request to the leader was lost was not resent, and hung until its deadline',
   },
-  { seed: 100_782, found: 'cluster time, cut to whole milliseconds, let a session end up to one too early' },
+  { seed: 100_782, found: 'truncating cluster time to milliseconds let a session expire up to 1 ms early' },
   {
     seed: 400_444,
     found:
-      'the checks: what was acquired on top of a hold that was revoked counted as a hold that nobody had revoked, and the client as wronged when it could not release it',
+      'checker bug: a reentrant acquire on a revoked hold counted as an unrevoked hold, so its failed release was reported',
   },
-  { seed: 400_583, found: 'as 400444' },
-  { seed: 401_153, found: 'as 400444: the client had not heard yet that it had lost both, and another had the lock' },
-  { seed: 401_307, found: 'as 400444' },
-  { seed: 401_854, found: 'as 400444' },
-  { seed: 404_398, found: 'as 401153' },
-  { seed: 404_540, found: 'as 401153' },
-  { seed: 404_752, found: 'as 400444' },
+  { seed: 400_583, found: 'same as seed 400444' },
+  {
+    seed: 401_153,
+    found: 'same as seed 400444: another client held the lock before this one was notified that it had lost both holds',
+  },
+  { seed: 401_307, found: 'same as seed 400444' },
+  { seed: 401_854, found: 'same as seed 400444' },
+  { seed: 404_398, found: 'same as seed 401153' },
+  { seed: 404_540, found: 'same as seed 401153' },
+  { seed: 404_752, found: 'same as seed 400444' },
   {
     seed: 401_202,
     work: 'caches',
     found:
-      'the checks: what was acquired on top of a hold that was to end, and came together with word of that end, counted as a hold of its own',
+      'checker bug: a reentrant acquire on an expiring hold counted as a separate hold if its response arrived with the expiry event',
   },
-  { seed: 403_509, found: 'as 401202' },
-  { seed: 404_119, found: 'as 401202' },
+  { seed: 403_509, found: 'same as seed 401202' },
+  { seed: 404_119, found: 'same as seed 401202' },
   {
     seed: 401_050,
     found:
-      'a new leader went on from a cluster time that the leader before it had not heard: waits and holds that it had let begin ended too soon',
+      'a new leader resumed from a cluster time that the previous leader had not seen, so waits and holds expired early',
   },
-  { seed: 402_543, found: 'as 401050' },
-  { seed: 403_096, found: 'as 401050' },
-  { seed: 403_116, found: 'as 401050' },
-  { seed: 403_199, found: 'as 401050' },
-  { seed: 404_430, work: 'locks', found: 'as 401050' },
+  { seed: 402_543, found: 'same as seed 401050' },
+  { seed: 403_096, found: 'same as seed 401050' },
+  { seed: 403_116, found: 'same as seed 401050' },
+  { seed: 403_199, found: 'same as seed 401050' },
+  { seed: 404_430, work: 'locks', found: 'same as seed 401050' },
   {
     seed: 10,
     found:
-      'three starts in a row that were cut short by kills and power cuts counted as a state store that ends the process: it was set aside',
+      'three starts in a row that kills and power failures interrupted were blamed on the state store, which was quarantined',
   },
   {
     seed: 286,
     work: 'queue',
     found:
-      'the simulated state store forgot the rows of a transaction that was abandoned on its way, and kept its head',
+      'the simulated state store dropped the rows of a transaction that was abandoned in flight, but kept its metadata',
   },
   {
     seed: 1045,
     found:
-      'a leader that started again numbered its snapshots from one: the new one was taken for the one before, of an older term',
+      'a restarted leader numbered its snapshots from 1 again, so a new one was mistaken for one from an older term',
   },
-  { seed: 1101, found: 'rows of a snapshot, or the answer to them, were lost on the way, and nobody sent them again' },
+  { seed: 1101, found: 'lost snapshot rows, or their lost acknowledgement, were never resent' },
   {
     seed: 1306,
     work: 'queue',
-    found: 'a row of the state store that had rotted was met while an entry was applied: nothing caught that',
+    found: 'applying an entry read a corrupt row from the state store, and the error was not caught',
   },
   {
     seed: 702_072,
     found:
-      'the checks: with appends one at a time, one run each, a cluster got more to do than it could carry, for ever',
+      'checker bug: with one append in flight and one entry batch per append, the cluster was permanently overloaded',
   },
   {
     seed: 70,
-    found:
-      'a member that was away refused the link to one that had joined meanwhile and led c: nobody else could tell it that there was one',
+    found: 'a returning member rejected the link from a new member that led c, and so could never learn of that member',
   },
   {
     seed: 92,
-    found: 'a group that was not written down in time applied nothing, and without that nobody looked again',
+    found: 'a Raft group whose checkpoint was overdue stopped applying entries, and so was never checked again',
   },
-  { seed: 135, found: 'a long end of a log that was never committed was written anew, and filled the log, for ever' },
+  { seed: 135, found: 'a long uncommitted log tail was rewritten endlessly and filled the log' },
   {
     seed: 1523,
     found:
-      'members that had just started, and knew no map yet, took one that was removed for one that had joined: it was never told',
+      'restarted members without a cluster map mistook a removed node for a new one, so it never learned of its removal',
   },
-  { seed: 1661, found: 'as 1523' },
+  { seed: 1661, found: 'same as seed 1523' },
   {
     seed: 1381,
     found:
-      'the checks: a member was lost for good just as its group gave it a vote, and of four voters another one was lost already',
+      'checker bug: a member was permanently lost just as it became a voter, when another of the four voters was already lost',
   },
   {
     seed: 1635,
     work: 'queue',
-    found: 'the checks: all members were lost for good but those that had been told to leave',
+    found: 'checker bug: all members except those that were leaving were permanently lost',
   },
   {
     seed: 1152,
-    found: 'the checks: one that caught up in tiny steps was to have all that clients at work went on to ask for',
+    found: 'checker bug: a replica that caught up in tiny steps was expected to keep up with the ongoing client load',
   },
   {
     seed: 2100,
-    found: 'the checks: what a lost member had acknowledged counted no more once another one came under its name',
+    found: 'checker bug: the acknowledgements of a lost member stopped counting once another node reused its name',
   },
-  { seed: 3258, found: 'the checks: a leader was asked to hand over at a time that its own clock had not come to' },
+  {
+    seed: 3258,
+    found: "checker bug: a leadership transfer was requested with a timestamp ahead of the leader's clock",
+  },
   {
     seed: 3785,
-    found: 'the checks: a client slept until all members that it knew had left, and was to be answered all the same',
+    found:
+      'checker bug: a client that was paused until all members it knew had left was still expected to get a response',
   },
   {
     seed: 2880,
-    found: 'the checks: while nobody answered, all members were told to leave, one by one, but for one that was lost',
+    found: 'checker bug: while no node responded, all members but a lost one were asked to leave, one by one',
   },
   {
     seed: 359,
-    found: 'the checks: a client knew none but members that had left and one that was lost, and was to be answered',
+    found: 'checker bug: a client that knew only removed members and a lost one was expected to get a response',
   },
-  { seed: 3121, found: 'the checks: a learner had to catch up, though another one had come in its place meanwhile' },
-  { seed: 4122, found: 'the checks: a new node was asked for its identity before it had written one' },
+  { seed: 3121, found: 'checker bug: a learner was expected to catch up although another learner had replaced it' },
+  { seed: 4122, found: 'checker bug: the identity of a new node was read before the node had written it' },
   {
     seed: 4579,
-    found: 'a command that waited was not sent to the new leader when a refused read had been the first to hear of it',
+    found: 'a waiting command was not resent to the new leader if a rejected read had discovered that leader first',
   },
   {
     seed: 4217,
     found:
-      'a node whose admission was given to it again took an old list of members for a new one, and sent away who had joined since',
+      'a node that was admitted a second time treated an old member list as current, and rejected members that had joined since',
   },
-  { seed: 4299, work: 'locks', found: 'a rotten bit in the version of identity.json was taken for another version' },
+  {
+    seed: 4299,
+    work: 'locks',
+    found: 'a flipped bit in the version field of identity.json was treated as a different version',
+  },
   {
     seed: 7987,
-    found: 'the checks: a repeat that came with the turn of the first one was taken for somebody who passed a line',
+    found:
+      'checker bug: a retry that arrived just as the original request was granted counted as overtaking the waiters',
   },
   {
     seed: 8950,
-    found: 'the checks: an entry that nobody had seen before a power cut was dated by when it was read back',
+    found:
+      'checker bug: an entry that was first seen after a power failure was timestamped with the time at which it was read',
   },
   {
     seed: 11_611,
-    found: 'the checks: a client that had slept since it knew one node was waited for, though that node was not healed',
+    found: 'checker bug: the run waited for a paused client that knew only one node, although that node was not healed',
   },
   {
     seed: 14_770,
     found:
-      'what an older connection had still on its way took the outcomes of waiting commands away from the one after it, and ended with them',
+      'requests still in flight on an old connection took over the waiting commands of its successor, and their outcomes were lost',
   },
   {
     seed: 17_562,
-    found: 'who had left a shard with a long end that nobody commits never wrote that anew, and kept all of its log',
+    found:
+      'a node that had left a shard with a long uncommitted log tail never rewrote that tail, and so never compacted its log',
   },
   {
     seed: 20_714,
     found:
-      'a member that was down kept its vote when a member left and fewer were to vote, and a healthy one lost its own',
+      'when a member left and the number of voters shrank, a healthy member lost its vote instead of one that was down',
   },
   {
     seed: 20_829,
     found:
-      'the checks: an order was looked for in vain among those in which slow dequeues came before a size that counted their messages',
+      'checker bug: the linearizability search wasted its time on orders that put slow dequeues before a size that counted their messages',
   },
   {
     seed: 47_446,
-    found: 'a backup waited for TCP to repeat its call to a new leader, and died before it had written down a record',
+    found:
+      'a backup replica waited for TCP to retry its connection to a new leader, and died before it had flushed a record',
   },
   {
     seed: 60_018,
-    found: 'the checks: a removed node was told so in other words by a member that was reading its log anew',
+    found: 'checker bug: a member that was replaying its log rejected a removed node with a different error code',
   },
   {
     seed: 910_040,
     work: 'caches',
-    found: 'a node that was told to stop ended before the last line that its cache gave back had left',
+    found: 'a stopping node exited before the last cache line that it relinquished had been sent',
   },
-  { seed: 930_026, work: 'caches', found: 'a backup wrote down what a lost node had left only a second later' },
+  { seed: 930_026, work: 'caches', found: 'a backup replica took a second to flush the writes of a lost node' },
   {
     seed: 910_069,
-    found: 'a node that had missed its removal from a shard waited for ever to catch up there, and served no files',
+    found: 'a node that had missed its removal from a shard waited endlessly to catch up with it, and served no files',
   },
   { seed: 16, work: 'users', found: 'a restarted node enforced the permissions in its checkpoint until it caught up' },
-  { seed: 25, work: 'users', found: 'as 16' },
+  { seed: 25, work: 'users', found: 'same as seed 16' },
 ];

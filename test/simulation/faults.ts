@@ -33,7 +33,7 @@ interface Ambush extends Where {
 
 /** An error that the simulated system returns. */
 export class Failed extends Error implements FileError {
-  override readonly name = 'Failed';
+  override readonly name = 'SimulatedFileError';
   readonly code: string;
 
   constructor(code: string, path: string) {

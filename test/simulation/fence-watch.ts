@@ -34,7 +34,8 @@ export class FenceWatch {
     const { lock, token } = fence;
     const seen = this.#seen.get(lock) ?? 0;
     if (code === 'FENCED') return;
-    if (token < seen) throw new BrokenPromise(`Fenced: a command with token ${token} of ${lock} is done after ${seen}`);
+    if (token < seen)
+      throw new BrokenPromise(`Fencing: a command with token ${token} of ${lock} executed after token ${seen}`);
     this.#seen.set(lock, token);
   }
 }

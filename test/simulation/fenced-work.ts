@@ -46,9 +46,9 @@ export class FencedWork {
 
   /** @throws BrokenPromise */
   check(): void {
-    if (this.#cell.lost > 0) throw new BrokenPromise(`Fenced: ${this.#cell.lost} updates of the cell are lost`);
+    if (this.#cell.lost > 0) throw new BrokenPromise(`Fencing: ${this.#cell.lost} updates of the counter were lost`);
     if (this.#wronged !== undefined)
-      throw new BrokenPromise(`Fenced: ${this.#wronged.owner} is turned away from the cell and holds its lock`);
+      throw new BrokenPromise(`Fencing: the counter rejected ${this.#wronged.owner}, which holds the lock`);
   }
 
   /** A lock was used: its fence may be used again once it is old. */
@@ -69,7 +69,7 @@ export class FencedWork {
         : client.read('lock.waits', [100], options));
       return { output: value, from };
     };
-    const what = `comes late with ${fence}`;
+    const what = `reads with old fence ${fence}`;
     await this.#locks.calls.call(client, { what, time_ms: timeout_ms, patient: false, fair: FENCED }, ask, nothing);
   }
 
@@ -99,7 +99,7 @@ export class FencedWork {
     const process = this.#cluster.processOf(client.clientId);
     const update = this.#cell.addOne(process, token).then((written) => {
       this.#atCell.delete(token);
-      this.#cluster.note(`${belief.owner} adds one with token ${token}: ${written}`);
+      this.#cluster.note(`${belief.owner} increments the counter with token ${token}: ${written}`);
       if (!written && this.#locks.beliefs.isHeld(belief)) this.#wronged ??= belief;
     });
     await Promise.race([update, this.#locks.think(client, UPDATE_MS)]);
@@ -141,9 +141,7 @@ export class FencedWork {
   /** A client that is told FENCED must not be the holder. @throws BrokenPromise */
   checkFenced(belief: Belief): void {
     if (this.#locks.beliefs.isHeld(belief))
-      throw new BrokenPromise(
-        `Fenced: ${belief.owner} is turned away from what ${belief.held.name} guards and holds it`,
-      );
+      throw new BrokenPromise(`Fencing: ${belief.owner} received FENCED although it holds ${belief.held.name}`);
   }
 
   /** Takes all messages out. Each has to say how many were before it. @throws BrokenPromise */
@@ -152,7 +150,7 @@ export class FencedWork {
       const { value } = await client.command('queue.dequeue', [0], { timeout_ms });
       if (value === null) return;
       const body = decode((value as [number, Buffer])[1]);
-      if (body !== place) throw new BrokenPromise(`Fenced: the message that says ${body} has place ${place}`);
+      if (body !== place) throw new BrokenPromise(`Fencing: the message with body ${body} is at position ${place}`);
     }
   }
 }

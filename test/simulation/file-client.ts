@@ -96,7 +96,7 @@ export class FileClient {
       operation: number,
     } as const;
     const reply = await this.ask(node, { ...read, body: encode([path, version]) });
-    if (reply.kind !== 'reply' || !reply.ok) throw new Error(`no answer to find: ${JSON.stringify(reply)}`);
+    if (reply.kind !== 'reply' || !reply.ok) throw new Error(`file.find failed: ${JSON.stringify(reply)}`);
     const found = decode(reply.result) as [number, Buffer, number, Buffer, null, number, string[], string[]] | null;
     if (found === null) return null;
     const [newest, root, size, , , , on, missing] = found;
@@ -120,7 +120,8 @@ export class FileClient {
   /** Reads a chunk from `node`, and checks its bytes. With `fetch` false, only if that node has the chunk itself. */
   async chunk(hash: Buffer, node: string, fetch = true): Promise<Buffer> {
     const data = await this.value(node, { kind: 'chunk_read', deadline_ms: DEADLINE_MS, hash, fetch });
-    if (!Buffer.isBuffer(data) || !sha256(data).equals(hash)) throw new Error(`${node} gave other bytes`);
+    if (!Buffer.isBuffer(data) || !sha256(data).equals(hash))
+      throw new Error(`${node} returned a chunk with the wrong hash`);
     return data;
   }
 
@@ -136,7 +137,7 @@ export class FileClient {
   async value(node: string, question: Unnumbered): Promise<unknown> {
     const answer = await this.ask(node, question);
     if (answer.kind === 'answer') return answer.value;
-    throw new Error(answer.kind === 'failure' ? answer.code : `answered by ${answer.kind}`);
+    throw new Error(answer.kind === 'failure' ? answer.code : `unexpected response of kind ${answer.kind}`);
   }
 
   async ask(node: string, question: Unnumbered): Promise<Message> {

@@ -6,8 +6,8 @@ import { running } from './words.js';
 
 const THREE_CHUNKS = 1_200_000;
 
-describe('a new file version', () => {
-  it('is rejected if a description, an index or a size names chunks that no node has', async () => {
+describe('chunk verification of a new file version', () => {
+  it('rejects a version whose chunks no node has, or whose size does not match its chunk index', async () => {
     const cluster = await running();
     const client = await FileClient.of(cluster);
     const { time } = cluster.node('n1').groups.coordination.machine;

@@ -104,7 +104,7 @@ export class FileWork implements Work {
     const members = () => cluster.ids.filter((id) => cluster.isUp(id) && cluster.map?.member(id)?.state === 'member');
     const end = cluster.time.now() + timeout_ms;
     const put = await this.#put(client, PATHS[0], '', timeout_ms);
-    if (put !== 'ok') throw new BrokenPromise(`a healed cluster answers ${put}`);
+    if (put !== 'ok') throw new BrokenPromise(`a put to the healed cluster failed with ${put}`);
     // A node may get the newest version before older ones, and `verify` reads them all.
     for (const path of [...PATHS, LOG])
       for (const { version } of await client.files.versions(path, { timeout_ms }))
@@ -112,22 +112,25 @@ export class FileWork implements Work {
           const { missing = [] } = (await client.files.stat(path, { version, timeout_ms })) ?? {};
           if (missing.length === 0) break;
           if (cluster.time.now() > end)
-            throw new BrokenPromise(`${missing.join()} lack version ${version} of ${path}, and nothing is wrong`);
+            throw new BrokenPromise(
+              `${missing.join()} still lack version ${version} of ${path} although all faults have ended`,
+            );
           await new Promise<void>((resolve) => cluster.time.add(LOOK_MS, resolve, cluster.tester));
         }
     for (const node of members()) {
       // Only the disk of the frail node loses anything by itself.
       const lost = node === this.#frail ? 0 : await this.#care(client, 'verify', node, timeout_ms);
-      if (lost > 0) throw new BrokenPromise(`${node} says that it has all files, and lacks ${lost} chunks of them`);
+      if (lost > 0) throw new BrokenPromise(`${node} reports that it has all files, but lacks ${lost} chunks`);
       await this.#care(client, 'repair', node, timeout_ms);
       const bad = await this.#care(client, 'verify', node, timeout_ms);
-      if (bad > 0) throw new BrokenPromise(`${bad} chunks of files are damaged on ${node} after they were mended`);
+      if (bad > 0) throw new BrokenPromise(`${bad} chunks are still corrupt on ${node} after the repair`);
       for (const path of PATHS) {
         const ended = await this.#get(client, path, node, timeout_ms);
-        if (ended !== 'ok') throw new BrokenPromise(`a healed cluster answers ${ended}`);
+        if (ended !== 'ok') throw new BrokenPromise(`a get from the healed cluster failed with ${ended}`);
       }
       const ended = await this.#look(client, node, timeout_ms);
-      if (ended !== 'ok') throw new BrokenPromise(`a healed cluster answers ${ended}`);
+      if (ended !== 'ok')
+        throw new BrokenPromise(`reading the append-only file from the healed cluster failed with ${ended}`);
     }
   }
 
@@ -232,7 +235,8 @@ export class FileWork implements Work {
 
   /** Checks that the numbers of changes rise, over all files together. */
   #told(path: string, { value, version }: Known, before: number): void {
-    if (version <= before) throw new BrokenPromise(`${path} gets the version ${version} after ${before} was told`);
+    if (version <= before)
+      throw new BrokenPromise(`${path} got version ${version} after version ${before} had been returned`);
     this.#newest = Math.max(this.#newest, version);
     this.#known.set(path, { value, version: value === null ? 0 : version });
   }
@@ -240,7 +244,7 @@ export class FileWork implements Work {
   #valueOf(path: string, data: Buffer): string {
     const value = data.toString('utf8', 0, data.indexOf(' '));
     if (!data.equals(contentOf(value, this.#lengths.get(value) ?? 0)))
-      throw new BrokenPromise(`${path} has ${data.length} bytes that nobody has put`);
+      throw new BrokenPromise(`${path} contains ${data.length} bytes that no client wrote`);
     return value;
   }
 

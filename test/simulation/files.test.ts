@@ -10,7 +10,7 @@ import { Load, lead, leaderOf, membersOf, running, SMALL, SOON_MS } from './word
 
 const LONG = 1_200_000;
 
-describe('files on simulated nodes', () => {
+describe('file storage', () => {
   let cluster: SimulatedCluster;
   let client: FileClient;
 
@@ -22,12 +22,12 @@ describe('files on simulated nodes', () => {
   /** Asks again and again while the cluster runs, until `holds` returns true. */
   const until = async (holds: () => Promise<boolean>) => {
     for (let i = 0; !(await holds()); i++) {
-      expect(i, 'looks').to.be.below(100);
+      expect(i, 'polls').to.be.below(100);
       await cluster.pass(100);
     }
   };
 
-  it('are put by way of any of them, and read from every other one', async () => {
+  it('serves a file from every node after it was put through one node', async () => {
     const files = { empty: Buffer.alloc(0), short: Buffer.from('short'), 'a/long one': noise(LONG) };
     for (const [path, data] of Object.entries(files)) {
       expect(await client.put(path, data, 'n2')).to.be.above(0);
@@ -36,7 +36,7 @@ describe('files on simulated nodes', () => {
     }
   });
 
-  it('are on all nodes before they are put, when that is wanted', async () => {
+  it("stores the chunks on all nodes before a put with copies 'all' completes, and fails if a node is down", async () => {
     const data = noise(LONG);
     await client.put('x', data, 'n1', 'all');
     for (const chunk of cut(data).chunks)
@@ -46,7 +46,7 @@ describe('files on simulated nodes', () => {
     expect(refused).to.equal('TOO_FEW_COPIES');
   });
 
-  it('come to a node that was away, and no chunk that it had', async () => {
+  it('makes a restarted node fetch only the chunks that it lacks', async () => {
     const before = noise(LONG);
     await client.put('before', before, 'n1', 'all');
     cluster.kill('n3');
@@ -61,7 +61,7 @@ describe('files on simulated nodes', () => {
     expect([version, cluster.node('n3').files.counts.fetched]).to.deep.equal([2, 3]);
   });
 
-  it('are refused for a moment by a node that is writing as many bytes as it may', async () => {
+  it('rejects chunk writes with OVERLOADED only while the node is at its limit of bytes in flight', async () => {
     const chunk = noise(FILES.limits.chunk_bytes_max.value);
     const fitting = FILES.limits.taking_bytes_max.value / chunk.length;
     const write = { kind: 'chunk_write', hash: sha256(chunk), data: chunk, spread: false } as const;
@@ -71,7 +71,7 @@ describe('files on simulated nodes', () => {
     await client.value('n1', write);
   });
 
-  it('are given to whoever asks for more at a time than may wait for him', async () => {
+  it("serves concurrent chunk reads that exceed a connection's outgoing byte limit", async () => {
     const chunk = noise(FILES.limits.chunk_bytes_max.value);
     await client.put('x', chunk, 'n1');
     const read = { kind: 'chunk_read', deadline_ms: 60_000, hash: sha256(chunk), fetch: false } as const;
@@ -80,7 +80,7 @@ describe('files on simulated nodes', () => {
     for (const answer of answers) expect(chunk.equals(answer as Buffer)).to.equal(true);
   });
 
-  it('come to a node that was away when there are many, and small ones', async () => {
+  it('replicates many small files to a node that was down', async () => {
     cluster.kill('n3');
     const texts = Array.from({ length: 40 }, (_, i) => Buffer.from(`text ${i}`));
     for (const text of texts) await client.put(`${text}`, text, 'n1');
@@ -89,7 +89,7 @@ describe('files on simulated nodes', () => {
     for (const text of texts) await client.chunk(sha256(text), 'n3', false);
   });
 
-  it('are hardly asked for by a node that has no room for them, and come once it has', async () => {
+  it('limits chunk fetches on a node without free space, and completes them once space is available', async () => {
     const { faults } = cluster.disk('n3');
     faults.leave(100_000_000);
     for (let i = 0; i < 40; i++) await client.put(`${i}`, noise(500_000, i), 'n1');
@@ -103,7 +103,7 @@ describe('files on simulated nodes', () => {
     expect((await client.find('39', 'n1'))?.version).to.equal(40);
   });
 
-  it('are refused when nobody has their bytes, whoever is said to', async () => {
+  it('rejects a commit with RESTAGE if no node has the chunks, whichever nodes the client names', async () => {
     const at = cluster.node('n1').groups.coordination.machine.time;
     for (const data of [noise(100), noise(LONG)])
       expect(await client.commit('x', data, [['n1', 'n2', 'n3'], at]).catch(({ code }) => code)).to.equal('RESTAGE');
@@ -115,7 +115,7 @@ describe('files on simulated nodes', () => {
     expect(await client.commit('x', noise(100), staged)).to.equal(1);
   });
 
-  it('are with those that stay before the last member that has them is gone', async () => {
+  it('keeps leaving members in the cluster until their chunks are on the remaining members', async () => {
     cluster.kill('n3');
     const data = noise(LONG);
     await client.put('x', data, 'n1');
@@ -132,7 +132,7 @@ describe('files on simulated nodes', () => {
     for (const id of ['n3', 'n4']) for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), id, false);
   });
 
-  it('are served right where a chunk has rotted, or is gone, and mended when somebody looks', async () => {
+  it('serves correct data despite corrupt chunks, which verify reports and a read or repair fixes', async () => {
     const data = noise(LONG);
     await client.put('x', data, 'n1', 'all');
     // After this time, n2 has seen that it has all chunks.
@@ -156,7 +156,7 @@ describe('files on simulated nodes', () => {
     expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
   });
 
-  it('can be put again by whoever has them when every copy has rotted', async () => {
+  it('restores a file by a new put after every copy has become corrupt', async () => {
     const data = noise(100_000);
     await client.put('x', data, 'n1', 'all');
     for (const id of cluster.ids) {
@@ -170,7 +170,7 @@ describe('files on simulated nodes', () => {
     expect(Buffer.concat(await read()).equals(data)).to.equal(true);
   });
 
-  it('come back to a node that has lost all of them, though its checkpoint says that they are there', async () => {
+  it('refetches all chunks on a node that lost them, even if its checkpoint lists them as present', async () => {
     cluster = await running(SMALL);
     client = await FileClient.of(cluster);
     const data = noise(LONG);
@@ -188,7 +188,7 @@ describe('files on simulated nodes', () => {
     for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), 'n2', false);
   });
 
-  it('are not said to be on a node that has lost their bytes since it had them', async () => {
+  it('does not count a node as holding a copy if it has since lost the chunks', async () => {
     const data = noise(100_000);
     await client.put('x', data, 'n1', 'all');
     cluster.kill('n2');
@@ -204,7 +204,7 @@ describe('files on simulated nodes', () => {
     expect(on).to.deep.equal(['n1', 'n2']);
   });
 
-  it('are taken by others while a node that was started anew reaches nobody', async () => {
+  it('accepts puts through other nodes while a restarted node is partitioned', async () => {
     for (const other of ['n2', 'n3']) {
       cluster.network.block('n1', other);
       cluster.network.block(other, 'n1');
@@ -220,7 +220,7 @@ describe('files on simulated nodes', () => {
     }
   });
 
-  describe('whose nodes keep what belongs to no file for three seconds', () => {
+  describe('garbage collection with a 3 s grace period', () => {
     const KEEP_MS = 3000;
     /** The longest time until an unneeded chunk is gone. */
     const GONE_MS = 2 * KEEP_MS;
@@ -236,7 +236,7 @@ describe('files on simulated nodes', () => {
       client = await FileClient.of(cluster);
     });
 
-    it('lose no chunk of a file, and get rid of all others in time', async () => {
+    it('keeps referenced chunks and deletes unreferenced ones after the grace period', async () => {
       const data = noise(LONG);
       // Chunks are removed only from this time on.
       await cluster.pass(KEEP_MS);
@@ -250,7 +250,7 @@ describe('files on simulated nodes', () => {
       expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
     });
 
-    it('get rid of all others also when no node ever runs for so long', async () => {
+    it('carries the grace period across graceful restarts, but restarts it after a crash', async () => {
       const restart = async (ends: (id: string) => void) => {
         for (const id of cluster.ids) ends(id);
         await cluster.until(() => cluster.ids.every((id) => !cluster.isUp(id)), SOON_MS);
@@ -281,7 +281,7 @@ describe('files on simulated nodes', () => {
       expect(chunks()).to.equal(9);
     });
 
-    it('are not put when their bytes were sent so long ago that some may be gone before they are', async () => {
+    it('rejects a commit with RESTAGE if its chunks were staged so early that they could be collected', async () => {
       const data = noise(LONG);
       const staged = await client.stage(data, 'n1');
       await cluster.pass(KEEP_MS * 0.4);
@@ -291,7 +291,7 @@ describe('files on simulated nodes', () => {
       expect(await client.commit('y', data, await client.stage(data, 'n1'))).to.equal(2);
     });
 
-    it('are put at the first try after a time in which nobody did anything', async () => {
+    it('accepts a put at the first attempt after a long idle period', async () => {
       await lead(cluster, 'n2', 'c');
       await client.put('x', Buffer.from('x'), 'n1');
       await cluster.pass(2 * KEEP_MS);
@@ -300,7 +300,7 @@ describe('files on simulated nodes', () => {
       expect(await client.put('x', Buffer.from('y'), 'n1')).to.equal(2);
     });
 
-    it('are put though one of them has not heard of the leader for long', async () => {
+    it('accepts puts while one node has long been out of contact with the leader', async () => {
       await lead(cluster, 'n2', 'c');
       cluster.network.block('n2', 'n1');
       await cluster.pass(2 * KEEP_MS);
@@ -314,7 +314,7 @@ describe('files on simulated nodes', () => {
       expect(await client.put('y', Buffer.from('y'), 'n3')).to.equal(3);
     });
 
-    it('can be read on while they are replaced, and are gone some time after', async () => {
+    it('keeps a replaced version readable during the grace period, and deletes it afterwards', async () => {
       await client.put('x', Buffer.from('version 1'), 'n1', 'all');
       await cluster.pass(GONE_MS);
       for (let version = 2; version <= 8; version++)
@@ -326,12 +326,12 @@ describe('files on simulated nodes', () => {
     });
   });
 
-  describe('that grow', () => {
+  describe('appends', () => {
     const LINE = 'something has happened\n';
     const program = (name = 'program') => cluster.result(cluster.client(name));
     const bytesOn = (node: string) => cluster.node(node).files.store.bytes;
 
-    it('take the room of what is added, on each disk, and are whole on all of them', async () => {
+    it('stores only the appended bytes on each disk, and serves the whole file from every node', async () => {
       const { files } = await program();
       let data = noise(FILES.limits.chunk_bytes_max.value - 700);
       await cluster.result(files.put('log', data, { copies: 'all' }));
@@ -355,7 +355,7 @@ describe('files on simulated nodes', () => {
       for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), 'n2', false);
     });
 
-    it('come to a node that was away, and only what is new of them', async () => {
+    it('sends only the appended bytes to a node that was down', async () => {
       const { files } = await program();
       const data = noise(400_000);
       await cluster.result(files.put('log', data, { copies: 'all' }));
@@ -367,7 +367,7 @@ describe('files on simulated nodes', () => {
       expect((await client.get('log', 'n3'))?.subarray(0, data.length).equals(data)).to.equal(true);
     });
 
-    it('have all that many programs add at a time, and nobody is told of a conflict', async () => {
+    it('applies concurrent appends from several clients without a conflict error', async () => {
       const all = await Promise.all(['a', 'b', 'c', 'd'].map(program));
       const lines = Array.from({ length: 100 }, (_, i) => `${i} ${LINE}`);
       // One of them goes through another node than the others.
@@ -383,7 +383,7 @@ describe('files on simulated nodes', () => {
       expect(text.split('\n').sort()).to.deep.equal(['', ...lines.map((line) => line.trim())].sort());
     });
 
-    it('go on while any one node is down, and come to it once it is back', async () => {
+    it('accepts appends while any one node is down, and replicates them when it restarts', async () => {
       const { files } = await program();
       const lines: string[] = [];
       for (const down of cluster.ids) {
@@ -400,7 +400,7 @@ describe('files on simulated nodes', () => {
     });
   });
 
-  it('are put over connections that count as no other program, however long the name of the client is', async () => {
+  it("does not count a client's file and cache connections as extra clients, even with a maximum-length name", async () => {
     const program = await cluster.result(cluster.client('p'.repeat(255)));
     await cluster.result(program.files.put('a', Buffer.from('a')));
     await cluster.result(program.nearCache().get('k'));

@@ -329,7 +329,7 @@ class OpenFile implements File {
       }
       return () => {
         if (!write.data.equals(data))
-          throw new Error(`the buffer of a write to ${this.inode.path} was changed before the write was over`);
+          throw new Error(`the buffer of a write to ${this.inode.path} was modified before the write completed`);
         write.finished = true;
       };
     });
@@ -348,7 +348,7 @@ class OpenFile implements File {
 
   close(done: Done): void {
     // By the time the other call runs, the system may have given the descriptor to another file.
-    if (this.under_way > 0) throw new Error(`${this.inode.path} was closed during another call`);
+    if (this.under_way > 0) throw new Error(`${this.inode.path} was closed while another call was in flight`);
     this.perform('close', done, () => {
       this.open = false;
       this.disk.opened(-1);

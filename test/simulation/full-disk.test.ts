@@ -10,7 +10,7 @@ import { agreed, drained, failure, leaderOf, led, running, SOON_MS } from './wor
 const SEGMENT_BYTES = 64 << 10;
 const BODY = 'x'.repeat(1000);
 
-describe('a simulated disk that is full', () => {
+describe('a full disk', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let acknowledged: number;
@@ -45,11 +45,11 @@ describe('a simulated disk that is full', () => {
       );
       if (outcome !== null) return outcome;
       acknowledged++;
-      expect(acknowledged, 'it is never refused').to.be.below(1000);
+      expect(acknowledged, 'enqueues accepted without a rejection').to.be.below(1000);
     }
   }
 
-  it('refuses what takes space with NO_SPACE, definite, and loses nothing', async () => {
+  it('rejects enqueues with a definite NO_SPACE and loses no message', async () => {
     fill(...cluster.ids);
     expect(await refused()).to.include({ code: 'NO_SPACE', definite: true });
     expect(acknowledged).to.be.above(20);
@@ -57,7 +57,7 @@ describe('a simulated disk that is full', () => {
     expect(await cluster.result(client.queue().size())).to.equal(acknowledged);
   });
 
-  it('goes on with what frees space, in order, between refusals', async () => {
+  it('serves dequeues in order while it rejects enqueues', async () => {
     fill(...cluster.ids);
     await refused();
     for (let n = 0; n < 10; n++) {
@@ -71,7 +71,7 @@ describe('a simulated disk that is full', () => {
     expect(await cluster.result(client.queue().size())).to.equal(acknowledged - 10);
   });
 
-  it('lets every cache read and delete keys, whether it has them or not, and write none', async () => {
+  it('allows cache reads and deletes on every node, but rejects cache writes', async () => {
     const cache = client.cache<string>();
     await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
     for (const key of ['a', 'b', 'c']) await cluster.result(cache.set(key, 'value', { node: 'n1' }));
@@ -88,14 +88,14 @@ describe('a simulated disk that is full', () => {
     for (const key of ['a', 'b', 'c']) expect(await cluster.result(cache.get(key, { node: 'n3' }))).to.equal(undefined);
   });
 
-  it('lets a client that comes now take something out', async () => {
+  it('lets a newly connected client dequeue', async () => {
     fill(...cluster.ids);
     await refused();
     const late = await cluster.result(cluster.client('late'));
     expect(String((await cluster.result(late.queue().dequeue()))?.body)).to.match(/^0 /);
   });
 
-  it('takes new messages again by itself when there is room', async () => {
+  it('accepts enqueues again automatically once there is free space', async () => {
     fill(...cluster.ids);
     await refused();
     mend();
@@ -111,7 +111,7 @@ describe('a simulated disk that is full', () => {
       const before = cluster.time.now();
       await cluster.result(enqueue());
       longest = Math.max(longest, cluster.time.now() - before);
-      expect(n, 'it is never so').to.be.below(5000);
+      expect(n, 'enqueues without reaching the condition').to.be.below(5000);
     }
     return longest;
   }
@@ -119,7 +119,7 @@ describe('a simulated disk that is full', () => {
   /** Enqueues until there is no room for another entry on n1. */
   const exhaust = () => until(async () => (await space('n1')) === 'full');
 
-  it('of a leader has others lead, who have room: no command fails, and nobody waits for silence', async () => {
+  it('transfers leadership to a node with free space, without a failed command or an election timeout', async () => {
     const { term } = cluster.replica('n1', 's0')?.raft ?? { term: 0 };
     fill('n1');
     expect(await until(() => leaderOf(cluster) !== 'n1'), 'less than an election timeout').to.be.below(500);
@@ -128,10 +128,10 @@ describe('a simulated disk that is full', () => {
     expect(cluster.replica(leader, 's0')?.raft.term).to.be.at.most(term + 2);
     await led(cluster, 'c', 'n1');
     await cluster.pass(10_000);
-    expect(leaderOf(cluster), 'it does not come back while there is no room').to.equal(leader);
+    expect(leaderOf(cluster), 'leadership does not return to the full node').to.equal(leader);
   });
 
-  it('follows on when there is room, and has everything then', async () => {
+  it('lets a full follower catch up once there is free space', async () => {
     fill('n1');
     await exhaust();
     await led(cluster, 's0', 'n1');
@@ -142,14 +142,14 @@ describe('a simulated disk that is full', () => {
     expect(await space('n1')).to.equal('ok');
   });
 
-  it('of two of three is enough to be refused: what is left is for commands that free space', async () => {
+  it('rejects enqueues but serves dequeues if two of three nodes are low on space', async () => {
     fill('n1', 'n2');
     expect(await refused()).to.include({ code: 'NO_SPACE', definite: true });
     expect(await Promise.all(cluster.ids.map(space))).to.deep.equal(['low', 'low', 'ok']);
     expect(String((await cluster.result(client.queue().dequeue()))?.body)).to.match(/^0 /);
   });
 
-  it('does not vote while it is full, and does not stand for election: two of three that are full wait for room', async () => {
+  it('holds no elections while two of three nodes are full, and resumes once there is free space', async () => {
     fill('n1', 'n2');
     await refused();
     // Messages can be taken out until there is no room even for that.
@@ -168,13 +168,13 @@ describe('a simulated disk that is full', () => {
     const terms = () => cluster.ids.map((id) => cluster.replica(id, 's0')?.raft.term);
     const before = terms();
     await cluster.pass(20_000);
-    expect(terms(), 'elections would use up what room is left').to.deep.equal(before);
+    expect(terms(), 'elections would use up the remaining space').to.deep.equal(before);
     mend();
     await cluster.pass(2000);
     await cluster.result(client.queue().enqueue('room', { timeout_ms: 20_000 }));
   });
 
-  it('starts while it is full, takes no part, and catches up when there is room', async () => {
+  it('lets a full node restart without disrupting the leader, and catch up once there is free space', async () => {
     fill('n1');
     await exhaust();
     await led(cluster, 's0', 'n1');
@@ -188,12 +188,12 @@ describe('a simulated disk that is full', () => {
     const leader = await led(cluster, 's0', 'n1');
     const { term } = cluster.replica(leader, 's0')?.raft ?? { term: 0 };
     await cluster.pass(5000);
-    expect(cluster.replica(leader, 's0')?.raft.term, 'it disturbs nobody').to.equal(term);
+    expect(cluster.replica(leader, 's0')?.raft.term, 'the full node causes no election').to.equal(term);
     mend();
     for (const group of ['c', 's0']) expect(await agreed(cluster, group), group).to.equal(true);
   });
 
-  it('waits for room to write down who has joined: it does not end by that, and knows them when it starts again', async () => {
+  it('keeps running if it cannot persist a new member, and persists the member once there is free space', async () => {
     fill('n1');
     cluster.join('n4');
     await cluster.until(() => cluster.trace.some((line) => line.includes('n4 has joined')), SOON_MS);
@@ -205,7 +205,7 @@ describe('a simulated disk that is full', () => {
     await cluster.until(known, 2000);
   });
 
-  it('stops the whole cluster without losing anything when all disks are full, and it goes on by itself', async () => {
+  it('loses nothing if all disks fill up completely, and resumes automatically once there is free space', async () => {
     fill(...cluster.ids);
     await refused();
     const bodies: unknown[] = [];

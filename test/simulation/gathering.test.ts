@@ -28,12 +28,12 @@ async function syncsPerCommand(pause: (chance: number) => number): Promise<numbe
   return (times.sort((a, b) => a - b)[times.length >> 1] ?? 0) / SYNC_MS;
 }
 
-describe('clients of a cluster with slow disks', () => {
-  it('wait for one sync, not two, when each asks again as soon as it is answered', async () => {
+describe('proposal batching on slow disks', () => {
+  it('costs about one sync per command if each client sends its next command immediately', async () => {
     expect(await syncsPerCommand(() => 0)).to.be.below(1.4);
   });
 
-  it('wait for the sync under way and their own, and for nobody else, when they come by chance', async () => {
+  it("costs only the sync in progress and the command's own sync if commands arrive at random times", async () => {
     expect(await syncsPerCommand((chance) => chance * 60)).to.be.below(1.75);
   });
 });

@@ -99,7 +99,7 @@ export class GroupFacts {
     const then = this.#configurations.findLast((one) => one.index <= index)?.configuration ?? configuration;
     if (told(configuration) !== told(then))
       throw new BrokenPromise(
-        `${id} ${this.#id}: its checkpoint at entry ${index} is on ${told(configuration)}, and the group was on ${told(then)}`,
+        `${id} ${this.#id}: the checkpoint at entry ${index} has configuration ${told(configuration)}, expected ${told(then)}`,
       );
   }
 
@@ -126,7 +126,7 @@ export class GroupFacts {
   voted(voter: string, candidate: string, term: number): void {
     const known = this.#votes.get(`${term}/${voter}`) ?? candidate;
     if (known !== candidate)
-      throw new BrokenPromise(`${voter} votes for ${known} and ${candidate} in term ${term} of ${this.#id}`);
+      throw new BrokenPromise(`${voter} voted for both ${known} and ${candidate} in term ${term} of ${this.#id}`);
     this.#votes.set(`${term}/${voter}`, candidate);
   }
 
@@ -139,24 +139,28 @@ export class GroupFacts {
   /** A node enters another term. @throws BrokenPromise when nobody stood for election in it: a pre-vote must not change terms (thesis, 9.6) */
   entered(id: string, { term, vote }: RaftGroup): void {
     if (vote === id) this.#begun = Math.max(this.#begun, term);
-    else if (term > this.#begun) throw new BrokenPromise(`${id} is in term ${term} of ${this.#id}, which nobody began`);
+    else if (term > this.#begun)
+      throw new BrokenPromise(`${id} is in term ${term} of ${this.#id}, but no node started an election in that term`);
   }
 
   /** A node becomes leader. @throws BrokenPromise when another one leads, too few have voted for it, or it lacks an entry */
   elected(id: string, raft: RaftGroup): void {
     const leader = this.#leaders.get(raft.term) ?? id;
-    if (leader !== id) throw new BrokenPromise(`Election Safety: ${leader} and ${id} lead ${raft.id} in ${raft.term}`);
+    if (leader !== id)
+      throw new BrokenPromise(`Election Safety: both ${leader} and ${id} lead ${raft.id} in term ${raft.term}`);
     this.#leaders.set(raft.term, id);
     const { configuration } = raft.view();
     const voted = (voter: string) => voter === id || this.#votes.get(`${raft.term}/${voter}`) === id;
     if (!isQuorum(configuration, voted))
       throw new BrokenPromise(
-        `${id} leads ${raft.id} in ${raft.term} with the votes of ${everyone(configuration).filter(voted)} only`,
+        `${id} leads ${raft.id} in term ${raft.term} with only the votes of ${everyone(configuration).filter(voted)}`,
       );
     // A node that learns late that it has won need not have entries that were committed in later terms.
     const index = this.#committed.findLastIndex(({ during }) => during < raft.term);
     if (index > raft.log.start.index && raft.log.termAt(index) !== this.termAt(index))
-      throw new BrokenPromise(`Leader Completeness: ${id} leads ${raft.id} in ${raft.term} without entry ${index}`);
+      throw new BrokenPromise(
+        `Leader Completeness: ${id} leads ${raft.id} in term ${raft.term} without entry ${index}`,
+      );
   }
 
   /** Compares a run with those of other nodes; false when there was nothing to compare. @throws BrokenPromise when an entry differs */
@@ -182,7 +186,7 @@ export class GroupFacts {
           readBack,
         });
       else if (known.digest !== digest)
-        throw new BrokenPromise(`Log Matching: ${id} holds another entry ${index} of term ${term} in ${this.#id}`);
+        throw new BrokenPromise(`Log Matching: ${id} has a different entry ${index} of term ${term} in ${this.#id}`);
       before = term;
     });
     return true;
@@ -195,14 +199,14 @@ export class GroupFacts {
     if (term === undefined) {
       // The entry came with a snapshot, or is in a checkpoint: so another node has to have committed it.
       if (known === undefined)
-        throw new BrokenPromise(`${id} ${raft.id}: has entry ${index} from nobody who committed it`);
+        throw new BrokenPromise(`${id} ${raft.id}: entry ${index} is in a checkpoint, but no node has committed it`);
     } else if (known === undefined) {
       this.#committed.push({ term, during: raft.term });
       this.#checkTime(index, term);
       this.#follow(raft.configurationAt(index), index);
     } else if (known !== term)
       throw new BrokenPromise(
-        `State Machine Safety: ${id} commits entry ${index} of ${raft.id} of term ${term}, others that of ${known}`,
+        `State Machine Safety: ${id} committed entry ${index} of ${raft.id} with term ${term}, other nodes with term ${known}`,
       );
     const committed = this.#committed[index];
     if (committed !== undefined && raft.leads) committed.during = Math.min(committed.during, raft.term);
@@ -213,11 +217,11 @@ export class GroupFacts {
     const before = this.#configurations.at(-1)?.configuration ?? null;
     if (before !== null && (next === before || told(next) === told(before))) return;
     this.#configurations.push({ index, configuration: next });
-    this.#witness.note(`${this.#id} is on ${told(next)} from entry ${index}`);
+    this.#witness.note(`${this.#id} has configuration ${told(next)} from entry ${index}`);
     if (before !== null) this.#witness.count('group changed its members');
     if (before !== null && !mustMeet(before, next))
       throw new BrokenPromise(
-        `${this.#id} goes from ${told(before)} to ${told(next)} in entry ${index}: two majorities that need not meet`,
+        `${this.#id} changed from ${told(before)} to ${told(next)} in entry ${index}, but their quorums need not intersect`,
       );
   }
 
@@ -228,9 +232,7 @@ export class GroupFacts {
     const behind = known.madeAt * FASTEST_CLOCK - known.time;
     const early = this.#behind - behind;
     if (early > CUT_MS)
-      throw new BrokenPromise(
-        `cluster time of ${this.#id} jumps ahead: entry ${index} comes ${early.toFixed(1)} ms early`,
-      );
+      throw new BrokenPromise(`cluster time of ${this.#id} jumped ahead by ${early.toFixed(1)} ms at entry ${index}`);
     // An entry that was written just before a power cut may first be seen on a disk, long after it was made.
     if (!known.readBack) this.#behind = Math.max(this.#behind, behind);
   }
@@ -252,5 +254,5 @@ function mustMeet(one: Configuration, other: Configuration): boolean {
 
 function told({ voters, outgoing, learners }: Configuration): string {
   const voting = outgoing.length === 0 ? voters.join() : `${outgoing} and ${voters}`;
-  return learners.length === 0 ? voting : `${voting} with ${learners}`;
+  return learners.length === 0 ? voting : `${voting} with learners ${learners}`;
 }

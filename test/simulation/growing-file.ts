@@ -55,7 +55,7 @@ export class GrowingFile {
     let earliest = Number.POSITIVE_INFINITY;
     for (const piece of inOrder.reverse()) {
       if (piece.calledAt > earliest)
-        throw new BrokenPromise(`${name(piece)} stands in front of one that was there before`);
+        throw new BrokenPromise(`${name(piece)} precedes a piece whose append had completed earlier`);
       earliest = Math.min(earliest, piece.answer?.at ?? Number.POSITIVE_INFINITY);
     }
     for (const look of this.#looks) this.#checkLook(look, ends);
@@ -67,9 +67,11 @@ export class GrowingFile {
     for (let at = 0; at < all.length; ) {
       const piece = this.#pieces[Number.parseInt(all.toString('latin1', at, at + 10), 10)];
       if (piece === undefined || !all.subarray(at, at + piece.text.length).equals(Buffer.from(piece.text)))
-        throw new BrokenPromise(`at ${at} of a file stands what nobody has added`);
+        throw new BrokenPromise(`the file contains data at offset ${at} that no client appended`);
       if (ends.has(piece) || piece.isRefused)
-        throw new BrokenPromise(`${name(piece)} was ${piece.isRefused ? 'refused, and is there' : 'added twice'}`);
+        throw new BrokenPromise(
+          `${name(piece)} was ${piece.isRefused ? 'rejected, but is in the file' : 'appended twice'}`,
+        );
       at += piece.text.length;
       ends.set(piece, at);
     }
@@ -77,21 +79,22 @@ export class GrowingFile {
       const { answer } = piece;
       if (answer === null) continue;
       const end = ends.get(piece);
-      if (end !== answer.size) throw new BrokenPromise(`${name(piece)} was to end at ${answer.size}, not at ${end}`);
+      if (end !== answer.size)
+        throw new BrokenPromise(`${name(piece)} was reported to end at offset ${answer.size}, but ends at ${end}`);
       if (hashOf(all.subarray(0, end)) !== answer.sha256)
-        throw new BrokenPromise(`the file had another hash after ${name(piece)}`);
+        throw new BrokenPromise(`the hash that was reported for ${name(piece)} does not match the file`);
     }
     return ends;
   }
 
   #checkLook({ bytes, hash, calledAt, returnedAt }: Look, ends: ReadonlyMap<Piece, number>): void {
     if (hashOf(this.#all.subarray(0, bytes)) !== hash)
-      throw new BrokenPromise('a file that only grows was another one before');
+      throw new BrokenPromise('a read of the append-only file is not a prefix of its final content');
     for (const [piece, end] of ends) {
       if (end > bytes && piece.answer !== null && piece.answer.at < calledAt)
-        throw new BrokenPromise(`${name(piece)} was not there for somebody who looked after it was added`);
+        throw new BrokenPromise(`${name(piece)} is missing from a read that began after its append had completed`);
       if (end <= bytes && piece.calledAt > returnedAt)
-        throw new BrokenPromise(`${name(piece)} was seen before it was added`);
+        throw new BrokenPromise(`${name(piece)} was read before its append began`);
     }
   }
 }

@@ -55,17 +55,17 @@ async function take(holder: Cluster, mode: number, backup = 0, key = KEY): Promi
   return (value as [number])[0];
 }
 
-describe('the recall time limit', () => {
+describe('cache line recall timeout', () => {
   beforeEach(start);
 
-  it('does not let a read-only user take a line in a mode that can be exclusive', async () => {
+  it('does not let a read-only user take a cache line in a mode that can be exclusive', async () => {
     const reader = await login('read key=conf:*');
     for (const mode of [TAKE.E, TAKE.X])
       expect((await failure(cluster, reader.command('line.take', [mode, 0], { key: KEY }))).code).to.equal('FORBIDDEN');
     expect(await cluster.result(reader.nearCache().get(KEY))).to.equal(1);
   });
 
-  it('takes all lines from a holder with a long TTL, which keeps its session @long', async () => {
+  it('revokes all cache lines of an unresponsive holder with a long TTL, without ending its session @long', async () => {
     const holder = await login('read key=conf:*', { ttl_ms: 60_000 });
     const keys = Array.from({ length: 1100 }, (_, i) => `conf:${i}`);
     await cluster.result(Promise.all(keys.map((key) => holder.command('line.take', [TAKE.S, 0], { key }))));
@@ -76,13 +76,13 @@ describe('the recall time limit', () => {
     expect(await agreed(cluster)).to.equal(true);
   });
 
-  it("ends the session of a holder that sends keepalives under the name of a node's cache", async () => {
+  it("ends the session of an unresponsive holder that uses the client name of a node's cache", async () => {
     const holder = await login('read key=conf:*', { ttl_ms: 2500 }, 'cache:n3');
     await take(holder, TAKE.S);
     expect(await write(2)).to.be.below(LIMIT_MS);
   });
 
-  it('is not restarted by partial returns or by taking the line again', async () => {
+  it('is not restarted if the holder downgrades the cache line or takes it again', async () => {
     const holder = await login('write key=conf:*');
     const grant = await take(holder, TAKE.X);
     const began = cluster.time.now();
@@ -96,7 +96,7 @@ describe('the recall time limit', () => {
     expect(cluster.time.now() - began).to.be.below(LIMIT_MS);
   });
 
-  it('frees a line whose ended owner named a client as its backup, and leaves the lines of that client', async () => {
+  it("frees a cache line whose closed owner named a client as backup replica, without revoking that client's lines", async () => {
     const backup = await login('write key=conf:*', {}, 'backup');
     await take(backup, TAKE.S, 0, 'conf:other');
     const owner = await login('write key=conf:*');
@@ -106,7 +106,7 @@ describe('the recall time limit', () => {
     expect(await write(2, 'conf:other')).to.be.above(2500);
   });
 
-  it("frees a line whose owner named a node's cache as its backup", async () => {
+  it("frees a cache line whose unresponsive owner named a node's cache as backup replica", async () => {
     const holder = await login('write key=conf:*', { ttl_ms: 2500 });
     await take(holder, TAKE.X, cluster.node('n3').cache.host.session.id);
     expect(await write(2)).to.be.below(LIMIT_MS);
@@ -128,7 +128,7 @@ describe('the recall time limit', () => {
     expect(near.peek(KEY)).to.not.equal(1);
   });
 
-  it('leaves the other lines to a near cache that returns a line late', async () => {
+  it('lets a near cache keep its other cache lines if it responds to a recall late', async () => {
     const near = (await login('read key=conf:*')).nearCache();
     await write(1, 'conf:other');
     await cluster.result(near.getMany([KEY, 'conf:other']));
@@ -145,7 +145,7 @@ describe('the recall time limit', () => {
 describe('a client whose permission was revoked', () => {
   beforeEach(start);
 
-  it('drops that key from its near cache, and keeps its other keys', async () => {
+  it('drops the forbidden key from its near cache and keeps its other keys', async () => {
     const near = (await login('read key=conf:* key=own:*')).nearCache();
     await write(1, 'own:a');
     await cluster.result(near.getMany([KEY, 'own:a']));
@@ -167,7 +167,7 @@ describe('a client whose permission was revoked', () => {
     expect(await write(2)).to.be.below(LIMIT_MS);
   });
 
-  it('gets FORBIDDEN for its former holds, and goes on with other names', async () => {
+  it('gets FORBIDDEN when it releases its former holds, and can still use permitted locks and queues', async () => {
     const client = await login('write lock=* sem=* queue=*');
     await cluster.result(client.command('sem.set', ['pool', 1]));
     await cluster.result(client.queue('jobs').enqueue(1));
@@ -192,7 +192,7 @@ describe('a client whose permission was revoked', () => {
     expect(outcome).to.include({ code: 'VOID' });
   });
 
-  it('ends withLock with LOCK_LOST', async () => {
+  it('fails a running withLock() with LOCK_LOST', async () => {
     const client = await login('write lock=*');
     const running = client.withLock(
       'deploy',
@@ -204,7 +204,7 @@ describe('a client whose permission was revoked', () => {
     expect((await failure(cluster, running)).code).to.equal('LOCK_LOST');
   });
 
-  it('ends a worker with FORBIDDEN', async () => {
+  it('stops a running worker with FORBIDDEN', async () => {
     const client = await login('write queue=*');
     const working = client.queue('jobs').work(() => {}, { signals: false });
     working.catch(() => {});
@@ -215,7 +215,7 @@ describe('a client whose permission was revoked', () => {
 });
 
 describe('a command without permission', () => {
-  it('counts as letting go only if it gives up what its own session holds', async () => {
+  it('counts as a release only if it releases what its own session holds', async () => {
     await start();
     await cluster.result(operator.command('sem.set', ['pool', 1]));
     await cluster.result(operator.command('sem.acquire', [7, 'pool', 1, 0]));

@@ -4,7 +4,7 @@ import type { Cluster, Handler, JobNews, Queue, Task, WorkFailure, WorkOptions }
 import type { SimulatedCluster } from './cluster.js';
 import { failure, leaderOf, running, SOON_MS } from './words.js';
 
-describe('a simulated queue that keeps events', () => {
+describe('job results and events', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let jobs: Queue;
@@ -50,7 +50,7 @@ describe('a simulated queue that keeps events', () => {
     return { counts, report: await cluster.result(jobs.result(id)) };
   }
 
-  it('returns the dates in a job, its progress and its result', async () => {
+  it("preserves Date values in a job's body, progress and result", async () => {
     const body = { at: [new Date(-1500)] };
     const { report } = await handle((job, task) => task.progress(job).then(() => job), {}, body);
     expect(events()).to.deep.equal([body, 'completed']);
@@ -77,7 +77,7 @@ describe('a simulated queue that keeps events', () => {
     );
   });
 
-  it('completes a job and reports the reason if the disks have no room for its result', async () => {
+  it('completes a job and reports the reason if the disks have no space for its result', async () => {
     const filler = client.queue('filler');
     const fillDisks = async () => {
       for (const id of cluster.ids) cluster.disk(id).faults.leave(0);
@@ -88,7 +88,7 @@ describe('a simulated queue that keeps events', () => {
     expect(report).to.have.property('resultError').that.contains('have free disk space');
   });
 
-  it('delivers progress that is not awaited in order and before the end, and ignores later progress', async () => {
+  it('delivers unawaited progress in order before the completion, and ignores progress after it', async () => {
     let ended: Task | undefined;
     await handle((_, task) => {
       ended = task;
@@ -98,7 +98,7 @@ describe('a simulated queue that keeps events', () => {
     expect([events(), warnings]).to.deep.equal([[10, 50, 100, 'completed'], []]);
   });
 
-  it('delivers progress that is not awaited before the failure of its job', async () => {
+  it("delivers unawaited progress before the job's failure", async () => {
     const handler: Handler = (_, task) => {
       void task.progress(10);
       throw new Error('no');
@@ -121,7 +121,7 @@ describe('a simulated queue that keeps events', () => {
     expect(promises.size).to.be.below(500);
   });
 
-  it('warns once of unstorable progress that is not awaited, and rejects it if it is awaited', async () => {
+  it('warns once about unawaited progress that cannot be stored, and rejects the promise if it is awaited', async () => {
     let codes: unknown[] = [];
     const values = [new Set(), 'x'.repeat(70_000)];
     await handle(async (_, task) => {
@@ -134,7 +134,7 @@ describe('a simulated queue that keeps events', () => {
     expect(warnings[0]).to.contain('progress() of message 1 failed and was not awaited: cannot store a Set');
   });
 
-  it('retries a job whose nack failed without being awaited, however long the handler goes on', async () => {
+  it('retries a job whose unawaited nack failed, even if the handler keeps running', async () => {
     const handler: Handler = async (_, task) => {
       void task.nack({ delay_ms: -1 });
       await pause(100);
@@ -143,7 +143,7 @@ describe('a simulated queue that keeps events', () => {
     expect(events()).to.deep.equal(['failed']);
   });
 
-  it('survives calls that are not awaited on a message that was redelivered', async () => {
+  it('causes no unhandled rejection for unawaited calls on a message that was redelivered', async () => {
     await cluster.result(jobs.produce(1));
     const [stale] = await cluster.result(jobs.consume({ visibility_ms: 100 }));
     await cluster.result(jobs.consume({ wait_ms: 5000 }));
@@ -152,7 +152,7 @@ describe('a simulated queue that keeps events', () => {
     expect(await failure(cluster, stale.extend())).to.include({ code: 'STALE_RECEIPT' });
   });
 
-  it('survives calls that are not awaited after the client has closed', async () => {
+  it('causes no unhandled rejection or warning for unawaited task calls after the client has closed', async () => {
     let task: Task | undefined;
     await cluster.result(jobs.produce(1));
     const handler: Handler = (_, given) => {
@@ -168,7 +168,7 @@ describe('a simulated queue that keeps events', () => {
     expect(warnings).to.deep.equal([]);
   });
 
-  it('turns the errors of listeners into warnings', async () => {
+  it('turns exceptions in listeners into process warnings', async () => {
     const fail = () => {
       throw Object.create(null);
     };
@@ -178,7 +178,7 @@ describe('a simulated queue that keeps events', () => {
     expect(names).to.have.members(['a listener', 'onFailure', 'onProgress']);
   });
 
-  it('keeps to its rate across a pause, redeliveries, dequeues and a restart of all nodes @long', async () => {
+  it('enforces the rate limit across a pause, redeliveries, dequeues and a restart of all nodes @long', async () => {
     await cluster.result(jobs.settings({ rate: 10 }));
     await cluster.result(jobs.produceMany(Array(100).fill(1)));
     const times: number[] = [];

@@ -141,7 +141,7 @@ export class Judge {
     const term = this.#raft(id, group)?.durableTerm ?? during;
     if (term < during)
       throw new BrokenPromise(
-        `${id} ${group}: its checkpoint is at entry ${index}, committed in term ${during}, and its disk knows term ${term}`,
+        `${id} ${group}: the checkpoint at entry ${index} was committed in term ${during}, but the durable term is ${term}`,
       );
   }
 
@@ -179,7 +179,7 @@ export class Judge {
         // Of a node on an older copy, only the log from before is known here.
         if (raft !== undefined && !this.#court.isOlder(from) && message.match > raft.log.durable)
           throw new BrokenPromise(
-            `${from} ${message.group}: acknowledges ${message.match}, durable is ${raft.log.durable}`,
+            `${from} ${message.group}: acknowledged entry ${message.match}, but is durable only up to ${raft.log.durable}`,
           );
         break;
       }
@@ -209,12 +209,16 @@ export class Judge {
       }
       const { durable } = old.log;
       if (!this.#keeps(old.log, raft.log))
-        throw new BrokenPromise(`${id} ${old.id}: durable entry ${durable} of term ${old.log.termAt(durable)} is gone`);
+        throw new BrokenPromise(
+          `${id} ${old.id}: durable entry ${durable} of term ${old.log.termAt(durable)} was lost in a restart`,
+        );
       const word = this.#words.get(`${id}/${old.id}`);
       if (word === undefined) continue;
-      if (raft.term < word.term) throw new BrokenPromise(`${id} ${old.id}: term ${word.term} is forgotten`);
+      if (raft.term < word.term) throw new BrokenPromise(`${id} ${old.id}: term ${word.term} was lost in a restart`);
       if (raft.term === word.votedIn && raft.vote !== word.vote)
-        throw new BrokenPromise(`${id} ${old.id}: its vote for ${word.vote} in term ${word.votedIn} is forgotten`);
+        throw new BrokenPromise(
+          `${id} ${old.id}: the vote for ${word.vote} in term ${word.votedIn} was lost in a restart`,
+        );
     }
     const seen = [...node.groups.replicas()].map((replica) => ({
       replica,
@@ -251,20 +255,23 @@ export class Judge {
     const { log } = raft;
     raft.check();
     if (raft.repairing && !this.#court.isDamaged(id))
-      throw new BrokenPromise(`${id} ${raft.id} is under repair, and nothing was damaged`);
-    if (raft.term < seen.term) throw new BrokenPromise(`${id} ${raft.id}: term ${raft.term} after ${seen.term}`);
+      throw new BrokenPromise(`${id} ${raft.id} is under repair although its disk was not corrupted`);
+    if (raft.term < seen.term)
+      throw new BrokenPromise(`${id} ${raft.id}: term decreased from ${seen.term} to ${raft.term}`);
     if (raft.commit < seen.commit)
-      throw new BrokenPromise(`${id} ${raft.id}: commit ${raft.commit} after ${seen.commit}`);
+      throw new BrokenPromise(`${id} ${raft.id}: commit index decreased from ${seen.commit} to ${raft.commit}`);
     if (replica.applied < seen.applied)
-      throw new BrokenPromise(`${id} ${raft.id}: applied ${replica.applied} after ${seen.applied}`);
+      throw new BrokenPromise(`${id} ${raft.id}: applied index decreased from ${seen.applied} to ${replica.applied}`);
     if (seen.repairing && !raft.repairing && log.durable < seen.owed)
-      throw new BrokenPromise(`${id} ${raft.id}: repaired up to ${log.durable}, ${seen.owed} was committed before`);
+      throw new BrokenPromise(
+        `${id} ${raft.id}: the repair ended at entry ${log.durable}, but entry ${seen.owed} was already committed`,
+      );
     if (raft.term !== seen.term) this.#factsOf(raft.id).entered(id, raft);
     const begins = seen.repairing && raft.repairing && seen.term !== raft.term;
     if (begins) this.#factsOf(raft.id).forgetVotes(id, raft.term);
     const sameOffice = seen.leads && raft.leads && seen.term === raft.term;
     if (sameOffice && log.start.index <= seen.last && log.termAt(seen.last) !== seen.lastTerm)
-      throw new BrokenPromise(`Leader Append-Only: ${id} lost entry ${seen.last} of ${raft.id}, which it leads`);
+      throw new BrokenPromise(`Leader Append-Only: leader ${id} lost entry ${seen.last} of ${raft.id}`);
     this.#compare(id, seen);
     if (raft.leads && !(seen.leads && seen.term === raft.term)) this.#factsOf(raft.id).elected(id, raft);
     if (raft.commit > seen.commit) this.#commits(id, seen);
@@ -288,20 +295,22 @@ export class Judge {
     const next = raft.log.termAt(index + 1) ?? term;
     if (next < term)
       throw new BrokenPromise(
-        `Log Matching: in ${raft.id} of ${id} an entry of term ${next} follows ${index} of ${term}`,
+        `Log Matching: in ${raft.id} on ${id}, an entry of term ${next} follows entry ${index} of term ${term}`,
       );
     const known = this.#factsOf(raft.id).termAt(index);
     if (known !== term)
       throw new BrokenPromise(
-        `${id} ${raft.id}: the log begins behind entry ${index} of term ${term}, committed is one of ${known}`,
+        `${id} ${raft.id}: the log starts after entry ${index} of term ${term}, but the committed entry has term ${known}`,
       );
     const checkpoint = this.#court.checkpoint(id, raft.id);
     if (checkpoint < index)
-      throw new BrokenPromise(`${id} ${raft.id}: purged up to ${index}, the checkpoint on disk is at ${checkpoint}`);
+      throw new BrokenPromise(
+        `${id} ${raft.id}: compacted up to entry ${index}, but the durable checkpoint is at ${checkpoint}`,
+      );
   }
 
   #mayVote(id: string, group: string): void {
-    if (this.#raft(id, group)?.repairing) throw new BrokenPromise(`${id} votes in ${group} while it is under repair`);
+    if (this.#raft(id, group)?.repairing) throw new BrokenPromise(`${id} voted in ${group} while under repair`);
   }
 
   // A replica under repair must not take part in a term that a member may have left with its help (node/raft/repair.ts). Members that joined later never had
@@ -312,10 +321,12 @@ export class Judge {
     const { voters, outgoing } = this.configuration(group);
     const unheard = [...voters, ...outgoing].filter((voter) => seen.owes.has(voter) && !seen.terms.has(voter));
     if (unheard.length > 0)
-      throw new BrokenPromise(`${id} takes part in ${group} under repair, and has not heard the term of ${unheard}`);
+      throw new BrokenPromise(`${id} responded in ${group} while under repair, before learning the term of ${unheard}`);
     const latest = Math.max(...seen.terms.values());
     if (term < latest)
-      throw new BrokenPromise(`${id} takes part in term ${term} of ${group} under repair, though told of ${latest}`);
+      throw new BrokenPromise(
+        `${id} responded in term ${term} of ${group} while under repair, although it had learned of term ${latest}`,
+      );
   }
 
   // Log Matching: compares entries that were appended, or read back from disk to be applied.
@@ -340,7 +351,9 @@ export class Judge {
     for (let index = seen.commit + 1; index <= commit; index++) facts.commits(id, raft, index);
     const term = log.termAt(commit) ?? -1;
     if (raft.leads && seen.leads && seen.term === raft.term && term !== raft.term)
-      throw new BrokenPromise(`${id} ${raft.id}: commits entry ${commit} of term ${term} by counting, in ${raft.term}`);
+      throw new BrokenPromise(
+        `${id} ${raft.id}: committed entry ${commit} of term ${term} by counting replicas in term ${raft.term}`,
+      );
     // A node that learns of the commit later may be in another configuration by then, or in none.
     if (decides) this.#checkDurable(id, seen, commit, term);
   }
@@ -356,7 +369,7 @@ export class Judge {
     const voters = everyone(configuration).filter((voter) => isVoter(configuration, voter));
     if (!isQuorum(configuration, (voter) => holds(voter) || repairs(voter)))
       throw new BrokenPromise(
-        `${id} ${raft.id}: commits entry ${index}, durable only on ${voters.filter(holds).join() || 'nobody'}`,
+        `${id} ${raft.id}: committed entry ${index}, which is durable only on ${voters.filter(holds).join() || 'no node'}`,
       );
     for (const voter of voters.filter(repairs)) {
       const theirs = this.#seen(voter, raft.id);
@@ -377,7 +390,9 @@ export class Judge {
       if (match === 0 || theirs === undefined || theirs.term !== raft.term || theirs.repairing) continue;
       const purged = Math.max(theirs.log.start.index, raft.log.start.index) > match;
       if (theirs.log.durable < match || (!purged && theirs.log.termAt(match) !== raft.log.termAt(match)))
-        throw new BrokenPromise(`${id} leads ${raft.id} and believes that ${other} has entry ${match}`);
+        throw new BrokenPromise(
+          `leader ${id} of ${raft.id} has match index ${match} for ${other}, which lacks that entry`,
+        );
     }
   }
 

@@ -115,12 +115,12 @@ const declared = (what: Lasting) =>
     .map(([name]) => name);
 
 describe('operations that wait or hold', () => {
-  it('each have a case in lasting-cases.ts', () => {
+  it('has a test case for every operation that is declared to wait or hold', () => {
     expect(Object.keys(WAITS)).to.have.members(declared('wait'));
     expect(Object.keys(HOLDS)).to.have.members(declared('hold'));
   });
 
-  describe('when their permission is revoked', () => {
+  describe('after the permission is revoked', () => {
     let seen: Map<string, unknown>;
     before(async () => {
       seen = await observeCases((stage) => stage.grant('ann', KEPT), false);
@@ -129,22 +129,22 @@ describe('operations that wait or hold', () => {
 
     for (const [title, { isAlwaysPermitted }] of Object.entries({ ...WAITS, ...OTHER_WAITS }))
       if (isAlwaysPermitted)
-        it(`${title} keeps waiting, because it needs no permission`, () => {
+        it(`keeps ${title} waiting, because it needs no permission`, () => {
           expect(seen.get(`lost wait ${title}`)).to.deep.equal(undisturbed);
         });
       else
-        it(`${title} stops waiting with FORBIDDEN, but only on the forbidden name`, () => {
+        it(`fails a waiting ${title} with FORBIDDEN, but only on the forbidden resource`, () => {
           expect(seen.get(`lost wait ${title}`)).to.deep.equal(ENDED);
           expect(seen.get(`kept wait ${title}`)).to.deep.equal(undisturbed);
         });
 
     for (const title of Object.keys(HOLDS))
-      it(`${title} loses its hold, but only on the forbidden name`, () => {
+      it(`releases the hold of ${title}, but only on the forbidden resource`, () => {
         expect([seen.get(`lost hold ${title}`), seen.get(`kept hold ${title}`)]).to.deep.equal([true, false]);
       });
   });
 
-  describe('when their user is removed and created again', () => {
+  describe('after the user is removed and recreated', () => {
     let seen: Map<string, unknown>;
     before(async () => {
       seen = await observeCases(({ cluster, operator }) => {
@@ -156,11 +156,11 @@ describe('operations that wait or hold', () => {
 
     for (const [title, { isAlwaysPermitted, onRemoval = 'FORBIDDEN' }] of Object.entries({ ...WAITS, ...OTHER_WAITS }))
       if (isAlwaysPermitted)
-        it(`${title} ends with its session`, () => {
+        it(`ends a waiting ${title} by closing its session`, () => {
           expect(seen.get('open sessions')).to.deep.equal([]);
         });
       else
-        it(`${title} stops waiting with ${onRemoval}`, () => {
+        it(`fails a waiting ${title} with ${onRemoval}`, () => {
           expect(seen.get(`lost wait ${title}`)).to.deep.equal({
             ...ENDED,
             afterOneSecond: onRemoval,
@@ -169,13 +169,13 @@ describe('operations that wait or hold', () => {
         });
 
     for (const title of Object.keys(HOLDS))
-      it(`${title} loses its hold`, () => {
+      it(`releases the hold of ${title}`, () => {
         expect(seen.get(`lost hold ${title}`)).to.equal(true);
       });
   });
 });
 
-describe('a revocation', () => {
+describe('revocation', () => {
   let stage: Stage;
   let cluster: SimulatedCluster;
   let ann: Cluster;
@@ -190,7 +190,7 @@ describe('a revocation', () => {
     ['user', () => stage.remove('ann')],
     ['secret', () => stage.grant('ann', ALL, secretOf('ann', 'y'))],
   ] as const)
-    it(`of a ${what} ends status subscriptions, and reports each node as down`, async () => {
+    it(`ends status subscriptions and reports each node as down if the ${what} is revoked`, async () => {
       const news: string[] = [];
       ann.observe((one) => news.push(JSON.stringify(one)));
       await cluster.pass(200);
@@ -202,7 +202,7 @@ describe('a revocation', () => {
       expect(news.join()).not.to.contain('private');
     });
 
-  it('of a user aborts the signals of all their locks and permits', async () => {
+  it('aborts the signals of all locks and permits of a removed user', async () => {
     await cluster.result(stage.operator.command('sem.set', ['pool', 1]));
     const locks = ['deploy', 'build', 'test'].map((name) => ann.lock(name).acquire());
     const holds = await cluster.result(Promise.all([...locks, ann.semaphore('pool').acquire()]));
@@ -216,7 +216,7 @@ describe('a revocation', () => {
     ['write permission', () => stage.grant('ann', [['read', 'all', '*']]), 'FORBIDDEN'],
     ['user', () => stage.remove('ann'), 'LOGIN_FAILED'],
   ] as const)
-    it(`of a ${what} aborts the signal of a running job`, async () => {
+    it(`aborts the signal of a running job if the ${what} is revoked`, async () => {
       await cluster.result(stage.other.queue('jobs').enqueue(1));
       const signals: AbortSignal[] = [];
       const handler = (_: unknown, { signal }: Task) => new Promise(() => signals.push(signal));
@@ -227,7 +227,7 @@ describe('a revocation', () => {
       expect(signals.map(({ reason }) => reason?.code)).to.deep.equal([code]);
     });
 
-  it('of a user spares the session that they open after being created again', async () => {
+  it('does not close a session that a removed user opens after being recreated', async () => {
     await cluster.result(ann.queue('jobs').enqueue(1));
     await cluster.pass(200);
     await stage.remove('ann');
@@ -242,7 +242,7 @@ describe('a revocation', () => {
     expect(lock.state).to.equal('held');
   });
 
-  it('of an old secret lets a client continue its wait with the new secret', async () => {
+  it('lets a client continue a blocking dequeue with its new secret after the old one is revoked', async () => {
     const waiting = follow(ann.command('queue.dequeue', [60_000], { queue: 'jobs', timeout_ms: 60_000 }));
     await cluster.pass(200);
     stage.annSecret = secretOf('ann', 'y');
@@ -258,7 +258,7 @@ describe('a revocation', () => {
     ['permission', () => stage.grant('ann', KEPT)],
     ['user', () => stage.remove('ann')],
   ] as const)
-    it(`of a ${what} that a shard's leader missed is the first entry of the next leader`, async () => {
+    it(`is applied first by a shard's new leader if the previous leader missed that the ${what} was revoked`, async () => {
       const group = ann.groupOf('jobs');
       await lead(cluster, 'n3', group);
       await cluster.result(stage.other.queue('jobs').size());

@@ -24,7 +24,7 @@ function memberAsSeenBy(cluster: SimulatedCluster, observer: string, member: str
     .members.find(({ id }) => id === member);
 }
 
-describe('links of a simulated cluster', () => {
+describe('network links', () => {
   async function withClient() {
     const cluster = await running();
     const client = await cluster.result(cluster.client('a'));
@@ -38,7 +38,7 @@ describe('links of a simulated cluster', () => {
     return { cluster, client, enqueue, timeToEnqueue };
   }
 
-  it('replaces connections between nodes that have gone silent', async () => {
+  it('replaces blackholed connections between nodes within 3 s', async () => {
     const { cluster, timeToEnqueue } = await withClient();
     eachPair(cluster.ids, (a, b) => cluster.network.silence(a, b));
     expect(await timeToEnqueue()).to.be.below(RESUME_MS);
@@ -56,7 +56,7 @@ describe('links of a simulated cluster', () => {
     }
   });
 
-  it('does not wait for the handshake timeout if an attempt to reach a member has gone silent', async () => {
+  it('does not wait for the handshake timeout if a connection attempt to a member is blackholed', async () => {
     const cluster = await running();
     cluster.pause('n3');
     await cluster.pass(3200);
@@ -66,7 +66,7 @@ describe('links of a simulated cluster', () => {
     expect(memberAsSeenBy(cluster, 'n1', 'n3')?.connected).to.equal(true);
   });
 
-  it("does not wait for the handshake timeout if a client's attempts have gone silent", async () => {
+  it("does not wait for the handshake timeout if a client's connection attempts are blackholed", async () => {
     const { cluster, timeToEnqueue } = await withClient();
     for (const id of cluster.ids) cluster.pause(id);
     await cluster.pass(5200);
@@ -75,7 +75,7 @@ describe('links of a simulated cluster', () => {
     expect(await timeToEnqueue()).to.be.below(RESUME_MS);
   });
 
-  it('reports a timeout on both nodes if one direction is lost, until the link is back', async () => {
+  it('reports a timeout on both nodes while one direction of their link is blocked', async () => {
     const cluster = await running();
     const causes = () =>
       [memberAsSeenBy(cluster, 'n2', 'n3'), memberAsSeenBy(cluster, 'n3', 'n2')].map((one) => one?.unreachable?.cause);
@@ -95,7 +95,7 @@ describe('links of a simulated cluster', () => {
     });
   });
 
-  it('keeps idle links, and links of processes that all stall together', async () => {
+  it('keeps links open while they are idle or all nodes stall together', async () => {
     const cluster = await running();
     await cluster.pass(4000);
     for (const id of cluster.ids) cluster.pause(id);
@@ -122,7 +122,7 @@ describe('links of a simulated cluster', () => {
   });
 });
 
-describe('address changes in a simulated cluster', () => {
+describe('address changes', () => {
   function restartAt(cluster: SimulatedCluster, addresses: Readonly<Record<string, string>>): void {
     for (const [id, address] of Object.entries(addresses)) {
       cluster.kill(id);
@@ -155,7 +155,7 @@ describe('address changes in a simulated cluster', () => {
     return cluster;
   }
 
-  it("passes a node's new address to the members, the map and a connected client", async () => {
+  it("propagates a node's new address to the members, the cluster map and a connected client", async () => {
     const cluster = await running();
     const client = await cluster.result(cluster.client('a'));
     restartAt(cluster, { n3: '127.0.0.1:7203' });
@@ -168,7 +168,7 @@ describe('address changes in a simulated cluster', () => {
     expect(value).to.include({ node: 'n3', address: '127.0.0.1:7203' });
   });
 
-  it('connects two members that joined later and move together, without a quorum @long', async () => {
+  it('reconnects two later-joined members that change address together, even without a quorum @long', async () => {
     const cluster = await grown();
     for (const id of ['n2', 'n3']) cluster.kill(id);
     restartAt(cluster, { n4: '127.0.0.1:7204', n5: '127.0.0.1:7205' });
@@ -178,7 +178,7 @@ describe('address changes in a simulated cluster', () => {
     await isKnownEverywhere(cluster);
   });
 
-  it('connects members that swap addresses while all first members move @long', async () => {
+  it('reconnects members that swap addresses while all initial members also change address @long', async () => {
     const cluster = await grown();
     const [n4, n5] = [cluster.address('n5'), cluster.address('n4')];
     restartAt(cluster, { n1: '127.0.0.1:7201', n2: '127.0.0.1:7202', n3: '127.0.0.1:7203', n4, n5 });

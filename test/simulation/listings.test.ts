@@ -12,7 +12,7 @@ const SECRET = `ann@sim/${'x'.repeat(43)}`;
 const AUTHORITY = Buffer.alloc(16, 7);
 const OPTIONS = { timeout_ms: 30_000 };
 
-describe('after the leader of all groups has failed', () => {
+describe('listings after a failover of all Raft groups', () => {
   let cluster: SimulatedCluster;
   let operator: Cluster;
   let ann: Cluster;
@@ -47,7 +47,7 @@ describe('after the leader of all groups has failed', () => {
     ann = await cluster.result(cluster.client('ann', OPTIONS, identity));
   });
 
-  it('a restricted user lists exactly their own names', async () => {
+  it('shows a restricted user only the resources that they may read', async () => {
     const shard = { group: 's0' };
     const listings = {
       'line.keys': ann.read('line.keys', ['', '', 10], shard),
@@ -64,12 +64,12 @@ describe('after the leader of all groups has failed', () => {
     }
   });
 
-  it('peek shows the job behind its message group as blocked', async () => {
+  it('shows a job that waits for its message group as blocked in peek()', async () => {
     const jobs = await cluster.result(ann.queue('own').peek());
     expect(jobs.map(({ state }) => state)).to.deep.equal(['ready', 'blocked']);
   });
 
-  it('the authority of a secret is still known, on all replicas', async () => {
+  it('keeps the certificate authority recorded for a secret, on all replicas', async () => {
     const { users } = await cluster.result(listSecrets(operator));
     expect(users).to.deep.equal([['ann', [AUTHORITY.toString('hex'), null]]]);
     expect(await agreed(cluster)).to.equal(true);

@@ -25,7 +25,7 @@ export class LivingCaches {
       const client = this.#clients.get(session) ?? '';
       if (isCacheClient(client) && client !== this.#clients.get(by))
         throw new BrokenPromise(
-          `session ${session} of ${client} is ended at once by ${this.#clients.get(by)}: it may live`,
+          `session ${session} of ${client} was closed by ${this.#clients.get(by)} although the cache may be alive`,
         );
     }
   }

@@ -9,7 +9,7 @@ import { drained, failure, lead, running, SOON_MS } from './words.js';
 
 const TTL_MS = 2000;
 
-describe('a message of a simulated cluster', () => {
+describe('unconfirmed deliveries', () => {
   let cluster: SimulatedCluster;
   let worker: Cluster;
   let other: Cluster;
@@ -24,7 +24,7 @@ describe('a message of a simulated cluster', () => {
   const backlog = () => cluster.machine('n1').node?.groups.messagesOf('s0')[0]?.find('jobs');
   const lent = () => (backlog()?.size ?? 0) - (backlog()?.ready ?? 0);
 
-  it('is still the queue’s when the dequeue that took it was given up, at whatever moment', async () => {
+  it('never loses a message if its dequeue is aborted, whatever the timing', async () => {
     for (let ms = 0; ms < 8; ms += 0.5) {
       await cluster.result(other.queue('jobs').enqueue(ms));
       const stop = new AbortController();
@@ -42,7 +42,7 @@ describe('a message of a simulated cluster', () => {
     }
   });
 
-  it('comes back when its taker is killed before it heard of it', async () => {
+  it('redelivers a message if the consumer is killed before it receives the response', async () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     void worker.queue('jobs').dequeue();
     await cluster.until(() => lent() === 1, SOON_MS);
@@ -50,7 +50,7 @@ describe('a message of a simulated cluster', () => {
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 20_000 }))).to.have.property('body', 'job');
   });
 
-  it('comes back when it went to somebody who waited, and was killed', async () => {
+  it('redelivers a message that was assigned to a waiting consumer which had been killed', async () => {
     void worker.queue('jobs').dequeue({ wait_ms: 60_000 });
     await cluster.pass(100);
     cluster.killClient('worker');
@@ -59,14 +59,14 @@ describe('a message of a simulated cluster', () => {
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 20_000 }))).to.have.property('body', 'job');
   });
 
-  it('stays with whoever received it, though the client closes at once', async () => {
+  it('does not redeliver a received message if the client closes immediately', async () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     expect(await cluster.result(worker.queue('jobs').dequeue())).to.have.property('body', 'job');
     await cluster.result(worker.close());
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 3 * TTL_MS }))).to.equal(undefined);
   });
 
-  it('is not given to who stood still until somebody else had it', async () => {
+  it("fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client", async () => {
     const late = worker.queue('jobs').dequeue({ wait_ms: 60_000 });
     await cluster.pass(100);
     cluster.processOf('worker').pause();
@@ -78,7 +78,7 @@ describe('a message of a simulated cluster', () => {
     expect(error.details).to.deep.equal({ message: { id: 1, body: 'job' } });
   });
 
-  it('is given to who stood still for so short a time that it is still lent, once that is sure', async () => {
+  it('returns the message to a briefly paused consumer once its session is confirmed to be open', async () => {
     const call = worker.queue('jobs').dequeue({ wait_ms: 60_000 });
     await cluster.pass(100);
     cluster.processOf('worker').pause();
@@ -90,7 +90,7 @@ describe('a message of a simulated cluster', () => {
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 3 * TTL_MS }))).to.equal(undefined);
   });
 
-  it('stays with who computes as soon as it has it, before that could be confirmed', async () => {
+  it('does not redeliver a dequeued message if the consumer blocks its event loop before confirming it', async () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     expect(await cluster.result(worker.queue('jobs').dequeue())).to.have.property('body', 'job');
     cluster.processOf('worker').compute();
@@ -100,7 +100,7 @@ describe('a message of a simulated cluster', () => {
     await cluster.until(() => backlog()?.size === 0, SOON_MS);
   });
 
-  it('is its worker’s, who computes as soon as it has it', async () => {
+  it('does not redeliver a consumed message if the worker blocks its event loop right after receiving it', async () => {
     await cluster.result(other.queue('jobs').produce('job'));
     const consumed = worker.queue('jobs').consume({ visibility_ms: 60_000 });
     // Work that was put off until then is not done.
@@ -112,7 +112,7 @@ describe('a message of a simulated cluster', () => {
     expect(await cluster.result(message?.ack() ?? Promise.reject())).to.deep.equal({ late: false });
   });
 
-  it('is lent to the same caller under the next leader, and after a restart of all', async () => {
+  it('completes the same dequeue after a leader change and a restart of all nodes', async () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     for (const id of ['n1', 'n2', 'n3']) cluster.network.block(id, 'worker');
     const call = worker.queue('jobs').dequeue({ timeout_ms: 30_000 });
@@ -125,7 +125,7 @@ describe('a message of a simulated cluster', () => {
     await cluster.until(() => backlog()?.size === 0, SOON_MS);
   });
 
-  it('waits in its place while another is taken', async () => {
+  it('puts the message of an aborted dequeue back in its original position', async () => {
     for (const body of [1, 2, 3]) await cluster.result(other.queue('jobs').enqueue(body));
     const stop = new AbortController();
     const call = failure(cluster, worker.queue('jobs').dequeue({ signal: stop.signal }));

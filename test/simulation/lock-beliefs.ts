@@ -104,7 +104,7 @@ export class Beliefs {
     if ('permits' in held) {
       const all = [belief, ...others].reduce((sum, one) => sum + ('permits' in one.held ? one.held.permits : 0), 0);
       if (all > this.#permits)
-        throw new BrokenPromise(`Exclusion: ${all} permits of ${held.name} are out: ${[belief, ...others].map(tell)}`);
+        throw new BrokenPromise(`Exclusion: ${all} permits of ${held.name} are held: ${[belief, ...others].map(tell)}`);
       return;
     }
     for (const other of others)
@@ -126,7 +126,7 @@ export class Beliefs {
       } else if (!belief.told && !belief.released) {
         if (belief.overdue > 0 && now > Math.max(belief.overdue, resumedAt) + TOLD_MS)
           throw new BrokenPromise(
-            `${tell(belief)} of ${belief.held.name} is not told that it is lost, ${(now - belief.overdue).toFixed(1)} ms after session ${belief.session} could not be relied on any more`,
+            `${tell(belief)} was not notified of losing ${belief.held.name}, ${(now - belief.overdue).toFixed(1)} ms after session ${belief.session} lost its lease`,
           );
         belief.overdue ||= now;
       }

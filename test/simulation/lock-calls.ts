@@ -88,7 +88,7 @@ export class LockCalls {
           : await context.acquire(wanted, options);
       return { output: locks.map(({ token }) => token) };
     };
-    const what = `acquires ${wanted.map(([name, mode]) => `${name}:${mode}`)} for ${id}, waits ${how.wait_ms}`;
+    const what = `acquires ${wanted.map(([name, mode]) => `${name}:${mode}`)} for ${id}, waits ${how.wait_ms} ms`;
     const ended = await this.calls.call(client, this.#asked(what, how, this.#fair(owner, names, how)), ask, {
       ok: (tokens) => {
         ops.forEach((op, i) => {
@@ -134,7 +134,7 @@ export class LockCalls {
       this.#believe(owner, belief);
       return { output: true };
     };
-    const what = `takes ${permits} of ${SEMAPHORE} for ${owner.id}, waits ${how.wait_ms}`;
+    const what = `acquires ${permits} permits of ${SEMAPHORE} for ${owner.id}, waits ${how.wait_ms} ms`;
     const fair = new Set([...LOST, how.wait_ms > 0 ? 'LOCK_TIMEOUT' : 'WOULD_BLOCK']);
     await this.calls.call(client, this.#asked(what, how, fair), ask, {
       ok: () => records.ok(op, true, this.#now),
@@ -160,7 +160,7 @@ export class LockCalls {
       this.#givenBack(owner, lock.name, asked);
       owner.unsure = true;
     };
-    const what = `converts ${lock.name} of ${id} from ${lock.mode} to ${mode}, waits ${how.wait_ms}`;
+    const what = `converts ${lock.name} of ${id} from ${lock.mode} to ${mode}, waits ${how.wait_ms} ms`;
     const ask = async (): Promise<Told<number>> => {
       await lock.convert(mode, { timeout_ms: how.timeout_ms, wait_ms: how.wait_ms });
       return { output: lock.token };
@@ -198,7 +198,7 @@ export class LockCalls {
       // A client that asks is told at once; its listeners are called right after that.
       await this.think(belief.client, 0);
       if (!belief.told)
-        throw new BrokenPromise(`${belief.held.name} is lost, and the signal of ${belief.owner} is silent`);
+        throw new BrokenPromise(`${belief.held.name} is lost, but the abort signal of ${belief.owner} did not fire`);
     }
     this.beliefs.remove(belief);
   }
@@ -210,7 +210,7 @@ export class LockCalls {
       const { value, ...from } = await client.command('lock.revoke', [lock, after_ms], { timeout_ms });
       return { output: value, from };
     };
-    const what = `revokes ${lock} after ${after_ms}`;
+    const what = `revokes ${lock} after ${after_ms} ms`;
     const record = { ok: over, refused: over, unknown: () => {} };
     await this.calls.call(client, { what, time_ms: timeout_ms, patient: false }, ask, record);
   }
@@ -263,7 +263,7 @@ export class LockCalls {
         if (code === 'LOCK_LOST') {
           const { id, state } = client.session;
           if (!this.beliefs.mayBeTaken(belief) && state === 'open' && id === belief.session)
-            throw new BrokenPromise(`${owner} held ${held.name}, and is told that it did not when it releases it`);
+            throw new BrokenPromise(`${owner} held ${held.name}, but its release failed with LOCK_LOST`);
           end(undefined);
           this.#lost(belief);
         } else {
@@ -298,7 +298,7 @@ export class LockCalls {
     const { signal } = belief.held;
     const lost = () => {
       belief.told = true;
-      this.#cluster.note(`${belief.owner} is told that ${belief.held.name} is lost`);
+      this.#cluster.note(`${belief.owner} is notified that ${belief.held.name} is lost`);
       this.#lost(belief);
       this.beliefs.remove(belief);
     };
@@ -344,7 +344,7 @@ export class LockCalls {
     // Cluster time may be late, and may follow the slowest possible clock.
     const waited = this.#now - asked.time;
     if (waited * FASTEST_CLOCK < wait_ms - 1)
-      throw new BrokenPromise(`${what}, and is told LOCK_TIMEOUT after ${waited.toFixed(1)} ms`);
+      throw new BrokenPromise(`${what}, but received LOCK_TIMEOUT after only ${waited.toFixed(1)} ms`);
   }
 
   #giveUpAfter(client: string, ms: number): AbortSignal {

@@ -99,12 +99,12 @@ export class LockWatch {
       const { owner, mode, end } = hold;
       const what = `${name} is held by ${nameOf(owner)}`;
       if (!this.#sessions.alive(owner.session)) throw new BrokenPromise(`${what}, whose session has ended`);
-      if (end > 0 && end <= time) throw new BrokenPromise(`${what} ${time - end} ms longer than it may`);
+      if (end > 0 && end <= time) throw new BrokenPromise(`${what} ${time - end} ms past its time limit`);
       const other = holds.find((one) => one !== hold && !goTogether(one.mode, mode));
       if (other !== undefined) throw new BrokenPromise(`Exclusion: ${what} and by ${nameOf(other.owner)}`);
       const left = (this.#delays.get(name) ?? 0) - time;
       if (left > 0 && before?.get(owner)?.hold !== hold)
-        throw new BrokenPromise(`${what} ${left} ms before the delay is over that its dead holder had asked for`);
+        throw new BrokenPromise(`${what} ${left} ms before the end of the lock delay that its dead holder had set`);
     }
   }
 
@@ -118,11 +118,15 @@ export class LockWatch {
     const wasX = before.some(({ mode }) => mode === EXCLUSIVE);
     const isX = holds.some(({ mode }) => mode === EXCLUSIVE);
     const mustRise = wasX !== isX || (isX && stay.length === 0) || before.length === 0;
-    if (token < last) throw new BrokenPromise(`the token of ${name} falls from ${last} to ${token}`);
-    if (mustRise && token === last) throw new BrokenPromise(`${name} comes into other hands and keeps token ${token}`);
-    if (token > last && token !== index) throw new BrokenPromise(`${name} has token ${token} in entry ${index}`);
+    if (token < last) throw new BrokenPromise(`the token of ${name} decreased from ${last} to ${token}`);
+    if (mustRise && token === last)
+      throw new BrokenPromise(`${name} changed its holder or mode but kept token ${token}`);
+    if (token > last && token !== index)
+      throw new BrokenPromise(`${name} got token ${token} in entry ${index}, but the token must equal the index`);
     if (!mustRise && stay.length > 0 && token > last)
-      throw new BrokenPromise(`the token of ${name} rises from ${last} to ${token} though it is held as before`);
+      throw new BrokenPromise(
+        `the token of ${name} increased from ${last} to ${token} although the lock is still held as before`,
+      );
   }
 
   // A request must not be granted before an earlier one that still waits and conflicts with it.
@@ -142,7 +146,9 @@ export class LockWatch {
         if (place === index) continue;
         const passed = items.find((item) => item.lock.name === name && !item.covered && this.#orderOf(item) < order);
         if (other === owner || passed === undefined || goTogether(passed.mode, mode)) continue;
-        throw new BrokenPromise(`${nameOf(owner)} is given ${name} before ${nameOf(other)}, which asked before`);
+        throw new BrokenPromise(
+          `${nameOf(owner)} was granted ${name} before ${nameOf(other)}, which requested it earlier`,
+        );
       }
     }
   }
@@ -155,12 +161,12 @@ export class LockWatch {
   #checkWaiting(request: Request, all: readonly Request[], { time }: LogPosition): void {
     const { session, lane, owner, items, deadline } = request;
     const what = `${nameOf(owner)} waits for ${items.map(({ lock }) => lock.name)}`;
-    if (!this.#sessions.alive(session)) throw new BrokenPromise(`${what}, and its session has ended`);
+    if (!this.#sessions.alive(session)) throw new BrokenPromise(`${what}, but its session has ended`);
     if (this.#machine.outcome(session, lane)?.form !== 'pending')
-      throw new BrokenPromise(`${what} by command ${lane}, which is over`);
-    if (deadline <= time) throw new BrokenPromise(`${what} ${time - deadline} ms longer than it wanted to`);
+      throw new BrokenPromise(`${what}, but its command ${lane} has already completed`);
+    if (deadline <= time) throw new BrokenPromise(`${what} ${time - deadline} ms past its deadline`);
     if (items.every((item) => item.covered || this.#isFree(item, all)))
-      throw new BrokenPromise(`${what}, and nothing keeps it from that`);
+      throw new BrokenPromise(`${what} although nothing blocks it`);
   }
 
   #checkOutcome(session: number, lane: number, outcome: Outcome | undefined, { time }: LogPosition): void {
@@ -168,7 +174,7 @@ export class LockWatch {
     const { code, details } = outcome;
     const waited = this.#before.requests.find((one) => one.session === session && one.lane === lane);
     if (code === 'LOCK_TIMEOUT' && waited !== undefined && waited.deadline > time)
-      throw new BrokenPromise(`${nameOf(waited.owner)} is told LOCK_TIMEOUT ${waited.deadline - time} ms too early`);
+      throw new BrokenPromise(`${nameOf(waited.owner)} received LOCK_TIMEOUT ${waited.deadline - time} ms too early`);
     if (code !== 'DEADLOCK' || details['reason'] !== 'cycle') return;
     const cycle = details['cycle'] as readonly Wish[];
     const names = cycle.map((one) => `${one.session}/${one.owner}`);
@@ -176,12 +182,12 @@ export class LockWatch {
     const younger = names.find((one) => (this.#before.births.get(one) ?? 0) > birth);
     if (younger !== undefined)
       throw new BrokenPromise(
-        `one born in ${birth} gives way, and not ${younger}, which is younger: a circle of ${names}`,
+        `the deadlock victim has birth ${birth}, but ${younger} is younger, in the cycle ${names}`,
       );
     const [one, other] = cycle;
     const same = cycle.length === 2 && one?.lock === other?.lock;
     if (same && cycle.every(({ mode, holds }) => mode === EXCLUSIVE && holds === SHARED))
-      throw new BrokenPromise(`two that share a lock have both waited to have it alone: ${names}`);
+      throw new BrokenPromise(`two shared holders of a lock both waited to convert it to exclusive: ${names}`);
   }
 
   // An owner that loses a hold without its own doing gets news of it.
@@ -192,7 +198,7 @@ export class LockWatch {
         const { session, number } = owner;
         const rows = [...this.#news.scan([session, 0], [session + 1, 0])].map(([, row]) => row);
         if (this.#sessions.alive(session) && !rows.some((row) => row.owner === number && row.lock === name))
-          throw new BrokenPromise(`${name} is taken from ${nameOf(owner)}, and there is no news of it`);
+          throw new BrokenPromise(`the hold of ${nameOf(owner)} on ${name} expired without an event`);
       }
     }
   }
@@ -229,7 +235,8 @@ export class LockWatch {
     const onTheWay = new Set<Owner>();
     const visit = (owner: Owner): void => {
       if (over.has(owner)) return;
-      if (onTheWay.has(owner)) throw new BrokenPromise(`${[...onTheWay].map(nameOf)} wait for each other in a circle`);
+      if (onTheWay.has(owner))
+        throw new BrokenPromise(`undetected deadlock: ${[...onTheWay].map(nameOf)} wait for each other`);
       onTheWay.add(owner);
       for (const other of waitsFor.get(owner) ?? []) visit(other);
       onTheWay.delete(owner);

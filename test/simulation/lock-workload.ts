@@ -86,10 +86,10 @@ export class LockWork implements Work {
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const ask = (name: 'lock.list' | 'sem.find', argument: never) =>
       client.read(name, argument, { timeout_ms }).then(({ value }) => value);
-    await this.#untilIs([], () => ask('lock.list', ['*', 0, 100] as never), timeout_ms, 'locks are left');
+    await this.#untilIs([], () => ask('lock.list', ['*', 0, 100] as never), timeout_ms, 'locks are still held');
     await client.command('sem.set', [SEMAPHORE, PERMITS], { timeout_ms });
     const free = [PERMITS, PERMITS, [], 0];
-    await this.#untilIs(free, () => ask('sem.find', [SEMAPHORE] as never), timeout_ms, 'permits are out');
+    await this.#untilIs(free, () => ask('sem.find', [SEMAPHORE] as never), timeout_ms, 'permits are still held');
     await this.#fenced.checkQueue(client, timeout_ms);
   }
 
@@ -185,7 +185,7 @@ export class LockWork implements Work {
         const { value, ...from } = await client.command('sem.set', [SEMAPHORE, PERMITS], { timeout_ms });
         return { output: value, from };
       };
-      const what = `makes ${SEMAPHORE}`;
+      const what = `creates ${SEMAPHORE}`;
       const ended = await this.calls.call(client, { what, time_ms: timeout_ms, patient: false }, ask, nothing);
       if (ended !== 'ok') return;
       this.#hasSemaphore = true;
@@ -215,7 +215,7 @@ export class LockWork implements Work {
       const { value, ...from } = await client.read('lock.find', [name], { timeout_ms, ...fence });
       return { output: value, from };
     };
-    const what = `looks at ${name}${fenced ? ' fenced' : ''}`;
+    const what = `reads ${name}${fenced ? ' fenced' : ''}`;
     const isMine = () => mine !== undefined && this.#locks.beliefs.isHeld(mine);
     const asking = { what, time_ms: timeout_ms, patient: false, fair: FENCED };
     const before = isMine();
@@ -224,7 +224,7 @@ export class LockWork implements Work {
       ok: (found) => {
         const holders = (found as [string, number, [number][]] | null)?.[2] ?? [];
         if (before && isMine() && !holders.some(([session]) => session === mine?.session))
-          throw new BrokenPromise(`${mine?.owner} holds ${name}, and a read does not say so`);
+          throw new BrokenPromise(`${mine?.owner} holds ${name}, but a read does not list it as a holder`);
       },
       refused: (code) => {
         if (code === 'FENCED' && mine !== undefined) this.#fenced.checkFenced(mine);
@@ -253,7 +253,7 @@ export class LockWork implements Work {
     for (;;) {
       const value = JSON.stringify(await read());
       if (value === JSON.stringify(wanted)) return;
-      if (time.now() > end) throw new BrokenPromise(`after all clients have let go of everything ${what}: ${value}`);
+      if (time.now() > end) throw new BrokenPromise(`${what} after all clients have finished: ${value}`);
       await new Promise((resolve) => time.add(LOOK_MS, () => resolve(null), tester));
     }
   }

@@ -10,7 +10,7 @@ const HOUR = 3_600_000;
 /** Simulated processes get no signals. Workers that never end would keep listening for those of the real one. */
 const OF_ITS_PROCESS = { signals: false };
 
-describe('a job of a simulated cluster', () => {
+describe('jobs after worker crashes and downtime', () => {
   let cluster: SimulatedCluster;
   let producer: Cluster;
 
@@ -27,7 +27,7 @@ describe('a job of a simulated cluster', () => {
     return (value as unknown[][]).map(([, is, , deliveries, failures]) => ({ is, deliveries, failures }));
   };
 
-  it('is done by the worker that lives, whatever number of idle ones has died before', async () => {
+  it('delivers a job to the live worker without counting a failure, after several idle workers have died', async () => {
     for (let i = 0; i < 8; i++) {
       const idle = await cluster.result(cluster.client(`idle${i}`, { ttl_ms: TTL_MS + 500 * i }));
       void idle.queue('jobs').work(() => {}, OF_ITS_PROCESS);
@@ -45,7 +45,7 @@ describe('a job of a simulated cluster', () => {
     expect(failures).to.equal(0);
   });
 
-  it('ends among the dead if it kills its workers at once, and those beside it are done', async () => {
+  it('dead-letters a poison message that kills its workers, and completes the jobs delivered with it', async () => {
     await cluster.result(producer.queue('jobs').produceMany(['a', 'b', 'poison', 'c', 'd']));
     const done = new Set<string>();
     for (let i = 0; i < 12 && (await look('')).some(({ is }) => is !== 'dead'); i++) {
@@ -70,7 +70,7 @@ describe('a job of a simulated cluster', () => {
     expect(await look('')).to.deep.equal([{ is: 'dead', deliveries: 6, failures: 5 }]);
   });
 
-  it('comes after its delay, though all nodes were stopped meanwhile', async () => {
+  it("counts the downtime of all nodes towards a job's delay", async () => {
     await cluster.result(producer.queue('jobs').produce('in two hours', { delay_ms: 2 * HOUR }));
     for (const [hours, size] of [
       [1, 0],

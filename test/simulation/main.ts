@@ -26,20 +26,18 @@ interface Options {
 const PROGRESS_SEEDS = 100;
 
 const program = new Command('simulate')
-  .description(
-    'Play a whole cluster in one process, from a seed: real nodes and clients, everything that can go wrong.',
-  )
-  .option('--first <seed>', 'first seed', wholeNumber, 1)
-  .option('--seeds <n>', 'how many seeds', wholeNumber, 100)
-  .option('--jobs <n>', 'how many at a time', wholeNumber, availableParallelism())
-  .option('--seed <seed>', 'play this one only', wholeNumber)
-  .addOption(new Option('--work <what>', 'what clients do in every seed').choices(WORK_NAMES))
-  .option('--trace', 'with --seed: print one line for each change')
-  .option('--screen', 'with --seed: go through it on the screen of `concord`, forward and back')
-  .option('--stop', 'stop at the first broken promise')
-  .option('--json', 'print the sums as JSON, in one last line')
-  .option('--ledger', 'add the run to the ledger')
-  .option('--total', 'say what all runs in the ledger come to, and play nothing');
+  .description('Simulate a whole cluster in one process from a seed, with real nodes and clients and injected faults.')
+  .option('--first <seed>', 'first seed to run', wholeNumber, 1)
+  .option('--seeds <n>', 'number of seeds to run', wholeNumber, 100)
+  .option('--jobs <n>', 'number of seeds to run in parallel', wholeNumber, availableParallelism())
+  .option('--seed <seed>', 'run only this seed', wholeNumber)
+  .addOption(new Option('--work <workload>', 'use this workload in every seed').choices(WORK_NAMES))
+  .option('--trace', 'with --seed: print the trace of the run')
+  .option('--screen', 'with --seed: open the run in the TUI, to step forward and backward')
+  .option('--stop', 'stop at the first failing seed')
+  .option('--json', 'print the totals as JSON in the last line')
+  .option('--ledger', 'append the totals to test/simulation/ledger.jsonl')
+  .option('--total', 'print the totals of all recorded runs, without running any seed');
 
 const options = program.parse().opts<Options>();
 if (options.total) for (const line of describe(recorded())) console.log(line);
@@ -51,7 +49,7 @@ async function playOne(seed: number): Promise<void> {
   try {
     const run = await explore(seed, options.work);
     if (options.trace) for (const line of run.trace) console.log(line);
-    console.log(`seed ${seed} kept its promises${run.void ? ', but is void: too little went through' : ''}`);
+    console.log(`seed ${seed} passed${run.void ? ', but is inconclusive: too few commands succeeded' : ''}`);
   } catch (error) {
     if (!(error instanceof Broken)) throw error;
     if (options.trace) for (const line of error.trace) console.log(line);
@@ -62,7 +60,7 @@ async function playOne(seed: number): Promise<void> {
 
 async function showOne(seed: number): Promise<void> {
   if (!process.stdin.isTTY || !process.stdout.isTTY) program.error('error: --screen needs a terminal');
-  console.log(`playing seed ${seed}`);
+  console.log(`running seed ${seed}`);
   const recording = await recordedSeed(seed, options.work);
   const { showRecording } = await import('../../tui/shell/replay-mode.js');
   process.exit(await showRecording(recording, false));
@@ -83,7 +81,7 @@ async function playMany(): Promise<void> {
       tally.add(outcome);
       if (outcome.broken !== null) {
         console.log(outcome.broken.story);
-        console.log(`again: npm run simulate -- --seed ${outcome.seed}${work} --trace\n`);
+        console.log(`to reproduce: npm run simulate -- --seed ${outcome.seed}${work} --trace\n`);
       }
       const { seeds: played } = tally.totals;
       if (played % PROGRESS_SEEDS === 0 && !options.json) console.log(`${played} of ${seeds.length} seeds`);
@@ -93,7 +91,7 @@ async function playMany(): Promise<void> {
   const { user, system } = process.cpuUsage(begun);
   const pace = (totals.simulated_hours * 3600) / ((user + system) / 1e6);
   for (const line of describe(totals)) console.log(line);
-  console.log(`${pace.toFixed(0)} simulated seconds a second of CPU`);
+  console.log(`${pace.toFixed(0)} simulated seconds per CPU second`);
   if (options.ledger) record(first, totals, options.work);
   if (options.json) console.log(JSON.stringify({ first, pace, ...totals }));
   if (totals.failed.length > 0) process.exitCode = 1;
@@ -101,6 +99,6 @@ async function playMany(): Promise<void> {
 
 function wholeNumber(text: string): number {
   const value = Number(text);
-  if (!Number.isInteger(value) || value < 1) throw new InvalidArgumentError('Give a whole number of at least 1.');
+  if (!Number.isInteger(value) || value < 1) throw new InvalidArgumentError('Expected an integer of at least 1.');
   return value;
 }

@@ -10,7 +10,7 @@ const COPIES = 3;
 /** Longest time until shards have moved, ms: two move at a time, and each replica is caught up first. */
 const MOVED_MS = 120_000;
 
-describe('a simulated cluster that changes', () => {
+describe('membership changes', () => {
   /** Waits until these nodes are the members, and all shards are where they should be. */
   async function settled(cluster: SimulatedCluster, ...ids: readonly string[]): Promise<void> {
     await cluster.until(() => membersOf(cluster) === ids.join() && misplaced(cluster, COPIES) === '', MOVED_MS);
@@ -24,7 +24,7 @@ describe('a simulated cluster that changes', () => {
     return { cluster, client, load };
   }
 
-  it('takes nodes in and lets them go while commands go on', async () => {
+  it('adds and removes nodes without a failed command', async () => {
     const { cluster, client, load } = await atWork();
     cluster.join('n4');
     cluster.join('n5');
@@ -39,7 +39,7 @@ describe('a simulated cluster that changes', () => {
     expect(await agreed(cluster, 'c')).to.equal(true);
   });
 
-  it('does not turn a new member away for good because one that was cut off has not heard of it', async () => {
+  it('does not permanently reject a new member because a partitioned node does not know it yet', async () => {
     const { cluster, load } = await atWork();
     const cut = (id: string) => {
       for (const other of ['n1', 'n3']) {
@@ -59,7 +59,7 @@ describe('a simulated cluster that changes', () => {
     await load.stop();
   });
 
-  it('tells one that was removed while it was away, though all others are starting too and know no map yet', async () => {
+  it('notifies a node that was removed while down, even if all nodes restart and have no cluster map yet', async () => {
     const { cluster, client, load } = await atWork({ shards: 1 });
     cluster.join('n4');
     await settled(cluster, 'n1', 'n2', 'n3', 'n4');
@@ -75,7 +75,7 @@ describe('a simulated cluster that changes', () => {
     await load.stop();
   });
 
-  it('lets a node get ready that was away when a shard left it, though no log can tell it that any more', async () => {
+  it('lets a node become ready if a shard moved off it while it was down and the log has since been compacted', async () => {
     const { cluster, load } = await atWork({ ...SMALL, shards: 1, replace_ms: 5000 });
     cluster.join('n4');
     await settled(cluster, 'n1', 'n2', 'n3', 'n4');
@@ -88,10 +88,10 @@ describe('a simulated cluster that changes', () => {
     await load.stop();
     cluster.start(away);
     await cluster.until(() => cluster.machine(away).node?.unready() === null, SOON_MS);
-    expect(cluster.replica(away, 's0')?.raft.takesPart, 'as far as its log goes').to.equal(true);
+    expect(cluster.replica(away, 's0')?.raft.takesPart, 'its own stale log still lists it as a member').to.equal(true);
   });
 
-  it('does all that is new under a member that never met one that is away: others tell it what that understands', async () => {
+  it("accepts new operations under a leader that learned a down member's supported version from other nodes", async () => {
     const { cluster, client, load } = await atWork({ shards: 1, copies: 5 });
     cluster.kill('n3');
     cluster.join('n4');
@@ -102,7 +102,7 @@ describe('a simulated cluster that changes', () => {
     await load.stop();
   });
 
-  it('does all that is new while a member is being filled that its leader has not met yet', async () => {
+  it('accepts new operations while the leader has not yet connected to a member that is being added', async () => {
     const { cluster, client, load } = await atWork({ shards: 1, copies: 5 });
     await lead(cluster, 'n1', 's0');
     cluster.network.block('n1', 'n4');
@@ -114,7 +114,7 @@ describe('a simulated cluster that changes', () => {
     await load.stop();
   });
 
-  it('repairs a spare member, though one is lost for good and that one waits for somebody to take its part', async () => {
+  it('repairs a member without shard replicas while a lost member waits to be replaced by it', async () => {
     const { cluster, client, load } = await atWork({ shards: 1 });
     cluster.join('n4');
     await settled(cluster, 'n1', 'n2', 'n3', 'n4');
@@ -131,7 +131,7 @@ describe('a simulated cluster that changes', () => {
     await load.stop();
   });
 
-  it('replaces one that stands still, though its links stay up', async () => {
+  it('replaces a paused node even though its connections stay open', async () => {
     const { cluster } = await atWork({ ids: ['n1', 'n2', 'n3', 'n4'], replace_ms: 3000 });
     await settled(cluster, 'n1', 'n2', 'n3', 'n4');
     const shards = () => cluster.groups.filter((group) => group !== 'c' && cluster.partners(group).includes('n4'));
@@ -140,7 +140,7 @@ describe('a simulated cluster that changes', () => {
     await cluster.until(() => shards().length === 0, MOVED_MS);
   });
 
-  it('is asked to let nobody go when the lost and the frail would then be a majority', async () => {
+  it('considers a removal unsafe if lost and corruptible nodes would then be a majority', async () => {
     const { cluster, load } = await atWork({ ids: ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'] });
     await settled(cluster, 'n1', 'n2', 'n3', 'n4', 'n5', 'n6');
     const isSound = (id: string) => id !== 'n5' && !cluster.isRetired(id);
@@ -151,7 +151,7 @@ describe('a simulated cluster that changes', () => {
     await load.stop();
   });
 
-  it('brings a shard elsewhere when the node that it was on its way to is lost', async () => {
+  it('reassigns a shard if the node that it is moving to is lost', async () => {
     const { cluster, client, load } = await atWork();
     cluster.join('n4');
     const awaited = () =>

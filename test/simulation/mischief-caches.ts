@@ -11,7 +11,7 @@ export const CACHE_MISCHIEF = {
     const [owner, backup] = someOwner(stage);
     if (owner === '') return nothing;
     const others = cluster.ids.filter((id) => id !== owner && id !== backup);
-    cluster.note(`${owner} reaches nobody but ${backup}, and that slowly`);
+    cluster.note(`${owner} can reach only ${backup}, over a slow link`);
     cluster.network.clog(owner, backup, 0.5 + dice.chance());
     const comeBack = block(cluster, between(owner, others));
     return () => {

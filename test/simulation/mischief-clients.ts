@@ -9,7 +9,7 @@ export const CLIENT_MISCHIEF = {
     if (name === '') return nothing;
     const process = cluster.processOf(name);
     if (process.paused) return nothing;
-    cluster.note(`${name} computes`);
+    cluster.note(`${name} blocks its event loop`);
     process.compute();
     cluster.time.add(dice.between(swarm.ttl_ms / 2, 4 * swarm.ttl_ms), () => process.resume(), null);
     return nothing;

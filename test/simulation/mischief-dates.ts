@@ -20,7 +20,7 @@ export const SKEW_MISCHIEF = {
   'clock wrong by seconds': ({ cluster, swarm, dice }) => {
     const machine = cluster.machine(swarm.astray);
     machine.wrong_ms = drawSkew(dice);
-    cluster.note(`the clock of ${swarm.astray} is set wrong by ${machine.wrong_ms.toFixed(0)} ms`);
+    cluster.note(`the clock of ${swarm.astray} is off by ${machine.wrong_ms.toFixed(0)} ms`);
     return nothing;
   },
 
@@ -37,7 +37,7 @@ export const DATE_MISCHIEF = {
     if (astray === '') return nothing;
     const machine = cluster.machine(astray);
     machine.wrong_ms = dice.one([0, YEAR_MS, -YEAR_MS, HOUR_MS, -HOUR_MS, 60_000 * dice.chance()]);
-    cluster.note(`the clock of ${astray} is set wrong by ${machine.wrong_ms.toFixed(0)} ms`);
+    cluster.note(`the clock of ${astray} is off by ${machine.wrong_ms.toFixed(0)} ms`);
     return nothing;
   },
 

@@ -21,7 +21,7 @@ export const STATE_MISCHIEF = {
   'failing base': (stage) => {
     const { cluster, dice } = stage;
     const id = node(stage);
-    cluster.note(`${id} is going to fail in a commit of its state store`);
+    cluster.note(`a state store commit of ${id} will fail`);
     cluster.machine(id).mayEnd('EIO');
     cluster.disk(id).faults.fail({ operation: 'sync', code: 'EIO', path: BASE_FILE, skip: dice.below(4) });
     return nothing;
@@ -53,7 +53,7 @@ export const STATE_MISCHIEF = {
   // As with other tenants of the machine, used-up bursts or copies of large files: no node is slower than the others.
   'slow disks everywhere': ({ cluster, dice }) => {
     const ms = dice.between(200, 3000);
-    cluster.note(`all sync in ${ms.toFixed(0)} ms`);
+    cluster.note(`all disks take ${ms.toFixed(0)} ms to sync`);
     const all = cluster.ids.map((id) => cluster.disk(id).faults);
     for (const faults of all) faults.slow({ operation: 'sync', ms });
     return () => {
@@ -68,7 +68,7 @@ export const STATE_MISCHIEF = {
     const id = node(stage);
     const others = cluster.ids.filter((other) => other !== id);
     if (others.length === 0) return nothing;
-    cluster.note(`${id} is kept away until it needs a snapshot`);
+    cluster.note(`${id} is isolated until it needs a snapshot`);
     const comeBack = block(cluster, between(id, others));
     const last = new Map(cluster.groups.map((group) => [group, cluster.replica(id, group)?.raft.log.last ?? 0]));
     const isGone = (other: string, group: string) =>
@@ -126,7 +126,7 @@ export const STATE_MISCHIEF = {
     const { cluster, dice, after } = stage;
     const id = node(stage);
     const ms = dice.between(100, 4000);
-    cluster.note(`the log of ${id} syncs in ${ms.toFixed(0)} ms`);
+    cluster.note(`the log of ${id} takes ${ms.toFixed(0)} ms to sync`);
     const { faults } = cluster.disk(id);
     faults.slow({ operation: 'sync', path: '/log/', ms });
     after(ms * dice.chance(), () => {
@@ -143,7 +143,7 @@ export const STATE_MISCHIEF = {
 
   'rot of a row': ({ cluster, swarm: { frail } }) => {
     cluster.machine(frail).damaged();
-    if (cluster.machine(frail).rotRow(cluster.random)) cluster.note(`${frail} a row of the state store rots`);
+    if (cluster.machine(frail).rotRow(cluster.random)) cluster.note(`${frail} has a corrupt row in its state store`);
     return nothing;
   },
 
@@ -153,7 +153,7 @@ export const STATE_MISCHIEF = {
     if (path === undefined) return nothing;
     const end = disk.contents(path).findLastIndex((byte) => byte !== 0);
     const bit = dice.below(Math.max(1, 4 * end));
-    cluster.note(`${frail} ${path}: bit ${bit} of ${8 * end} rots`);
+    cluster.note(`${frail} ${path}: bit ${bit} of ${8 * end} is flipped`);
     cluster.machine(frail).damaged();
     disk.flip(path, bit);
     return nothing;
@@ -182,7 +182,7 @@ export const STATE_MISCHIEF = {
       // If the node died before it recorded its new start, the copy is not older, and the node has nothing to detect.
       if (lastStart() === copiedStart || !isMetByAll(cluster, frail)) return;
       cluster.kill(frail);
-      cluster.note(`${frail} has an older copy of its folder`);
+      cluster.note(`${frail} has its data directory rolled back`);
       cluster.count('node started on an older copy');
       putBack();
       after(dice.between(0, 3000), () => cluster.start(frail));

@@ -146,7 +146,7 @@ const OLD_MISCHIEF = {
     const { ttl_ms } = swarm;
     const name = dice.one(['', ...stage.clients()]);
     if (name === '') return nothing;
-    cluster.note(`${name} is alone`);
+    cluster.note(`${name} is isolated`);
     const unanswered = block(cluster, toAll(ids, name));
     const mute_ms = dice.happens(0.5) ? 0 : 0.4 * dice.chance() * ttl_ms;
     const ms = (0.3 + 1.2 * dice.chance()) * ttl_ms;
@@ -167,7 +167,7 @@ const OLD_MISCHIEF = {
   'clogged link': (stage) => {
     const [a, b] = stage.dice.happens(0.7) ? pair(stage) : [stage.dice.one(['', ...stage.clients()]), node(stage)];
     const { network } = stage.cluster;
-    stage.cluster.note(`from ${a} to ${b} little gets through`);
+    stage.cluster.note(`the link from ${a} to ${b} is congested`);
     network.clog(a, b, 0.5 + stage.dice.chance() * 5);
     return () => network.clog(a, b, Number.POSITIVE_INFINITY);
   },
@@ -187,7 +187,7 @@ const OLD_MISCHIEF = {
     const name = stage.dice.one(['', ...stage.clients()]);
     if (name === '') return nothing;
     const process = stage.cluster.processOf(name);
-    stage.cluster.note(`${name} stands still`);
+    stage.cluster.note(`${name} is paused`);
     process.pause();
     // Some clients are paused for longer than their sessions last.
     const { time } = stage.cluster;
@@ -198,7 +198,7 @@ const OLD_MISCHIEF = {
   'slow sync': (stage) => {
     const id = node(stage);
     const ms = stage.dice.between(2, 4000);
-    stage.cluster.note(`${id} syncs in ${ms.toFixed(0)} ms`);
+    stage.cluster.note(`${id} takes ${ms.toFixed(0)} ms to sync`);
     const { faults } = stage.cluster.disk(id);
     faults.slow({ operation: 'sync', ms });
     return () => faults.hasten();
@@ -207,7 +207,7 @@ const OLD_MISCHIEF = {
   'failing disk': (stage) => {
     const id = node(stage);
     const operation = stage.dice.one(CALLS);
-    stage.cluster.note(`${id} is going to fail in ${operation}`);
+    stage.cluster.note(`a disk ${operation} of ${id} will fail`);
     stage.cluster.machine(id).mayEnd('EIO');
     stage.cluster.disk(id).faults.fail({ operation, code: 'EIO', skip: stage.dice.below(20) });
     return nothing;
@@ -233,7 +233,7 @@ const OLD_MISCHIEF = {
     const from = dice.happens(0.5) ? 0 : Math.max(0, end - NEWEST_BYTES);
     const to = dice.happens(0.5) ? bytes.length : end + 1;
     const bit = 8 * from + dice.below(Math.max(1, 8 * (to - from)));
-    cluster.note(`${frail} ${path}: bit ${bit} rots`);
+    cluster.note(`${frail} ${path}: bit ${bit} is flipped`);
     cluster.machine(frail).damaged();
     disk.flip(path, bit);
     return nothing;
@@ -245,7 +245,7 @@ const OLD_MISCHIEF = {
     const path = disk.paths().findLast((one) => one.endsWith('.log') && hasBatches(disk.contents(one)));
     if (path === undefined) return nothing;
     const by = 512 * (1 + dice.below(8)) * (dice.happens(0.5) ? 1 : -1);
-    cluster.note(`${frail} ${path}: the next write goes ${by} bytes astray`);
+    cluster.note(`${frail} ${path}: the next write will be misdirected by ${by} bytes`);
     cluster.machine(frail).damaged();
     disk.faults.misdirect(path, by);
     return nothing;

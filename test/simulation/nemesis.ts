@@ -60,7 +60,7 @@ export class Nemesis {
     const { cluster, dice, swarm } = this.#stage;
     const name = swarm.mischief[dice.below(swarm.mischief.length)];
     if (name === undefined) return;
-    cluster.note(`mischief: ${name}`);
+    cluster.note(`fault: ${name}`);
     cluster.count(name);
     this.#deeds++;
     const undo = MISCHIEF[name](this.#stage);

@@ -221,7 +221,7 @@ export class SimulatedNetwork {
       process.defer(closed);
     };
     process.defer(() => {
-      if (taken) done(Object.assign(new Error(`${address} is taken`), { code: 'EADDRINUSE' }), null);
+      if (taken) done(Object.assign(new Error(`${address} is already in use`), { code: 'EADDRINUSE' }), null);
       else done(null, { address, close });
     });
   }

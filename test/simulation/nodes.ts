@@ -135,8 +135,8 @@ export class SimulatedNodes extends SimulatedWorld {
   /** Lets time pass on the calendar only, while no node is running. */
   leap(ms: number): void {
     const up = this.ids.filter((id) => this.isUp(id));
-    if (up.length > 0) throw new Error(`${up} would not miss any time`);
-    this.note(`${ms} ms go by`);
+    if (up.length > 0) throw new Error(`cannot skip wall-clock time while ${up} are running`);
+    this.note(`wall-clock time skips ahead by ${ms} ms`);
     this.#leaps.push({ at: this.time.now(), ms });
   }
 
@@ -169,14 +169,14 @@ export class SimulatedNodes extends SimulatedWorld {
 
   /** The power of one machine fails. */
   cutPower(id: string): void {
-    this.#end(id, 'loses its power', true);
+    this.#end(id, 'loses power', true);
   }
 
   /** Like SIGTERM: the node transfers its leaderships and ends. Then `done` is called. */
   stop(id: string, done: () => void = () => {}): void {
     const { node, process } = this.machine(id);
     if (node === null || process === null) return;
-    this.note(`${id} is told to stop`);
+    this.note(`${id} is shutting down`);
     const end = () => {
       if (!process.alive) return;
       this.#end(id, 'has stopped');
@@ -204,7 +204,7 @@ export class SimulatedNodes extends SimulatedWorld {
   /** A node ends and does not come back, because its disk cannot be trusted. */
   retire(id: string): void {
     if (this.#retired.has(id)) return;
-    this.note(`${id} does not come back`);
+    this.note(`${id} is permanently lost`);
     this.count('node lost for good');
     this.#retired.add(id);
     this.kill(id);
@@ -276,7 +276,7 @@ export class SimulatedNodes extends SimulatedWorld {
 
   /** Blocks all messages between `id` and the other nodes, in both directions. */
   isolate(id: string): void {
-    this.note(`${id} is cut off`);
+    this.note(`${id} is isolated`);
     for (const other of this.ids) {
       this.network.block(id, other);
       this.network.block(other, id);
@@ -325,7 +325,7 @@ export class SimulatedNodes extends SimulatedWorld {
       boot(world, options, { fatal, event }, (error, node) => {
         if (!process.alive) return;
         if (error !== null || node === null) {
-          fatal(error ?? new Error('no node'));
+          fatal(error ?? new Error('boot returned no node'));
           return;
         }
         machine.node = node;
@@ -369,7 +369,7 @@ export class SimulatedNodes extends SimulatedWorld {
     this.judge.sent(from, to, message);
     const { entries } = this.machine(to);
     if (entries < ENTRIES_VERSION && stopsOlderRelease(message, entries))
-      this.fail(new BrokenPromise(`${from} sends ${message.kind}, which ${to} refuses: it runs an older release`));
+      this.fail(new BrokenPromise(`${from} sent ${message.kind} to ${to}, whose older release rejects it`));
     if (message.kind === 'digest') this.count('digest sent');
     if (message.kind !== 'snapshot_rows') return;
     this.count('rows of a snapshot sent');
@@ -386,7 +386,7 @@ export class SimulatedNodes extends SimulatedWorld {
     else if (what === 'peer down') this.note(`${id} lost its link to ${facts['peer']}: ${facts['reason']}`);
     else if (what === 'member') {
       this.note(`${id} is a member of ${facts['cluster']}`);
-      if (this.machine(id).impostor) throw new BrokenPromise(`${id} lost what it had and is a member again`);
+      if (this.machine(id).impostor) throw new BrokenPromise(`${id} lost its data but was accepted as a member again`);
       this.bootstraps.add(String(facts['cluster']));
     } else if (what === 'damaged' || what === 'repaired' || what === 'snapshot installed') {
       this.note(`${id} ${what} ${Object.values(facts).join(' ')}`);
@@ -403,10 +403,10 @@ export class SimulatedNodes extends SimulatedWorld {
     // A member that is reading its log anew knows the other members, but not the former ones yet.
     const removed = (code === 'REMOVED' || code === 'UNKNOWN_MEMBER') && this.isRemoved(id);
     if (removed) this.count('removed node ended');
-    if (!removed && !excused) this.fail(new BrokenPromise(`${id} cannot go on: ${error.message}`));
+    if (!removed && !excused) this.fail(new BrokenPromise(`${id} exited unexpectedly: ${error.message}`));
     machine.end = error;
     if (code === 'NAME_TAKEN') machine.impostor = false;
-    this.#end(id, `ends by itself: ${error.message}`);
+    this.#end(id, `exits with an error: ${error.message}`);
   }
 
   #end(id: string, how: string, unpowered = false): void {

@@ -4,7 +4,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { agreed, drained, Load, running, SOON_MS } from './words.js';
 
-describe('a simulated node whose data folder is an older copy', () => {
+describe('a node restored from an older copy of its data directory', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let load: Load;
@@ -35,7 +35,7 @@ describe('a simulated node whose data folder is an older copy', () => {
     for (const group of ['c', 's0']) expect(await agreed(cluster, group), group).to.equal(true);
   }
 
-  it('refills from the others at work', async () => {
+  it('resyncs from its peers under load without a failed command', async () => {
     cluster.kill('n1');
     putBack();
     cluster.start('n1');
@@ -43,7 +43,7 @@ describe('a simulated node whose data folder is an older copy', () => {
     expect(load.failures).to.deep.equal([]);
   });
 
-  it('elects nobody who was away as well, and waits for the one that has it all', async () => {
+  it('does not elect another lagging node, and waits for the up-to-date node', async () => {
     cluster.kill('n3');
     await load.flows(50);
     cluster.kill('n2');
@@ -56,7 +56,7 @@ describe('a simulated node whose data folder is an older copy', () => {
     await kept();
   });
 
-  it('finds out although it was started alone for a while', async () => {
+  it('detects the rollback even after several starts without any peer', async () => {
     cluster.kill('n3');
     await load.flows(50);
     cluster.kill('n2');
@@ -73,7 +73,7 @@ describe('a simulated node whose data folder is an older copy', () => {
     await kept();
   });
 
-  it('refills once, although somebody still tells of its starts from before', async () => {
+  it('resyncs only once, even if a peer still reports a boot ID from before the rollback', async () => {
     const five = await running({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'] });
     let ends = 0;
     five.died = (id, error) => {

@@ -19,20 +19,20 @@ async function played(look: (cluster: SimulatedCluster) => void): Promise<Simula
   return cluster;
 }
 
-describe('who looks on at a simulated cluster', () => {
-  it('changes nothing in it', async () => {
+describe('TUI recording of a simulated cluster', () => {
+  it("does not change the simulation's trace", async () => {
     const alone = await played(() => {});
     const watched = await played((cluster) => new Onlooker(cluster));
     expect(watched.trace).to.deep.equal(alone.trace);
     expect(watched.time.events).to.equal(alone.time.events);
   });
 
-  it('sees on the screen what the nodes do, and the messages between them as they travel', async () => {
+  it('shows node failures, the failover and messages in flight', async () => {
     const eyes: Onlooker[] = [];
     await played((cluster) => void eyes.push(new Onlooker(cluster)));
     const recording = eyes[0]?.recording('three nodes', 'two nodes lead s0');
-    if (recording === undefined) throw new Error('nobody looked on');
-    expect(recording.opens, 'where a promise was broken').to.equal(recording.to);
+    if (recording === undefined) throw new Error('no recording was made');
+    expect(recording.opens, 'the recording opens at the invariant violation').to.equal(recording.to);
     const last = recording.stateAt(recording.to);
     expect(last.feed.at(-1)?.text).to.equal('two nodes lead s0');
     const killed = last.feed.find(({ text }) => text.endsWith(' is killed'));
@@ -47,12 +47,14 @@ describe('who looks on at a simulated cluster', () => {
     expect(last.log.at(-1)).to.include.keys('index', 'term', 'command', 'on');
 
     const asks = [...recording.told()].find(
-      ({ at, told }) => at > (killed?.at ?? 0) && told.kind === 'message' && told.text.includes('vote for me'),
+      ({ at, told }) => at > (killed?.at ?? 0) && told.kind === 'message' && told.text.includes('vote request'),
     );
     const [message] = recording.stateAt(asks?.at ?? 0).messages;
     expect(message?.from).to.not.equal(id);
     expect(message?.sent).to.equal(asks?.at);
-    expect(message?.due === null || (message?.due ?? 0) > (asks?.at ?? 0), 'it is on its way, or lost').to.equal(true);
+    expect(message?.due === null || (message?.due ?? 0) > (asks?.at ?? 0), 'the message is in flight or lost').to.equal(
+      true,
+    );
     expect(recording.beside(recording.beside(asks?.at ?? 0, 1), -1), 'back again').to.equal(asks?.at);
   });
 });

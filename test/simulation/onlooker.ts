@@ -22,7 +22,7 @@ const LOOK_MS = 100;
 const LOG_MS = 1000;
 const LOG_ROWS = 40;
 /** What clients ask, and what each node has of each group, is too much to be told of: the screen shows what follows from it. */
-const DETAIL = /^\S+ (?:\d|c |s\d+ )|^\w+ adds one with token/;
+const DETAIL = /^\S+ (?:\d|c |s\d+ )|^\w+ increments the counter with token/;
 
 /** Plays a seed, and returns what was to be seen. It opens at its beginning, or where a promise was broken. */
 export async function recordedSeed(seed: number, work?: WorkName): Promise<Recording> {
@@ -114,7 +114,7 @@ export class Onlooker {
     const address = this.#cluster.address(id);
     if (known !== undefined && known.node !== node) {
       this.#feeds.delete(id);
-      this.#tell({ kind: 'observation', news: { kind: 'down', node: id, address, reason: 'its process has ended' } });
+      this.#tell({ kind: 'observation', news: { kind: 'down', node: id, address, reason: 'its process has exited' } });
     }
     if (node === null || process?.paused) return;
     const { feed } = this.#feeds.get(id) ?? this.#met(id, node, address);
@@ -166,16 +166,16 @@ function textOf(message: Message): string {
     }
     case 'append_reply':
       return message.rejected
-        ? `${message.group}: no, I have ${message.hintIndex}`
-        : `${message.group}: I have ${message.match}`;
+        ? `${message.group}: append rejected, hint index ${message.hintIndex}`
+        : `${message.group}: appended up to ${message.match}`;
     case 'vote_request':
-      return `${message.group}: ${message.pre ? 'would you vote' : 'vote'} for me, term ${message.term}?`;
+      return `${message.group}: ${message.pre ? 'pre-vote' : 'vote'} request, term ${message.term}`;
     case 'vote_reply':
-      return `${message.group}: ${message.granted ? 'yes' : 'no'}, term ${message.term}`;
+      return `${message.group}: vote ${message.granted ? 'granted' : 'refused'}, term ${message.term}`;
     case 'heartbeat':
       return `heartbeat ${message.round}`;
     case 'heartbeat_reply':
-      return `heard ${message.round}`;
+      return `heartbeat reply ${message.round}`;
     default:
       return [message.kind.replaceAll('_', ' '), 'group' in message ? message.group : ''].join(' ').trim();
   }

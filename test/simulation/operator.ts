@@ -28,16 +28,17 @@ export class Operator {
   async ask<N extends OperationName>(name: N, argument: ArgumentOf<N>): Promise<string> {
     const cluster = this.#cluster;
     const who = `operator ${++this.#asked}`;
-    cluster.note(`${who} asks for ${name} ${argument}`);
+    cluster.note(`${who} requests ${name} ${argument}`);
     try {
       await using client = await cluster.client(who, { timeout_ms: PATIENCE_MS });
       const { value } = await client.command(name, argument);
-      cluster.note(`${who} is told ${JSON.stringify(value)}`);
+      cluster.note(`${who} receives ${JSON.stringify(value)}`);
       return 'ok';
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
-      cluster.note(`${who} is told ${error.code}`);
-      if (!FAIR_OF_MEMBERS.has(error.code)) throw new BrokenPromise(`${who} is told ${error.code} for ${name}`);
+      cluster.note(`${who} receives ${error.code}`);
+      if (!FAIR_OF_MEMBERS.has(error.code))
+        throw new BrokenPromise(`${who} received unexpected error ${error.code} for ${name}`);
       return error.code;
     } finally {
       this.#answered++;

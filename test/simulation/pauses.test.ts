@@ -4,7 +4,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { type AtWork, agreed, atWork, drained, leaderOf, led, SOON_MS } from './words.js';
 
-describe('a simulated node that stood still', () => {
+describe('paused nodes', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let load: AtWork['load'];
@@ -23,7 +23,7 @@ describe('a simulated node that stood still', () => {
     for (const group of ['c', 's0']) expect(await agreed(cluster, group), group).to.equal(true);
   });
 
-  it('as a follower disturbs nobody when it goes on: its timers ran out, but a heartbeat waits', async () => {
+  it('does not start an election when a follower resumes with expired timers and a buffered heartbeat', async () => {
     for (const ms of [300, 1500, 5000]) {
       cluster.pause('n3');
       await cluster.pass(ms);
@@ -36,7 +36,7 @@ describe('a simulated node that stood still', () => {
     expect(load.failures).to.deep.equal([]);
   });
 
-  it('as a leader is replaced, and follows when it goes on', async () => {
+  it('replaces a paused leader, which becomes a follower when it resumes', async () => {
     cluster.pause('n1');
     const other = await led(cluster, 's0', 'n1');
     await load.flows(20);
@@ -46,7 +46,7 @@ describe('a simulated node that stood still', () => {
     expect(load.failures).to.deep.equal([]);
   });
 
-  it('as a leader for less than it takes to notice is still the leader', async () => {
+  it('keeps a leader that pauses for less than the election timeout', async () => {
     cluster.pause('n1');
     await cluster.pass(700);
     cluster.resume('n1');
@@ -55,7 +55,7 @@ describe('a simulated node that stood still', () => {
     expect(cluster.replica('n1', 's0')?.raft.term).to.equal(term);
   });
 
-  it('together with all others goes on with them', async () => {
+  it('continues without a failed command after all nodes pause together', async () => {
     for (const id of cluster.ids) cluster.pause(id);
     await cluster.pass(3000);
     for (const id of cluster.ids) cluster.resume(id);
@@ -63,7 +63,7 @@ describe('a simulated node that stood still', () => {
     expect(load.failures).to.deep.equal([]);
   });
 
-  it('one after the other, again and again, leaves something to work with', async () => {
+  it('continues without a failed command while the nodes pause in rotation', async () => {
     for (let round = 0; round < 6; round++) {
       const id = cluster.ids[round % 3] ?? 'n1';
       cluster.pause(id);

@@ -2,5 +2,5 @@
 
 /** A promise that the cluster broke. */
 export class BrokenPromise extends Error {
-  override readonly name = 'BrokenPromise';
+  override readonly name = 'InvariantViolation';
 }

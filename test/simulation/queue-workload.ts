@@ -83,7 +83,8 @@ export class QueueWork implements Work {
     // Messages of lost clients come back when their sessions end.
     const { time } = this.#cluster;
     for (const end = time.now() + RETURN_MS_MAX; this.#lent > 0; ) {
-      if (time.now() > end) throw new BrokenPromise(`${this.#lent} messages are lent, and nobody has them`);
+      if (time.now() > end)
+        throw new BrokenPromise(`${this.#lent} deliveries are still unconfirmed although no client has them`);
       await new Promise<void>((resolve) => time.add(LOOK_MS, resolve, this.#cluster.tester));
     }
     for (const queue of this.#swarm.queues) {
@@ -92,7 +93,7 @@ export class QueueWork implements Work {
         const ended = await this.#call(client, asking, (output) => {
           empty = output === null;
         });
-        if (ended !== 'ok') throw new BrokenPromise(`a healed cluster answers ${ended}`);
+        if (ended !== 'ok') throw new BrokenPromise(`a dequeue from the healed cluster failed with ${ended}`);
       }
     }
   }
@@ -169,7 +170,7 @@ export class QueueWork implements Work {
         this.#receivedIn.set(output, session);
         // From the end of its session on, the message may belong to another client.
         if (this.#hasEnded(session))
-          throw new BrokenPromise(`${client.clientId} is given message ${id} in session ${session}, which has ended`);
+          throw new BrokenPromise(`${client.clientId} received message ${id} in session ${session}, which has expired`);
         return { output, from };
       }
       case 'size': {
@@ -235,7 +236,9 @@ function checkPipelines(history: readonly Operation<QueueInput, QueueOutput>[]):
     const pipeline = `${client} ${object}`;
     const before = last.get(pipeline) ?? 0;
     if (id < before)
-      throw new BrokenPromise(`In order: ${input.body} of ${pipeline} is number ${id}, what it sent before ${before}`);
+      throw new BrokenPromise(
+        `Ordering: ${input.body} of ${pipeline} got ID ${id}, but an earlier enqueue got ID ${before}`,
+      );
     last.set(pipeline, id);
   }
 }
@@ -259,6 +262,6 @@ function checkNothingLost(history: readonly Operation<QueueInput, QueueOutput>[]
   for (const { client, object, input, ...operation } of history)
     if (input.op === 'enqueue' && operation.ending === 'ok' && !received.has(`${object} ${operation.output}`))
       throw new BrokenPromise(
-        `Nothing lost: message ${operation.output} of ${object}, acknowledged to ${client}, came to nobody`,
+        `Durability: message ${operation.output} of ${object} was acknowledged to ${client} but never delivered`,
       );
 }

@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';
 import { Load, lead, leaderOf, led, running, SOON_MS } from './words.js';
 
-describe('a simulated read', () => {
+describe('linearizable reads', () => {
   let cluster: SimulatedCluster;
   let writer: Cluster;
   let reader: Cluster;
@@ -56,7 +56,7 @@ describe('a simulated read', () => {
     }
   }
 
-  it('sees everything that was acknowledged before it, at followers and at the leader', async () => {
+  it('includes all previously acknowledged writes, at followers and at the leader', async () => {
     const load = new Load(cluster, writer);
     const readers = new Readers(load, cluster.ids);
     await load.flows(200);
@@ -66,7 +66,7 @@ describe('a simulated read', () => {
     expect(readers.answers).to.be.above(100);
   });
 
-  it('sees it and is answered while leadership moves', async () => {
+  it('stays consistent and available during leadership transfers', async () => {
     const load = new Load(cluster, writer);
     const readers = new Readers(load, cluster.ids);
     for (const id of ['n2', 'n3', 'n1', 'n3', 'n2']) {
@@ -81,7 +81,7 @@ describe('a simulated read', () => {
     expect(readers.answers).to.be.above(100);
   });
 
-  it('sees it and is answered while leaders are killed, by the nodes that live', async () => {
+  it('stays consistent and available while leaders are killed', async () => {
     const load = new Load(cluster, writer);
     const readers = new Readers(load, ['']);
     for (let round = 0; round < 3; round++) {
@@ -98,7 +98,7 @@ describe('a simulated read', () => {
     expect(readers.answers).to.be.above(20);
   });
 
-  it('at a leader that was cut off, and does not know yet that another one leads, is not answered', async () => {
+  it('gets no response from a partitioned leader that has been replaced', async () => {
     const load = new Load(cluster, writer);
     await load.flows(20);
     cluster.isolate('n1');
@@ -119,7 +119,7 @@ describe('a simulated read', () => {
     await load.stop();
   });
 
-  it('is not answered by a new leader before the first entry of its own term', async () => {
+  it('gets no response from a new leader until it has committed an entry of its own term', async () => {
     await lead(cluster, 'n2', 'c');
     // What the client was told is committed, but the others have not learned that when the leader dies.
     const lags = (id: string) => {

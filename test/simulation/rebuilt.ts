@@ -60,7 +60,9 @@ export class Rebuilt {
     this.#rebuilt = this.#beBorn(time);
     for (const machine of [before, this.#rebuilt])
       if (machine !== undefined && machine.fingerprint() !== print)
-        throw new BrokenPromise('Replicas: a machine that is put together from a cut comes to another state');
+        throw new BrokenPromise(
+          'Replicas: a state machine that was rebuilt from checkpoint rows has a different state',
+        );
     return true;
   }
 

@@ -9,7 +9,7 @@ import { hashOf } from '../../protocol/secret.js';
 import { SimulatedCluster } from './cluster.js';
 import { lead, leaderOf, running, SOON_MS } from './words.js';
 
-describe('a simulated client that cannot reach the leader', () => {
+describe('a client that cannot reach the leader', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let leader: string;
@@ -26,7 +26,7 @@ describe('a simulated client that cannot reach the leader', () => {
     }
   };
 
-  it('is led there by another node', async () => {
+  it('is proxied to the leader by another node', async () => {
     cutOff(...cluster.leaders(COORDINATION), leader);
     client = await cluster.result(cluster.client('client'));
     await cluster.result(client.queue().enqueue(Buffer.from('x'), { timeout_ms: 20_000 }));
@@ -34,7 +34,7 @@ describe('a simulated client that cannot reach the leader', () => {
     expect(client.members.find(({ id }) => id === leader)?.connected).to.equal(true);
   });
 
-  it('calls a new leader again at once, if its last call there was lost on the way', async () => {
+  it('reconnects to a new leader immediately if its earlier connection attempt was lost', async () => {
     const next = cluster.ids.find((id) => id !== leader) ?? '';
     cutOff(next);
     client = await cluster.result(cluster.client('client'));
@@ -43,7 +43,7 @@ describe('a simulated client that cannot reach the leader', () => {
     await lead(cluster, next, 's0');
     const since = cluster.time.now();
     await cluster.result(client.queue().enqueue(Buffer.from('x')));
-    expect(cluster.time.now() - since, 'TCP repeats the call a second after the first').to.be.below(200);
+    expect(cluster.time.now() - since, 'TCP would retry the connection only after a second').to.be.below(200);
   });
 
   /** An address that belongs to no member, but leads to one. */
@@ -70,7 +70,7 @@ describe('a simulated client that cannot reach the leader', () => {
     return address;
   };
 
-  it('holds keys in its own cache all the same, if all that it can reach is the end of a tunnel', async () => {
+  it('uses its near cache if it can reach only a tunnel to one node', async () => {
     cutOff(...cluster.ids);
     client = await cluster.result(cluster.client('client', { nodes: [tunnelTo('n2')] }));
     await cluster.result(client.cache().set('city', 'Oslo', { timeout_ms: 20_000 }));
@@ -78,7 +78,7 @@ describe('a simulated client that cannot reach the leader', () => {
     expect(client.nearCache().peek('city')).to.equal('Oslo');
   });
 
-  it('keeps its session by such a way too while it computes, whoever leads', async () => {
+  it('keeps its session through a tunnel while its event loop is blocked, even across a leader change', async () => {
     cutOff(...cluster.ids);
     client = await cluster.result(cluster.client('client', { nodes: [tunnelTo('n2')], ttl_ms: 2000 }));
     const lock = await cluster.result(client.lock('k').acquire({ timeout_ms: 20_000 }));
@@ -90,7 +90,7 @@ describe('a simulated client that cannot reach the leader', () => {
     await cluster.result(lock.release());
   });
 
-  it('goes on by another way when the one that leads it dies', async () => {
+  it('switches to another proxy node if the current one dies', async () => {
     cluster.join('n4');
     await cluster.until(() => cluster.map?.member('n4')?.state === 'member', SOON_MS);
     client = await cluster.result(cluster.client('client'));
@@ -108,7 +108,7 @@ describe('a simulated client that cannot reach the leader', () => {
     expect(await cluster.result(client.queue().size())).to.equal(3);
   });
 
-  it('is told when that does not help either', async () => {
+  it('reports the leader as disconnected if proxying also fails', async () => {
     client = await cluster.result(cluster.client('client'));
     cutOff(leader);
     cluster.pause(leader);
@@ -118,7 +118,7 @@ describe('a simulated client that cannot reach the leader', () => {
   });
 });
 
-describe('a node that is asked to relay', () => {
+describe('a node that proxies a client', () => {
   it('keeps running if the client disconnects while its login is being checked', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.network.hasCertificates = true;

@@ -7,7 +7,7 @@ import { failure, lead, led, SOON_MS } from './words.js';
 
 const HOUR = 3_600_000;
 
-describe('a cluster with a member of the first release', () => {
+describe('a cluster with one member on the first release', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
@@ -35,7 +35,7 @@ describe('a cluster with a member of the first release', () => {
     await cluster.until(() => cluster.replica('n3', 's0') !== undefined && cluster.converged('s0') !== null, SOON_MS);
   }
 
-  it('serves queues as that did, and refuses what that does not know', async () => {
+  it('serves queues with the old behaviour, and rejects commands that the old member does not support', async () => {
     await cluster.result(client.queue('jobs').enqueue('job'));
     expect(await cluster.result(client.queue('jobs').dequeue())).to.have.property('body', 'job');
     expect(lent()).to.equal(0);
@@ -43,10 +43,10 @@ describe('a cluster with a member of the first release', () => {
     expect([error.code, error.definite]).to.deep.equal(['UNKNOWN_COMMAND', true]);
     expect(error.message).to.contain('n3 is not known to run a release that supports this command');
     await cluster.pass(1000);
-    expect(cluster.converged('s0'), 'all follow').to.be.a('number');
+    expect(cluster.converged('s0'), 'all replicas converged').to.be.a('number');
   });
 
-  it('does all that is new once that member is updated', async () => {
+  it('enables new features once that member is upgraded', async () => {
     await update();
     expect(await cluster.result(write())).to.have.property('version', 1);
     await cluster.result(client.queue('jobs').enqueue('job'));
@@ -55,7 +55,7 @@ describe('a cluster with a member of the first release', () => {
     expect(await cluster.result(taken)).to.have.property('body', 'job');
   });
 
-  it('remembers that a member was updated, also when the others are started anew while it is away', async () => {
+  it('remembers the upgrade if the other nodes restart while the upgraded member is down', async () => {
     await update();
     for (const id of cluster.ids) cluster.cutPower(id);
     cluster.start('n1', 'n2');
@@ -97,17 +97,17 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     return await led(cluster);
   };
 
-  it('counts what is dated', async () => {
+  it('measures job delays in cluster time instead of wall-clock time', async () => {
     await wait(3000);
     await cluster.pass(2900);
     expect([isDated(), jobs()?.ready]).to.deep.equal([false, 0]);
     await cluster.pass(200);
     expect([isDated(), jobs()?.ready]).to.deep.equal([false, 1]);
     await cluster.pass(10_000);
-    expect(cluster.converged('s0'), 'all follow').to.be.a('number');
+    expect(cluster.converged('s0'), 'all replicas converged').to.be.a('number');
   });
 
-  it('has dates once that member is updated, for what waits since then too, though nobody writes', async () => {
+  it('switches to wall-clock time after the upgrade without a client write, including for existing delayed jobs', async () => {
     await wait(HOUR);
     await update();
     await cluster.until(() => isDated() === true, SOON_MS);
@@ -115,7 +115,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     await cluster.until(() => jobs(leader)?.ready === 1, SOON_MS);
   });
 
-  it('has dates though the member that was updated is away since before the others were started', async () => {
+  it('uses wall-clock time even if the upgraded member is down when the other nodes restart', async () => {
     await update();
     await sleep('n1', 'n2');
     await wait(HOUR);
@@ -123,7 +123,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     await cluster.until(() => jobs(leader)?.ready === 1, SOON_MS);
   });
 
-  it('has none while it may still run the release before, though it is away', async () => {
+  it('does not use wall-clock time while a down member may still run the previous release', async () => {
     await sleep('n1', 'n2');
     await wait(HOUR);
     const leader = await sleep('n1', 'n2');
@@ -131,7 +131,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     expect(jobs(leader)?.ready).to.equal(0);
   });
 
-  it('goes on where a node dies that was written to, and stops when it is told to', async () => {
+  it('keeps a cache write if its owner dies, and stops gracefully within 500 ms', async () => {
     await lead(cluster, 'n2', 'c', 's0');
     await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backup !== ''), SOON_MS);
     await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);

@@ -7,7 +7,7 @@ import { running } from './words.js';
 const HOUR_MS = 3_600_000;
 const QUIET = { signals: false, onFailure() {} };
 
-describe('removed jobs in a simulated cluster', () => {
+describe('job removal', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let jobs: Queue;
@@ -37,7 +37,7 @@ describe('removed jobs in a simulated cluster', () => {
     return { tasks, first: tasks[0] as Task, finish };
   }
 
-  it('abort the signal in a queue without events, and the group waits for the handler', async () => {
+  it("aborts the handler's signal even without job events, and blocks the message group until the handler ends", async () => {
     const { tasks, first, finish } = await startWorker();
     await cluster.result(jobs.remove(first.id));
     await cluster.pass(2500);
@@ -47,7 +47,7 @@ describe('removed jobs in a simulated cluster', () => {
     await cluster.until(() => tasks.length === 2, 1000);
   });
 
-  it('unblock the group when a handler ends whose extension was rejected', async () => {
+  it('unblocks the message group when the handler ends after its extend() was rejected', async () => {
     const { tasks, first, finish } = await startWorker();
     await cluster.result(jobs.purge({ state: 'taken' }));
     expect(await cluster.result(first.extend().catch(({ code }) => code))).to.equal('NOT_FOUND');
@@ -55,20 +55,20 @@ describe('removed jobs in a simulated cluster', () => {
     await cluster.until(() => tasks.length === 2, 1000);
   });
 
-  it('free the worker at limit_ms if the handler ignores the signal', async () => {
+  it('frees the worker at limit_ms if the handler ignores the signal', async () => {
     const { tasks, first } = await startWorker({ concurrency: 1, limit_ms: 3000 });
     await cluster.result(jobs.remove(first.id));
     await cluster.until(() => tasks.length === 2, 3500);
   });
 
-  it('do not include a job that its own handler has acknowledged', async () => {
+  it('does not abort the signal of a job that its own handler has acknowledged', async () => {
     const { first } = await startWorker();
     await cluster.result(first.ack());
     await cluster.pass(2500);
     expect(first.signal.aborted).to.equal(false);
   });
 
-  it('end the wait for their results, and reach a listener one by one', async () => {
+  it('resolves waiting result() calls, and sends a listener one event per job', async () => {
     await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
     const news: JobNews[] = [];
     await cluster.result(jobs.listen((one) => news.push(one)));
@@ -85,7 +85,7 @@ describe('removed jobs in a simulated cluster', () => {
     expect(news.map((one) => 'id' in one && one.id)).to.deep.equal([ids[1], ids[0], ids[2]]);
   });
 
-  it('do not make a caller wait if their events are no longer retained', async () => {
+  it('does not make result() wait for a removed job whose event is no longer retained', async () => {
     await cluster.result(jobs.settings({ keep_ms: 100 }));
     const { id } = await cluster.result(jobs.produce(1));
     await cluster.result(jobs.remove(id));
@@ -95,7 +95,7 @@ describe('removed jobs in a simulated cluster', () => {
     expect(cluster.time.now() - began).to.be.below(5000);
   });
 
-  it('end the wait for their results if the queue discards its events at the same moment', async () => {
+  it('resolves waiting result() calls even if event retention is disabled at the same moment', async () => {
     await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
     const ids = (await cluster.result(jobs.produceMany([1, 2]))).map(({ id }) => id);
     const results = Promise.all(ids.map((id) => jobs.result(id, { wait_ms: HOUR_MS })));
@@ -104,7 +104,7 @@ describe('removed jobs in a simulated cluster', () => {
     expect((await cluster.result(results)).map((report) => report?.kind)).to.deep.equal(['removed', undefined]);
   });
 
-  it('differ from a redriven job, whose callers get the new result and not the old failure', async () => {
+  it('returns the new result of a redriven job, not its earlier failure', async () => {
     await cluster.result(jobs.settings({ keep_ms: HOUR_MS }));
     const { id } = await cluster.result(jobs.produce(1));
     const [message] = await cluster.result(jobs.consume());

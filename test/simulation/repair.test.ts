@@ -9,7 +9,7 @@ import { agreed, drained, Load, lead, running, SMALL, SOON_MS } from './words.js
 /** Bytes of a segment's header. */
 const HEADER_BYTES = 512;
 
-describe('a simulated node whose disk was damaged', () => {
+describe('repair of a node with a corrupt disk', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let load: Load;
@@ -37,10 +37,10 @@ describe('a simulated node whose disk was damaged', () => {
 
   /** Kinds of damage, each with a function that causes it. */
   const DAMAGES: Record<string, () => void> = {
-    'a bad record in the middle of its log': () => flip(full()[0] ?? '', 4000),
-    'a rotten last batch': () => flip(full().at(-1) ?? '', used(full().at(-1) ?? '')),
-    'a row of its state store that rotted': () => expect(cluster.machine('n3').rotRow(cluster.random)).to.equal(true),
-    'a segment that is missing': () => cluster.machine('n3').lose(full()[1] ?? ''),
+    'a corrupt record in the middle of its log': () => flip(full()[0] ?? '', 4000),
+    'a corrupt last write batch': () => flip(full().at(-1) ?? '', used(full().at(-1) ?? '')),
+    'a corrupt row in its state store': () => expect(cluster.machine('n3').rotRow(cluster.random)).to.equal(true),
+    'a missing log segment': () => cluster.machine('n3').lose(full()[1] ?? ''),
     'no log': () => cluster.machine('n3').lose('/n3/log'),
     'no state store': () => cluster.machine('n3').lose('/n3/base'),
     'neither log nor state store': () => {
@@ -72,7 +72,7 @@ describe('a simulated node whose disk was damaged', () => {
   }
 
   for (const what of Object.keys(DAMAGES))
-    it(`with ${what} has no vote, says so, refills and is a full member again`, async () => {
+    it(`reports the repair, resyncs and rejoins as a full member if it has ${what}`, async () => {
       damage(what);
       start();
       await cluster.until(() => repairing().length === 2, SOON_MS);
@@ -88,7 +88,7 @@ describe('a simulated node whose disk was damaged', () => {
       await cluster.result(client.queue().enqueue('served'));
     });
 
-  it('needs no repair where a checkpoint stands in for what is missing', async () => {
+  it('needs no repair if a checkpoint covers the missing log segment', async () => {
     // The checkpoints of both groups replace the oldest segment once the next one has all entries behind them.
     const oldest = () => full()[0] ?? '';
     const isWritten = (group: string) => {
@@ -105,7 +105,7 @@ describe('a simulated node whose disk was damaged', () => {
     expect(count('damaged')).to.equal(0);
   });
 
-  it('waits while another member is away as well, answers nothing wrong, and returns with it', async () => {
+  it('acknowledges nothing while a second member is down, and completes the repair when that member returns', async () => {
     damage('neither log nor state store');
     cluster.kill('n2');
     start();
@@ -121,7 +121,7 @@ describe('a simulated node whose disk was damaged', () => {
     await kept();
   });
 
-  it('finds the leader though the power of that one failed after it had told its term', async () => {
+  it('finds the leader even if that node lost power after reporting its term', async () => {
     // n1 opens the links, and believes that the one to n3 still works.
     cluster.kill('n1');
     cluster.machine('n1').damaged();
@@ -136,7 +136,7 @@ describe('a simulated node whose disk was damaged', () => {
     await kept();
   });
 
-  it('goes on with its repair after power cuts in the middle of it', async () => {
+  it('resumes the repair after repeated power cuts during it', async () => {
     damage('neither log nor state store');
     for (let ms = 20; ms < 400; ms += 40) {
       cluster.start('n3');
@@ -148,8 +148,8 @@ describe('a simulated node whose disk was damaged', () => {
     await kept();
   });
 
-  it('is repaired again when it is damaged again', async () => {
-    for (const what of ['no log', 'no state store', 'a bad record in the middle of its log']) {
+  it('repairs again after each further corruption', async () => {
+    for (const what of ['no log', 'no state store', 'a corrupt record in the middle of its log']) {
       const before = count('repaired');
       damage(what);
       start();
@@ -159,7 +159,7 @@ describe('a simulated node whose disk was damaged', () => {
     await kept();
   });
 
-  it('does not forget what only it and one other had acknowledged', async () => {
+  it('does not lose entries that only the corrupt node and one other node had acknowledged', async () => {
     // n2 hears nothing, so acknowledged entries are on n1 and n3.
     cluster.isolate('n2');
     await load.flows(50);

@@ -7,7 +7,7 @@ import { agreed, failure, lead } from './words.js';
 const SECRET = `ann@sim/${'x'.repeat(43)}`;
 const ANN = { user: 'ann', secret: () => Buffer.from(SECRET), trust: null };
 
-describe('a restarted node that has not heard from the leader of `c`', () => {
+describe("a restarted node without contact to the coordination group's leader", () => {
   let cluster: SimulatedCluster;
   const ask = async (word: string, argument: unknown) => {
     const client = await cluster.client('ann', { nodes: [cluster.address('n3')], follow: false }, ANN);

@@ -108,7 +108,7 @@ export interface Run {
 
 /** Thrown when a seed has broken a promise, or a node has met what it never should. */
 export class Broken extends Error {
-  override readonly name = 'Broken';
+  override readonly name = 'SeedFailure';
   /** The promise, in one line. */
   readonly promise: string;
   readonly trace: readonly string[];
@@ -243,7 +243,7 @@ class Story {
   async #liveness(): Promise<void> {
     const cluster = this.#cluster;
     const quorum = this.#drawQuorum();
-    cluster.note(`liveness: ${quorum.join()} are healed, the others lost`);
+    cluster.note(`liveness: ${quorum.join()} are healed, the other nodes are isolated`);
     cluster.network.split = 0;
     cluster.network.frameFaults = null;
     cluster.network.delay_ms = NEAR;
@@ -263,13 +263,13 @@ class Story {
     await cluster.result(this.#workload.serve(HEALED_MS_MAX));
     this.#workload.stop();
     this.#workload.killLost(quorum);
-    await cluster.until(() => this.#workload.underWay === 0, HEALED_MS_MAX, 'every call ends');
-    await this.#agree(() => quorum, 'agree');
+    await cluster.until(() => this.#workload.underWay === 0, HEALED_MS_MAX, 'all calls complete');
+    await this.#agree(() => quorum, 'converge');
     await cluster.pass(LEADER_ALONE_MS_MAX);
     const alone = cluster.ids.filter((id) => !quorum.includes(id));
     for (const group of cluster.groups)
       for (const leader of cluster.leaders(group))
-        if (alone.includes(leader)) throw new BrokenPromise(`${leader} leads ${group} though nobody answers it`);
+        if (alone.includes(leader)) throw new BrokenPromise(`${leader} still leads ${group} although it is isolated`);
     await this.#calm(quorum);
   }
 
@@ -285,7 +285,8 @@ class Story {
       const before = terms();
       await cluster.pass(CALM_MS);
       if (terms() === before) return;
-      if (time.now() > end) throw new BrokenPromise(`terms rise from ${before} to ${terms()} while all is well`);
+      if (time.now() > end)
+        throw new BrokenPromise(`terms increased from ${before} to ${terms()} in a healthy cluster`);
     }
   }
 
@@ -296,7 +297,7 @@ class Story {
     await this.#dismiss();
     // A node whose disk has rotted may find out only now.
     const living = () => cluster.ids.filter((id) => !cluster.isRetired(id));
-    await this.#agree(living, 'agree');
+    await this.#agree(living, 'converge');
     await this.#settle();
     await this.#misdirect();
     await this.#sleep(living);
@@ -305,14 +306,14 @@ class Story {
       await this.#workload.silence();
       await checkIdle(cluster);
     }
-    await this.#agree(living, 'agree');
+    await this.#agree(living, 'converge');
     // A node that was removed is down, and need not remove old log any more.
     const tidiers = () =>
       living()
         .filter((id) => cluster.isUp(id))
         .map((id) => cluster.machine(id));
     const fits = () => tidiers().every((machine) => machine.segments().length <= this.#segmentsMax());
-    await cluster.until(fits, HEALED_MS_MAX, 'logs are given back down to their budget');
+    await cluster.until(fits, HEALED_MS_MAX, 'logs are compacted to their budget');
     const isTidy = () => tidiers().every((machine) => machine.leftOver() === 0);
     await cluster.until(isTidy, HEALED_MS_MAX, 'rows that belong to no checkpoint are dropped');
   }
@@ -338,14 +339,18 @@ class Story {
       const voters = cluster.replica(leader, group)?.raft.configuration.voters ?? [];
       const isKnown = 2 * voters.filter((id) => cluster.machine(id).wrong_ms === 0).length > voters.length;
       cluster.replica(leader, group)?.propose(proposalOf(tickEntry()), null);
-      await cluster.until(() => cluster.judge.entries(group, last).length > 1, HEALED_MS_MAX, `${group} goes on`);
+      await cluster.until(
+        () => cluster.judge.entries(group, last).length > 1,
+        HEALED_MS_MAX,
+        `${group} commits new entries`,
+      );
       for (const { entry } of cluster.judge.entries(group, last)) {
         const told = decodeEntry(entry);
         if (isKnown && told?.kind === 'date' && (told.wall === 0 || told.set))
-          throw new BrokenPromise(`${group} does not know how long a night was`);
+          throw new BrokenPromise(`${group} did not determine the length of the overnight outage`);
       }
     }
-    await this.#agree(living, 'agree');
+    await this.#agree(living, 'converge');
   }
 
   /** Waits until all shards and members are where they should be. */
@@ -409,7 +414,7 @@ class Story {
         const hasAll = replicas.every((one) => one !== undefined && !one.suspended && one.applied >= goal);
         return hasAll && replicas.some((one) => one?.raft.settled);
       };
-      const what = () => `${partners()} elect a leader and get to entry ${goal} in ${group}`;
+      const what = () => `${partners()} elect a leader and apply entry ${goal} in ${group}`;
       await cluster.until(isThere, HEALED_MS_MAX, what);
     }
   }
@@ -439,7 +444,9 @@ class Story {
         return;
       }
       if (new Set(prints.values()).size !== 1)
-        throw new BrokenPromise(`replicas of ${group} on ${[...prints.keys()].join()} have applied alike and differ`);
+        throw new BrokenPromise(
+          `replicas of ${group} on ${[...prints.keys()].join()} applied the same entries but have different states`,
+        );
     }
   }
 
@@ -465,7 +472,7 @@ class Story {
         this.#limits,
       );
       if (print !== replica?.machine.fingerprint())
-        throw new BrokenPromise(`${group}: who applies what was committed comes to another state than ${id}`);
+        throw new BrokenPromise(`${group}: replaying the committed log gives a different state than that of ${id}`);
     }
   }
 }

@@ -16,7 +16,7 @@ const DAY_MS = 24 * HOUR_MS;
 /** Longer than the interval between two readings of a clock. */
 const SETTLE_MS = 5500;
 
-describe('cron schedules in a simulated cluster', () => {
+describe('cron schedules', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let jobs: Queue;
@@ -51,7 +51,7 @@ describe('cron schedules in a simulated cluster', () => {
     return check.runs;
   };
 
-  it('produces every run of every-second schedules once although the leader is killed', async () => {
+  it('produces each run of per-second schedules exactly once across a leader failure', async () => {
     await begin();
     await scheduleMany(20, () => '*/1 * * * * *');
     await cluster.pass(2500 - (cluster.date % 1000));
@@ -65,7 +65,7 @@ describe('cron schedules in a simulated cluster', () => {
     expect(checkRuns()).to.equal(before + 8 * 20);
   });
 
-  it('follows the clocks of a majority in both directions, and ignores a single clock @long', async () => {
+  it('follows jumps of a majority of clocks in both directions, and ignores a single clock @long', async () => {
     await begin();
     setClocks(errorFor(HOUR_MS));
     await cluster.pass(SETTLE_MS);
@@ -84,7 +84,7 @@ describe('cron schedules in a simulated cluster', () => {
     expect(await size(), 'just after 03:00').to.equal(2);
   });
 
-  it('rejects a misread expression, and accepts `0/15`', async () => {
+  it('rejects a cron expression that would be misinterpreted, and accepts the step syntax 0/15', async () => {
     await begin();
     expect(await failure(cluster, jobs.schedule('noon', 0, { cron: '0 12 * * ? *' }))).to.include({ code: 'INVALID' });
     await cluster.result(jobs.schedule('quarter', 0, { cron: '0/15 * * * *' }));

@@ -25,10 +25,10 @@ const MORE_SEEDS = Array.from({ length: 198 }, (_, i) => i + 1);
 
 const failed = (wanted?: WorkName) => FAILED_SEEDS.filter(({ work }) => work === wanted).map(({ seed }) => seed);
 
-describe('a simulated cluster', function () {
+describe('simulator seeds', function () {
   this.timeout(LIMIT_MS);
 
-  describe('in a seed', () => {
+  describe('one seed per workload', () => {
     const { stackTraceLimit } = Error;
     before(() => {
       // Errors are ordinary answers here, and there are thousands.
@@ -40,7 +40,7 @@ describe('a simulated cluster', function () {
 
     for (const [work, seed] of Object.entries(FIRST_SEEDS) as [WorkName, number][]) {
       const isTwice = PLAYED_TWICE.includes(work);
-      it(`keeps its promises${isTwice ? ', and does the same thing twice' : ''}, with ${work}`, async () => {
+      it(`holds all invariants${isTwice ? ' and is deterministic' : ''} with the ${work} workload`, async () => {
         expect(swarmOf(seed).workload).to.equal(work);
         const { trace, events, void: isVoid } = await explore(seed);
         expect(isVoid).to.equal(false);
@@ -54,19 +54,19 @@ describe('a simulated cluster', function () {
 
   for (const { title, seeds, work } of [
     { title: `${MORE_SEEDS.length} seeds`, seeds: MORE_SEEDS, work: undefined },
-    { title: 'all seeds that ever failed', seeds: failed(), work: undefined },
+    { title: 'all seeds that have ever failed', seeds: failed(), work: undefined },
     ...WORK_NAMES.filter((work) => failed(work).length > 0).map((work) => ({
-      title: `all seeds that failed with ${work}`,
+      title: `all seeds that have failed with the ${work} workload`,
       seeds: failed(work),
       work,
     })),
   ])
-    it(`keeps its promises in ${title} @long`, async () => {
+    it(`holds all invariants in ${title} @long`, async () => {
       const outcomes: Outcome[] = [];
       await playSeeds({ seeds, work, jobs: availableParallelism(), told: (outcome) => outcomes.push(outcome) });
       expect(outcomes.map(({ broken }) => broken?.story).filter((story) => story !== undefined)).to.deep.equal([]);
       expect(outcomes).to.have.length(seeds.length);
       const voids = outcomes.filter((outcome) => outcome.void).length;
-      expect(voids, 'void seeds').to.be.below(Math.max(VOID_FEW, seeds.length / 10));
+      expect(voids, 'inconclusive seeds').to.be.below(Math.max(VOID_FEW, seeds.length / 10));
     });
 });

@@ -42,14 +42,16 @@ export class SemaphoreWatch {
     const out = new Map<string, number>();
     for (const [[session, , name], permits] of this.#permits.scan()) {
       if (!this.#sessions.alive(session))
-        throw new BrokenPromise(`${permits} permits of ${name} are with session ${session}, which has ended`);
+        throw new BrokenPromise(`${permits} permits of ${name} are held by session ${session}, which has ended`);
       out.set(name, (out.get(name) ?? 0) + permits);
     }
     for (const [name, row] of this.#rows.scan()) {
       const { limit, held } = row;
       const given = out.get(name) ?? 0;
-      if (held !== given) throw new BrokenPromise(`${held} permits of ${name} count as out, owners have ${given}`);
-      if (held > limit) throw new BrokenPromise(`Exclusion: ${held} permits of ${name} are out, there are ${limit}`);
+      if (held !== given)
+        throw new BrokenPromise(`${name} counts ${held} permits as held, but its owners hold ${given}`);
+      if (held > limit)
+        throw new BrokenPromise(`Exclusion: ${held} permits of ${name} are held, but the limit is ${limit}`);
       this.#checkLine(name, row, time);
     }
     this.#checkGrant(entry, applied, out);
@@ -59,12 +61,12 @@ export class SemaphoreWatch {
     const first = this.#lines.first(name);
     for (const wait of this.#lines.in(name)) {
       const { session, lane, permits, deadline } = wait;
-      const what = `session ${session} waits for ${permits} of ${name}`;
-      if (!this.#sessions.alive(session)) throw new BrokenPromise(`${what}, and has ended`);
+      const what = `session ${session} waits for ${permits} permits of ${name}`;
+      if (!this.#sessions.alive(session)) throw new BrokenPromise(`${what}, but the session has ended`);
       if (this.#machine.outcome(session, lane)?.form !== 'pending')
-        throw new BrokenPromise(`${what} by command ${lane}, which is over`);
-      if (deadline <= time) throw new BrokenPromise(`${what} ${time - deadline} ms longer than it wanted to`);
-      if (wait === first && permits <= limit - held) throw new BrokenPromise(`${what}, and they are free`);
+        throw new BrokenPromise(`${what}, but its command ${lane} has already completed`);
+      if (deadline <= time) throw new BrokenPromise(`${what} ${time - deadline} ms past its deadline`);
+      if (wait === first && permits <= limit - held) throw new BrokenPromise(`${what} although they are free`);
     }
   }
 
@@ -79,8 +81,9 @@ export class SemaphoreWatch {
     if (decoded === undefined || !('envelope' in decoded) || decoded.envelope.operation !== ACQUIRE) return;
     if (outcome?.form !== 'result' || !isNew) return;
     const [, name = ''] = readArgument('sem.acquire', decoded.envelope.body) ?? [];
-    if (!out.has(name)) throw new BrokenPromise(`permits of ${name} are given to session ${session}, and none is out`);
+    if (!out.has(name))
+      throw new BrokenPromise(`session ${session} was granted permits of ${name}, but none are recorded as held`);
     if (this.#lines.first(name) !== undefined)
-      throw new BrokenPromise(`session ${session} is given permits of ${name} before those who asked before`);
+      throw new BrokenPromise(`session ${session} was granted permits of ${name} ahead of earlier waiters`);
   }
 }

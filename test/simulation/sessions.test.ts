@@ -10,7 +10,7 @@ import { lead, leaderOf, led, running, SOON_MS, Stranger } from './words.js';
 
 const TTL_MS = 2000;
 
-describe('a simulated session', () => {
+describe('client sessions', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
@@ -51,7 +51,7 @@ describe('a simulated session', () => {
     return answer.kind;
   }
 
-  it('that is silent for its TTL ends, and its lanes go from every shard', async () => {
+  it('expires a session that is idle for its TTL, and removes its lanes from the shards', async () => {
     const session = await outlived();
     for (const id of cluster.ids) {
       expect(cluster.node(id).groups.sessions.alive(session), id).to.equal(false);
@@ -59,7 +59,7 @@ describe('a simulated session', () => {
     }
   });
 
-  it('that has ended is never made again by a late retry, whether it ran then or not', async () => {
+  it('does not revive an expired session on a late retry, whether or not the command had run', async () => {
     const session = await outlived();
     for (const lane of [1, 2]) expect(await retry(session, lane), `lane ${lane}`).to.equal('SESSION_EXPIRED');
     await cluster.pass(500);
@@ -68,7 +68,7 @@ describe('a simulated session', () => {
     expect(await cluster.result(other.queue().size()), 'nothing ran again').to.equal(1);
   });
 
-  it('that has ended is refused by the next leaders too, who hold nothing of it but the horizon', async () => {
+  it('rejects an expired session at later leaders, which know only the session horizon', async () => {
     const session = await outlived();
     await lead(cluster, 'n2', 's0');
     expect(await retry(session, 1)).to.equal('SESSION_EXPIRED');
@@ -78,7 +78,7 @@ describe('a simulated session', () => {
     expect(await retry(session, 2)).to.equal('SESSION_EXPIRED');
   });
 
-  it('that ended while its shard had no leader is swept by the next one, which reads its whole log first', async () => {
+  it('sweeps a session that expired while the shard had no leader, once a new leader has replayed its log', async () => {
     const { id } = client.session;
     cluster.processOf('a').pause();
     // The session ends in c. s0 learns that only from its log, when all nodes start again.
@@ -92,7 +92,7 @@ describe('a simulated session', () => {
     expect(lanes('n1')).to.deep.equal([]);
   });
 
-  it('that has ended is served for seconds at most by a leader that alone does not hear that of c', async () => {
+  it('moves a shard off a leader that is cut off from the coordination leader, so that closed sessions are swept', async () => {
     const { id } = client.session;
     await lead(cluster, 'n3', 's0');
     for (const [from, to] of [
@@ -104,23 +104,23 @@ describe('a simulated session', () => {
     await cluster.result(client.command('session.close', [id]));
     await cluster.until(() => ['n1', 'n2'].every((node) => !lanes(node).includes(id)), SOON_MS);
     await cluster.pass(SOON_MS);
-    expect(leaderOf(cluster), 'it does not get the shard back meanwhile').to.equal('n2');
+    expect(leaderOf(cluster), 'the isolated node does not regain leadership').to.equal('n2');
   });
 
-  it('that has ended leaves it open whether what it sent was executed: nobody remembers', async () => {
+  it('reports SESSION_EXPIRED as an indefinite error for a retried command', async () => {
     const session = await outlived();
     const late = await ask(session, 1);
     expect(late).to.include({ kind: 'failure', code: 'SESSION_EXPIRED', definite: false });
   });
 
-  it('that has ended while its client held nothing is followed by another one, without a word to the program', async () => {
+  it('opens a new session transparently if the expired session held nothing', async () => {
     const session = await outlived();
     cluster.processOf('a').resume();
     expect(await cluster.result(client.queue().enqueue('second'))).to.equal(2);
     expect(client.session.id).to.be.above(session);
   });
 
-  it('goes on while its client computes, for as long as that takes, and its locks with it', async () => {
+  it("keeps the session and its locks while the client's event loop is blocked", async () => {
     const { id } = client.session;
     const lock = await cluster.result(client.lock('k').acquire());
     const other = await cluster.result(cluster.client('b'));
@@ -140,7 +140,7 @@ describe('a simulated session', () => {
     expect((await next).token).to.be.above(lock.token);
   });
 
-  it('ends when its client stands still while it computes', async () => {
+  it('expires the session if the whole client process is paused while its event loop is blocked', async () => {
     const lock = await cluster.result(client.lock('k').acquire());
     const { id } = client.session;
     cluster.processOf('a').compute();
@@ -152,7 +152,7 @@ describe('a simulated session', () => {
     expect(lock.signal.aborted).to.equal(true);
   });
 
-  it('survives the loss of the leader of c, however often', async () => {
+  it('keeps a session across repeated failures of the coordination leader', async () => {
     const { id } = client.session;
     for (let round = 0; round < 3; round++) {
       const leader = await led(cluster, 'c');
@@ -166,7 +166,7 @@ describe('a simulated session', () => {
     expect(cluster.node('n1').groups.sessions.alive(id)).to.equal(true);
   });
 
-  it('survives that its cluster stood still for longer than its TTL, and knows meanwhile that it is in danger', async () => {
+  it('suspends but keeps a session while the whole cluster is paused for longer than the TTL', async () => {
     const { id } = client.session;
     for (const node of cluster.ids) cluster.pause(node);
     await cluster.pass(5 * TTL_MS);
@@ -177,7 +177,7 @@ describe('a simulated session', () => {
     expect(client.session.id).to.equal(id);
   });
 
-  it('goes on in the shards while c has no leader for longer than its TTL', async () => {
+  it('keeps serving a session in the shards while the coordination group has no leader for longer than the TTL', async () => {
     const { id } = client.session;
     await lead(cluster, 'n2', 's0');
     // Nobody can lead c, because no message about it is received.

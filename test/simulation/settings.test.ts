@@ -2,12 +2,12 @@
 import { expect } from 'chai';
 import { lead, running } from './words.js';
 
-describe('a simulated cluster with different settings', () => {
+describe('nodes with different election timeouts', () => {
   for (const [title, election_ms] of [
-    ['more patient', 10_000],
-    ['less patient', 100],
+    ['longer', 10_000],
+    ['shorter', 100],
   ] as const)
-    it(`keeps its leaders at rest though one node is ${title} than the others`, async () => {
+    it(`keeps idle leaders if one node's election timeout is ${title} than the others'`, async () => {
       // The caches of the nodes make their leader send heartbeats now and then, but too seldom for these settings.
       const cluster = await running({ raft: { election_ms: 300, heartbeat_ms: 30 }, own: { n1: { election_ms } } });
       const terms = () => cluster.groups.map((group) => cluster.replica('n2', group)?.raft.term);

@@ -85,7 +85,7 @@ export function replay(
       const { session, outcome, ended, settled } = applied;
       for (const served of [{ session, outcome }, ...settled])
         if (over.has(served.session) && served.outcome?.form !== 'refusal')
-          throw new BrokenPromise(`session ${served.session} is served, which has ended`);
+          throw new BrokenPromise(`a command of session ${served.session} was executed after the session ended`);
       for (const one of ended) over.add(one);
     } catch (error) {
       if (error instanceof BrokenPromise) error.message = `${error.message} (${group}, entry ${at.index})`;
@@ -137,7 +137,8 @@ class MessageWatch {
       this.#give(one.outcome, { session: one.session, lane: one.lane, waited: true, confirmed: false });
     if (ended.length === 0) return;
     for (const { session: waiting } of this.#waiters.all())
-      if (ended.includes(waiting)) throw new BrokenPromise(`session ${waiting} waits for a message, and has ended`);
+      if (ended.includes(waiting))
+        throw new BrokenPromise(`session ${waiting} has ended but still waits for a message`);
   };
 
   /** @throws BrokenPromise */
@@ -151,12 +152,12 @@ class MessageWatch {
     }
     const taken = this.#holders.size;
     if (enqueued - taken !== left)
-      throw new BrokenPromise(`of ${enqueued} messages ${taken} came to someone, ${left} are left`);
+      throw new BrokenPromise(`${enqueued} messages were enqueued, but ${taken} were delivered and ${left} remain`);
   }
 
   #enqueue(queue: string, id: number): void {
     if (!this.#isHere(queue))
-      throw new BrokenPromise(`message ${id} of ${queue || 'default'} is put where nobody looks`);
+      throw new BrokenPromise(`message ${id} of ${queue || 'default'} was stored in the wrong shard`);
     const ids = this.#enqueued.get(queue) ?? new Set();
     this.#enqueued.set(queue, ids.add(id));
   }
@@ -182,7 +183,9 @@ class MessageWatch {
     const other = this.#holders.get(key);
     if (other === undefined) this.#holders.set(key, to);
     else if (other.session !== to.session || other.lane !== to.lane)
-      throw new BrokenPromise(`message ${id} comes to ${other.session}/${other.lane} and to ${to.session}/${to.lane}`);
+      throw new BrokenPromise(
+        `message ${id} was delivered to both ${other.session}/${other.lane} and ${to.session}/${to.lane}`,
+      );
   }
 }
 

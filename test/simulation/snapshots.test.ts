@@ -13,7 +13,7 @@ const BODIES = 150;
 /** Bytes that pass a slow link in a millisecond: so a snapshot takes seconds. */
 const SLOW = 200;
 
-describe('a simulated follower that was away too long', () => {
+describe('snapshot transfer to a lagging follower', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let load: Load;
@@ -53,7 +53,7 @@ describe('a simulated follower that was away too long', () => {
     expect(load.failures).to.deep.equal([]);
   }
 
-  it('gets a snapshot, and is a full member: it leads, and serves what it never saw happen', async () => {
+  it('lets the follower become leader and serve messages that were enqueued while it was down', async () => {
     await away();
     cluster.start('n3');
     await cluster.until(() => installed() === 1, SOON_MS);
@@ -67,17 +67,17 @@ describe('a simulated follower that was away too long', () => {
     expect(bodies.slice(BODIES)).to.have.members(load.acknowledged);
   });
 
-  it('goes on where it was when the link is lost in the middle', async () => {
+  it('resumes the transfer where it stopped if the link is lost', async () => {
     await away();
     cluster.onSnapshot((from, to) => cluster.network.cut(from, to));
     cluster.start('n3');
     await cluster.until(() => installed() === 1, SOON_MS);
     await kept();
     expect(transfers()).to.have.length(1);
-    expect(again(), 'what the link took along was sent again').to.equal(1);
+    expect(again(), 'the rows lost with the link were resent').to.equal(1);
   });
 
-  it('starts over when it ends itself in the middle', async () => {
+  it('restarts the transfer if the follower loses power during it', async () => {
     await away();
     cluster.onSnapshot(() => {
       cluster.cutPower('n3');
@@ -89,7 +89,7 @@ describe('a simulated follower that was away too long', () => {
     expect(rows.filter(({ sequence }) => sequence === 1)).to.have.length(2);
   });
 
-  it('starts over with the next leader', async () => {
+  it('restarts the transfer from the new leader after a leadership transfer', async () => {
     await away();
     cluster.network.clog('n1', 'n3', SLOW);
     cluster.start('n3');
@@ -101,7 +101,7 @@ describe('a simulated follower that was away too long', () => {
     expect(transfers().map((one) => one.split(' ')[0])).to.deep.equal(['n1', 'n2']);
   });
 
-  it('starts over when the leader dies in the middle, and is missed by nobody meanwhile', async () => {
+  it('restarts the transfer if the leader dies, and lets the follower vote while it waits', async () => {
     await away();
     cluster.network.clog('n1', 'n3', SLOW);
     cluster.start('n3');
@@ -117,7 +117,7 @@ describe('a simulated follower that was away too long', () => {
     expect(await agreed(cluster)).to.equal(true);
   });
 
-  it('is not waited for with more than twice the log that there may be when it dies in the middle', async () => {
+  it("keeps the leader's log within twice its budget if the follower dies during the transfer", async () => {
     await away();
     cluster.network.clog('n1', 'n3', SLOW);
     cluster.start('n3');
@@ -134,7 +134,7 @@ describe('a simulated follower that was away too long', () => {
     await kept();
   });
 
-  it('gets one, though commands go on and it is slow to get what follows', async () => {
+  it('needs only one snapshot even if the follower is slow to receive the entries after it', async () => {
     await away();
     cluster.start('n3');
     await cluster.until(() => installed() === 1, SOON_MS);
@@ -148,7 +148,7 @@ describe('a simulated follower that was away too long', () => {
     expect(installed()).to.equal(1);
   });
 
-  it('takes two in a row', async () => {
+  it('installs two snapshots in a row and keeps them across a power cut', async () => {
     for (const round of [1, 2]) {
       await away();
       cluster.start('n3');
@@ -162,7 +162,7 @@ describe('a simulated follower that was away too long', () => {
     expect(await agreed(cluster)).to.equal(true);
   });
 
-  it('goes on from it, though it was still reading what it would have applied of its old log', async () => {
+  it('installs a snapshot while the follower is still reading its old log from disk', async () => {
     await load.flows(50);
     cluster.kill('n3');
     cluster.start('n3');
@@ -175,7 +175,7 @@ describe('a simulated follower that was away too long', () => {
     };
     await cluster.until(isReading, SOON_MS);
     await cluster.pass(50);
-    expect(isReading(), 'it waits for its disk').to.equal(true);
+    expect(isReading(), 'the follower is waiting for its disk').to.equal(true);
     const comeBack = block(cluster, between('n3', ['n1', 'n2']));
     for (const id of ['n1', 'n2']) cluster.network.cut('n3', id);
     await outrun(cluster, load, 'n3', last('n3'));
@@ -185,7 +185,7 @@ describe('a simulated follower that was away too long', () => {
     await kept();
   });
 
-  it('stands still in that group only, and the others of the group do not', async () => {
+  it('blocks only the affected Raft group on the follower, while the other replicas keep serving', async () => {
     await lead(cluster, 'n2', 'c');
     await away();
     cluster.network.clog('n1', 'n3', SLOW);

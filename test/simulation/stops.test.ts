@@ -4,7 +4,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { agreed, drained, failure, Load, lead, leaderOf, led, running, SOON_MS, Stranger } from './words.js';
 
-describe('a simulated node that is told to stop', () => {
+describe('graceful shutdown of a node', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
@@ -19,7 +19,7 @@ describe('a simulated node that is told to stop', () => {
     await cluster.until(() => !cluster.isUp(id), SOON_MS);
   }
 
-  it('hands its leaderships over before it ends, without anybody waiting for silence', async () => {
+  it('transfers leadership before it exits, without waiting for an election timeout', async () => {
     // An election after a timeout would take longer than a test may.
     await begin();
     const quiet = await running({ raft: { election_ms: 60_000, heartbeat_ms: 100 } });
@@ -31,14 +31,14 @@ describe('a simulated node that is told to stop', () => {
       const began = cluster.time.now();
       await stopped(id);
       expect(cluster.time.now() - began).to.be.below(200);
-      expect([leaderOf(cluster, 'c'), leaderOf(cluster, 's0')], 'both have been handed over').to.not.include('');
+      expect([leaderOf(cluster, 'c'), leaderOf(cluster, 's0')], 'both groups have a new leader').to.not.include('');
       await cluster.result(client.queue().enqueue(id));
       cluster.start(id);
       await cluster.until(() => cluster.converged('s0') !== null, SOON_MS);
     }
   });
 
-  it('answers what it has taken, and refuses what comes later as what it is', async () => {
+  it('completes accepted commands, and rejects later ones with a definite error', async () => {
     await begin();
     const impatient = await cluster.result(cluster.client('impatient', { follow: false }));
     await cluster.until(() => impatient.members.every(({ connected }) => connected), SOON_MS);
@@ -54,7 +54,7 @@ describe('a simulated node that is told to stop', () => {
     expect(await cluster.result(client.queue().size())).to.equal(52);
   });
 
-  it('loses no write to its cache, of which nobody would know whether it was done', async () => {
+  it('fails no cache write during a rolling restart', async () => {
     await begin();
     const cache = client.cache<number>();
     let isOver = false;
@@ -74,7 +74,7 @@ describe('a simulated node that is told to stop', () => {
     expect(written).to.be.above(100);
   });
 
-  it('says that it is stopping to whoever asks it meanwhile', async () => {
+  it('responds with STOPPING to reads and commands while it shuts down', async () => {
     await begin();
     const stranger = await new Stranger(cluster, 'n1').connected();
     cluster.stop('n1');
@@ -86,7 +86,7 @@ describe('a simulated node that is told to stop', () => {
     expect(await stranger.ask({ kind: 'command', correlation: 2, envelope: body })).to.include({ code: 'STOPPING' });
   });
 
-  it('ends in time when there is nobody to hand over to', async () => {
+  it('exits promptly if there is no node to transfer leadership to', async () => {
     await begin();
     cluster.kill('n2');
     cluster.kill('n3');
@@ -95,7 +95,7 @@ describe('a simulated node that is told to stop', () => {
     expect(cluster.time.now() - began).to.be.below(100);
   });
 
-  it('ends in time when its transfer target does not answer', async () => {
+  it('exits within 3 s if the target of its leadership transfer does not respond', async () => {
     await begin();
     // With n3 there is a majority; n2 looks like an equally good transfer target.
     cluster.pause('n2');
@@ -107,7 +107,7 @@ describe('a simulated node that is told to stop', () => {
     await cluster.result(client.queue().enqueue('second'));
   });
 
-  it('ends at once with all others, and nobody hands leadership to and fro', async () => {
+  it('exits promptly if all nodes stop together, without passing leadership back and forth', async () => {
     await begin({ shards: 12 });
     for (const [i, group] of cluster.groups.entries()) await lead(cluster, cluster.ids[i % 3] ?? '', group);
     const terms = () => cluster.groups.map((group) => Math.max(...cluster.ids.map((id) => termOf(id, group))));
@@ -124,7 +124,7 @@ describe('a simulated node that is told to stop', () => {
     for (const [i, term] of last.entries()) expect(term - (before[i] ?? 0)).to.be.at.most(cluster.ids.length);
   });
 
-  it('is given nothing to lead meanwhile, though the map wants it to lead that', async () => {
+  it('receives no leadership while it stops, even if the cluster map prefers it as leader', async () => {
     await begin({ shards: 12 });
     const wanted = (id: string) => cluster.groups.filter((group) => cluster.map?.placement(group)?.leader === id);
     const [[s1 = '', ...others], [s2 = '']] = [wanted('n1'), wanted('n2')];
@@ -142,14 +142,14 @@ describe('a simulated node that is told to stop', () => {
     expect([wasAsked, leaderOf(cluster, s1)]).to.deep.equal([false, 'n2']);
   });
 
-  it('ends at once when it was never a member', async () => {
+  it('exits if it is the only member', async () => {
     await begin();
     const alone = await running({ ids: ['n1'] });
     alone.stop('n1');
     await alone.until(() => !alone.isUp('n1'), SOON_MS);
   });
 
-  it('is not missed when all three are restarted one after the other under load', async () => {
+  it('fails no command and keeps the session during a rolling restart under load', async () => {
     await begin();
     const load = new Load(cluster, client, { depth: 8, pause_ms: 5 });
     const { id: session } = client.session;

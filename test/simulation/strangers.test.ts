@@ -6,7 +6,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { SimulatedCluster } from './cluster.js';
 import { type AtWork, atWork, SOON_MS, Stranger } from './words.js';
 
-describe('a stranger at a simulated node', () => {
+describe('misbehaving connections to a node', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let load: AtWork['load'];
@@ -20,7 +20,7 @@ describe('a stranger at a simulated node', () => {
     await load.flows(20);
     await load.stop();
     expect(load.failures, 'no command failed').to.deep.equal([]);
-    expect(cluster.replica('n1', 's0')?.raft.term, 'nobody was elected').to.equal(term);
+    expect(cluster.replica('n1', 's0')?.raft.term, 'no election took place').to.equal(term);
     for (const id of cluster.ids) expect(cluster.isUp(id), id).to.equal(true);
   });
 
@@ -42,7 +42,7 @@ describe('a stranger at a simulated node', () => {
     return { sockets, closed: () => closed };
   }
 
-  it('with garbage is turned away', async () => {
+  it('closes a connection that sends random bytes', async () => {
     for (let round = 0; round < 50; round++) {
       const bytes = Buffer.from(Array.from({ length: 1 + cluster.pick(300) }, () => cluster.pick(256)));
       const { closed } = send(bytes);
@@ -50,7 +50,7 @@ describe('a stranger at a simulated node', () => {
     }
   });
 
-  it('with half a hello is turned away when the time for it is over', async () => {
+  it('closes a connection with an incomplete hello after the handshake timeout', async () => {
     const { closed } = send(Buffer.from([0, 0, 0, 27, 0x9b, 1]));
     await cluster.pass(LIMITS.hello_ms_max - 100);
     expect(closed()).to.equal(0);
@@ -58,25 +58,25 @@ describe('a stranger at a simulated node', () => {
     expect(closed()).to.equal(3);
   });
 
-  it('that claims a giant frame is turned away at once', async () => {
+  it('immediately closes a connection that announces an oversized frame', async () => {
     const { closed } = send(Buffer.from([0x7f, 0xff, 0xff, 0xff, 1, 2, 3]));
     await cluster.until(() => closed() === 3, LIMITS.linger_ms_max + 100);
   });
 
-  it('that comes a thousand times and says nothing keeps neither members nor clients out', async () => {
+  it('admits members and clients despite 1,500 idle connections to each node', async () => {
     const all = Array.from({ length: 1500 }, () => send(Buffer.alloc(0)));
     await cluster.pass(100);
     const closed = all.reduce((sum, one) => sum + one.closed(), 0);
-    expect(3 * 1500 - closed, 'those who are still there').to.be.at.most(3 * 256);
+    expect(3 * 1500 - closed, 'idle connections that are still open').to.be.at.most(3 * 256);
     cluster.network.reset('n2', 'n3');
     const late = cluster.result(cluster.client('late'));
     const began = cluster.time.now();
     expect(await cluster.result((await late).queue().size())).to.be.above(0);
     await linked('n2', 'n3');
-    expect(cluster.time.now() - began, 'nobody had to wait until the silent ones were gone').to.be.below(1000);
+    expect(cluster.time.now() - began, 'no wait for the idle connections to time out').to.be.below(1000);
   });
 
-  it('that comes as a client as often as is allowed keeps no member out', async () => {
+  it('lets a member reconnect while clients use up the connection limit', async () => {
     const many = (count: number) => Array.from({ length: count }, () => new Stranger(cluster, 'n3'));
     // Not all at once, because a connection that has not sent a hello for long makes room for others.
     const strangers: Stranger[] = [];
@@ -105,7 +105,7 @@ describe('a stranger at a simulated node', () => {
       expect(cluster.time.now(), `${from} and ${to}`).to.be.below(until);
   }
 
-  it('that says it is a member but is another one is refused, and the member stays', async () => {
+  it("rejects a peer with a wrong incarnation, ID or cluster name, and keeps the real member's link", async () => {
     const impostor = new Stranger(cluster, 'n1', { role: 'peer', id: 'n2', cluster: 'sim', incarnation: 'other' });
     await cluster.until(() => impostor.closed !== '', SOON_MS);
     expect(impostor.closed).to.equal('UNKNOWN_MEMBER');
@@ -118,7 +118,7 @@ describe('a stranger at a simulated node', () => {
     expect(await isLinked('n1', 'n2')).to.equal(true);
   });
 
-  it('that is taken for a member and sends what makes no sense is cut off, and the member comes back', async () => {
+  it('disconnects an accepted peer that sends a malformed append, and relinks to the real member', async () => {
     const identity = (id: string) => JSON.parse(cluster.disk(id).contents(`/${id}/identity.json`).toString());
     const { cluster: name, incarnation } = identity('n2');
     const recorded = identity('n1').incarnation;
@@ -131,14 +131,14 @@ describe('a stranger at a simulated node', () => {
     await linked('n1', 'n2');
   });
 
-  it('that is a client and sends messages of members is cut off, and they have no effect', async () => {
+  it('disconnects a client that sends a peer-only message, which has no effect', async () => {
     const stranger = await new Stranger(cluster, 'n1').connected();
     stranger.send({ kind: 'timeout_now', group: 's0', term: term ?? 0 });
     await cluster.until(() => stranger.closed !== '', SOON_MS);
     expect(stranger.closed).to.equal('NOT_ALLOWED');
   });
 
-  it('that asks twenty thousand things at once is answered, and costs the others nothing', async () => {
+  it('responds to 20,000 pipelined requests without disturbing other clients', async () => {
     const stranger = await new Stranger(cluster, 'n1').connected();
     for (let correlation = 1; correlation <= 20_000; correlation++)
       stranger.send({ kind: 'keepalive', correlation, session: 1 });

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { lead, leaderOf, running, SOON_MS } from './words.js';
 
-describe('the groups of a simulated node that is killed', () => {
-  it('are shared evenly among the nodes that are left', async () => {
+describe('failover of a node that leads all Raft groups', () => {
+  it('distributes leadership evenly among the remaining nodes', async () => {
     const cluster = await running({ shards: 7 });
     await lead(cluster, 'n1', ...cluster.groups);
     await cluster.until(() => cluster.groups.every((group) => cluster.converged(group) !== null), SOON_MS);

@@ -69,9 +69,9 @@ export function describe(totals: Totals): string[] {
   const { seeds, failed, simulated_hours, commands, succeeded, faults } = totals;
   const width = Math.max(0, ...Object.keys(faults).map((name) => name.length));
   return [
-    `${number(seeds)} seeds, ${totals.void} of them void, ${failed.length} broke a promise`,
+    `${number(seeds)} seeds, ${totals.void} inconclusive, ${failed.length} failed`,
     `${simulated_hours.toFixed(1)} simulated hours, ${number(commands)} commands checked, ${number(succeeded)} succeeded`,
-    'faults met:',
+    'faults and events:',
     ...Object.entries(faults).map(([name, times]) => `  ${name.padEnd(width)} ${number(times).padStart(12)}`),
   ];
 }

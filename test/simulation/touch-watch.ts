@@ -38,7 +38,7 @@ export class TouchWatch {
       this.#since.set(key, { from, seen: now });
       if (now - from > ELECTIONS_MAX * this.#election_ms)
         throw new BrokenPromise(
-          `${id} leads ${shard.raft.id} and has not heard the leader of c for ${(now - from).toFixed(0)} ms: others do`,
+          `${id} still leads ${shard.raft.id} after ${(now - from).toFixed(0)} ms without contact to the leader of c, although another member could take over`,
         );
     }
   }

@@ -4,8 +4,8 @@ import { running } from './words.js';
 
 const COMMANDS = 50;
 
-describe('a simulated node', () => {
-  it('has a turn for each thing that arrives and matters, and no other', async () => {
+describe("a node's main loop", () => {
+  it('runs one iteration for each input that has an effect, and no others', async () => {
     const cluster = await running();
     const client = await cluster.result(cluster.client('client'));
     const turns = () =>

@@ -86,18 +86,18 @@ async function playAll(fenced: boolean): Promise<Outcome> {
   return all;
 }
 
-describe('An update under a lock', () => {
-  it('is never lost where its token is looked at, inside the cluster and outside', async () => {
+describe('read-modify-write under an expiring lock', () => {
+  it('loses no update if the cluster and an external resource check the fencing token', async () => {
     const { lost, misplaced, refused, updates, messages } = await playAll(true);
     expect({ lost, misplaced }).to.deep.equal({ lost: 0, misplaced: 0 });
     expect(updates).to.be.greaterThan(SEEDS);
     expect(messages).to.be.greaterThan(SEEDS);
-    expect(refused, 'somebody came too late').to.be.greaterThan(0);
+    expect(refused, 'requests rejected for a stale token').to.be.greaterThan(0);
   });
 
-  it('is lost now and then where nobody looks: a lock alone cannot hinder who believes to hold it', async () => {
+  it('loses updates without fencing, because a client can keep working after its hold has expired', async () => {
     const { lost, misplaced } = await playAll(false);
-    expect(lost, 'updates of the cell').to.be.greaterThan(0);
+    expect(lost, 'lost counter updates').to.be.greaterThan(0);
     expect(misplaced, 'messages').to.be.greaterThan(0);
   });
 });

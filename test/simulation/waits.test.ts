@@ -6,7 +6,7 @@ import { agreed, failure, lead, led, running, SOON_MS } from './words.js';
 
 const WAIT_MS = 60_000;
 
-describe('a simulated dequeue that waits', () => {
+describe('a blocking dequeue', () => {
   let cluster: SimulatedCluster;
   let consumer: Cluster;
   let producer: Cluster;
@@ -40,14 +40,14 @@ describe('a simulated dequeue that waits', () => {
   const enqueue = (body: unknown) => cluster.result(producer.queue().enqueue(body));
   const size = () => cluster.result(producer.queue().size());
 
-  it('gets the message that comes, before anybody who asks later', async () => {
+  it('receives the next message that is enqueued', async () => {
     const { call } = await pending();
     await enqueue('first');
     expect(await cluster.result(call)).to.equal('first');
     expect(await size()).to.equal(0);
   });
 
-  it('keeps its place when leadership moves', async () => {
+  it('keeps waiting across a leadership transfer', async () => {
     const { call } = await pending();
     await lead(cluster, 'n2', 's0');
     await enqueue('after');
@@ -55,7 +55,7 @@ describe('a simulated dequeue that waits', () => {
     expect(await size()).to.equal(0);
   });
 
-  it('keeps its place when the leader is killed', async () => {
+  it('keeps waiting when the leader is killed', async () => {
     const { call } = await pending();
     cluster.kill('n1');
     await led(cluster, 's0', 'n1');
@@ -63,7 +63,7 @@ describe('a simulated dequeue that waits', () => {
     expect(await cluster.result(call)).to.equal('after');
   });
 
-  it('keeps its place when all nodes lose their power', async () => {
+  it('keeps waiting across a power cut of all nodes', async () => {
     const { call } = await pending();
     for (const id of cluster.ids) cluster.cutPower(id);
     await cluster.pass(1000);
@@ -73,7 +73,7 @@ describe('a simulated dequeue that waits', () => {
     expect(await size()).to.equal(0);
   });
 
-  it('hears its outcome although the word of it was lost, and exactly once', async () => {
+  it('receives its message exactly once even if the first response is lost', async () => {
     const { call } = await pending();
     cluster.network.block('n1', 'consumer');
     await enqueue('once');
@@ -85,7 +85,7 @@ describe('a simulated dequeue that waits', () => {
     expect(await size()).to.equal(0);
   });
 
-  it('hears its outcome from the next leader when the one that settled it died with it', async () => {
+  it('receives its message from the new leader if the old leader died before responding', async () => {
     const { call } = await pending();
     cluster.network.block('n1', 'consumer');
     await enqueue('once');
@@ -95,21 +95,21 @@ describe('a simulated dequeue that waits', () => {
     expect(await size()).to.equal(0);
   });
 
-  it('is remembered until its outcome is confirmed, and no longer', async () => {
+  it('has its response cached until the client confirms it, and no longer', async () => {
     const { call } = await pending();
     const { id } = consumer.session;
     const outcome = (node: string) => cluster.replica(node, 's0')?.machine.outcome(id, 1)?.form;
     cluster.network.block('n1', 'consumer');
     await enqueue('once');
     await cluster.pass(3000);
-    expect(outcome('n1'), 'kept for whoever asks again').to.equal('result');
+    expect(outcome('n1'), 'cached in case the client retries').to.equal('result');
     cluster.heal();
     expect(await cluster.result(call)).to.equal('once');
     const forgotten = () => cluster.ids.every((node) => outcome(node) === 'refusal');
     await cluster.until(forgotten, SOON_MS);
   });
 
-  it('ends with nothing when its time is up, also under another leader, and not before', async () => {
+  it('returns undefined at its timeout and not earlier, even after a failover', async () => {
     const { call } = await pending({ wait_ms: 3000 });
     const began = cluster.time.now();
     await cluster.pass(1000);
@@ -120,7 +120,7 @@ describe('a simulated dequeue that waits', () => {
     expect(await size()).to.equal(1);
   });
 
-  it('leaves the line when it is given up: what comes later is for others', async () => {
+  it('leaves the wait queue when aborted, so that later messages stay available', async () => {
     const stop = new AbortController();
     const { call } = await pending({ signal: stop.signal });
     stop.abort();
@@ -131,7 +131,7 @@ describe('a simulated dequeue that waits', () => {
     expect((await cluster.result(consumer.queue().dequeue()))?.body).to.equal('kept');
   });
 
-  it('leaves the line when it is given up while there is no leader to tell', async () => {
+  it('leaves the wait queue if it is aborted while the shard has no leader', async () => {
     const stop = new AbortController();
     const { call } = await pending({ signal: stop.signal });
     cluster.kill('n1');
@@ -146,7 +146,7 @@ describe('a simulated dequeue that waits', () => {
     expect(await size()).to.equal(1);
   });
 
-  it('leaves the line with its session', async () => {
+  it('leaves the wait queue when its session expires', async () => {
     await cluster.result(consumer.close());
     consumer = await cluster.result(cluster.client('brief', { ttl_ms: 1000 }));
     const { call } = await pending();

@@ -61,39 +61,41 @@ function votersOfAll(cluster: SimulatedCluster, members: readonly Member[]): rea
 /** What is not where it should be, in words; '' when everything is. `copies`: wanted replicas of each shard. */
 export function misplaced(cluster: SimulatedCluster, copies: number): string {
   const { map } = cluster;
-  if (map === undefined) return 'nobody knows the map';
+  if (map === undefined) return 'no node has the cluster map';
   const all = [...map.members()];
   const members = all.map(({ id }) => id);
   const loads = new Map(members.map((id) => [id, 0]));
   const placements = [...map.placements()];
   const { zoneOf } = map;
   const [stale] = members.filter((id) => cluster.isUp(id) && zoneOf(id) !== (cluster.zones.get(id) ?? ''));
-  if (stale !== undefined) return `the map has ${stale} in zone "${zoneOf(stale)}"`;
+  if (stale !== undefined) return `the cluster map has ${stale} in outdated zone "${zoneOf(stale)}"`;
   const even = evenSpread(domainSizes(members, zoneOf), copies).join();
   for (const { group, replicas, settled } of placements) {
     const { voters: now, outgoing, learners } = cluster.judge.configuration(group);
     if (!settled || outgoing.length + learners.length > 0 || !isSame(now, replicas))
-      return `${group} is on ${outgoing} ${now} and ${learners}, and shall be on ${replicas}`;
-    if (replicas.length !== Math.min(copies, members.length)) return `${group} is on ${replicas} only`;
-    if (domainSizes(replicas, zoneOf).join() !== even) return `${group} is on ${replicas}, not spread as ${even}`;
+      return `${group} has voters ${now}, outgoing voters ${outgoing} and learners ${learners}, expected ${replicas}`;
+    if (replicas.length !== Math.min(copies, members.length))
+      return `${group} has the wrong number of replicas: ${replicas}`;
+    if (domainSizes(replicas, zoneOf).join() !== even)
+      return `${group} is on ${replicas}, expected a zone spread of ${even}`;
     for (const id of replicas) loads.set(id, (loads.get(id) ?? 0) + 1);
   }
-  if (loads.size > members.length) return `shards are on ${[...loads.keys()]}, members are ${members}`;
+  if (loads.size > members.length) return `shards are on ${[...loads.keys()]}, but the members are ${members}`;
   const mean = (placements.length * Math.min(copies, members.length)) / members.length;
   const [most] = [...loads].filter(([, load]) => load > Math.ceil(LOAD_MAX * mean));
   // The nodes of a small zone must take more than their share.
   if (most !== undefined && !hasZoneChoice(members, zoneOf))
-    return `${most[0]} has ${most[1]} replicas, the mean is ${mean}`;
+    return `${most[0]} has ${most[1]} replicas, but the mean is ${mean}`;
   const [leaving] = all.filter(({ state }) => state === 'leaving');
   if (leaving !== undefined) return `${leaving.id} is still leaving`;
   const [busy] = cluster.ids.filter(
     (id) => !members.includes(id) && cluster.isUp(id) && knowsAny(cluster, id, members),
   );
-  if (busy !== undefined) return `${busy} is up and no member`;
+  if (busy !== undefined) return `${busy} is running but is not a member`;
   const c = cluster.judge.configuration(COORDINATION);
   const voters = votersWanted(cluster, COORDINATION);
   if (c.outgoing.length > 0 || !isSame(c.voters, voters) || !isSame([...c.voters, ...c.learners], members))
-    return `c is on ${c.outgoing} ${c.voters} and ${c.learners}, members are ${members}`;
+    return `c has voters ${c.voters}, outgoing voters ${c.outgoing} and learners ${c.learners}, but the members are ${members}`;
   return '';
 }
 

@@ -171,7 +171,7 @@ export class Stranger {
   readonly #connection: Connection;
 
   constructor(cluster: SimulatedCluster, node: string, greeting: Partial<MessageOf<'hello'>> = {}) {
-    const process = cluster.time.process(`stranger to ${node}`);
+    const process = cluster.time.process(`raw client of ${node}`);
     const env = { scheduler: process, network: cluster.network.of(process), random: cluster.random };
     this.#cluster = cluster;
     this.#connection = dial(env, cluster.address(node), hello({ id: 'stranger', ...greeting }), {

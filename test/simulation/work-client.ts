@@ -163,7 +163,7 @@ export class WorkClient {
     }
     if (what < 0.75) return await message.nack(dice.happens(0.5) ? {} : { delay_ms: dice.below(2000) });
     if (what < 0.85) return await message.nack({ release: true });
-    if (what < 0.9) return await message.reject('why not');
+    if (what < 0.9) return await message.reject('rejected by the workload');
     if (what < 0.95) {
       await message.extend(dice.one(VISIBILITY_MS));
       await pause(dice.between(0, HANDLING_MS_MAX));
@@ -207,7 +207,7 @@ export class WorkClient {
       this.#heard(queue, task, asked, visibility_ms);
       if (message.includes(DEADLY)) await this.#die();
       await pause(dice.between(0, 2 * HANDLING_MS_MAX));
-      if (dice.happens(0.1)) throw new Error('it did not work');
+      if (dice.happens(0.1)) throw new Error('simulated handler failure');
     };
     const signal = this.#after(dice.between(100, 10_000));
     // A simulated process gets no signals, and its workers may never end.

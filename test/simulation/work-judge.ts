@@ -140,18 +140,23 @@ class Judge {
       const product = this.#productsByBody.get(one.body);
       if (product === undefined || product.ending === 'refused' || product.queue !== one.queue) {
         this.#unexpected++;
-        this.#breaks(`${nameOf(one)} (${one.body}) came to ${one.worker}, and nobody had produced it there`);
+        this.#breaks(
+          `${nameOf(one)} (${one.body}) was delivered to ${one.worker}, but was never produced to that queue`,
+        );
         continue;
       }
       const before = ids.get(one.body);
       const name = nameOf(one);
       ids.set(one.body, name);
       if ((before ?? name) !== name) this.#breaks(`${one.body} was produced twice: as ${before} and as ${name}`);
-      if (product.duplicate === true) this.#breaks(`${name} came, of which its producer was told that it had been`);
+      if (product.duplicate === true)
+        this.#breaks(`${name} was delivered although it was reported to its producer as a duplicate`);
       else if (product.id !== undefined && product.id !== one.id)
-        this.#breaks(`${name} is ${one.body}, and its producer was told the id ${product.id}`);
+        this.#breaks(`${name} has body ${one.body}, whose producer received the ID ${product.id}`);
       if (!this.#isDue(product.asked, product.delay_ms, one.told))
-        this.#breaks(`${name} came ${Math.round(one.told - product.asked)} ms after it was produced, with a delay`);
+        this.#breaks(
+          `${name} was produced with a delay, but was delivered after only ${Math.round(one.told - product.asked)} ms`,
+        );
     }
   }
 
@@ -162,19 +167,19 @@ class Judge {
       const before = deliveries[i - 1];
       if (before === undefined) continue;
       if (before.delivery === one.delivery)
-        this.#breaks(`delivery ${one.delivery} of ${name} came to ${before.worker} and to ${one.worker}`);
+        this.#breaks(`delivery ${one.delivery} of ${name} went to both ${before.worker} and ${one.worker}`);
       const cause = this.#whyBack(before, one.told);
-      if (cause === undefined) this.#breaks(`${name} came to ${one.worker} while ${before.worker} had it`);
+      if (cause === undefined) this.#breaks(`${name} was delivered to ${one.worker} while ${before.worker} had it`);
       else this.#again[cause]++;
     }
     const done = words.filter((word) => word.what === 'ack' && this.#doneBy(word) < Number.POSITIVE_INFINITY);
     const over = Math.min(...done.map((word) => this.#doneBy(word)));
     for (const one of deliveries)
-      if (one.asked > over) this.#breaks(`${name} came to ${one.worker} after it had been acknowledged`);
+      if (one.asked > over) this.#breaks(`${name} was delivered to ${one.worker} after it had been acknowledged`);
     if (done.filter(({ ending, late }) => ending === 'ok' && late === false).length > 1)
-      this.#breaks(`${name} was acknowledged twice, both times as the worker's own`);
+      this.#breaks(`${name} was acknowledged twice, and neither ack was reported as late`);
     if (done.filter(({ ending, effects }) => ending === 'ok' && effects.length > 0).length > 1)
-      this.#breaks(`${name} was acknowledged twice, and produced other messages both times`);
+      this.#breaks(`${name} was acknowledged twice, and produced follow-up messages both times`);
     for (const word of done) this.#hadIt(name, word, deliveries);
     for (const { code, of, told, what } of words)
       if (code === 'STALE_RECEIPT' && this.#whyBack(of, told) === undefined)
@@ -191,7 +196,7 @@ class Judge {
       .get(name)
       ?.some((one) => one !== word && one.what === 'ack' && one.ending !== 'refused' && one.asked < word.told);
     if (next !== undefined && isGone !== true)
-      this.#breaks(`${name} was done by the word of ${word.of.worker}, while ${next.worker} had it`);
+      this.#breaks(`${name} was acknowledged by ${word.of.worker} while ${next.worker} had it`);
   }
 
   /** The latest time at which an acknowledgement took effect; Infinity when nobody can know. Messages that it produces show it too. */
@@ -217,9 +222,9 @@ class Judge {
         // A redriven message begins anew. After very many unconfirmed deliveries, a message counts as received.
         if (!isOld && failures > 0 && one.delivery < UNCONFIRMED_MAX) {
           if (before === undefined || failures > this.#failuresMax(before))
-            this.#breaks(`${name} has failed, and nobody had received it`);
+            this.#breaks(`${name} has a failure although no worker received it`);
           else if (!this.#mayHaveFailed(before, one.told, hands))
-            this.#breaks(`${name} has failed with ${before.worker}, which had more`);
+            this.#breaks(`${name} was blamed for the death of ${before.worker}, which had other messages in flight`);
         }
         before = one;
       }
@@ -303,7 +308,8 @@ class Judge {
     for (const [name, products] of grouped(named, ({ queue, dedup }) => `${queue} ${dedup}`)) {
       const ids = new Set(products.map(({ id }) => id));
       const first = products.filter(({ duplicate }) => duplicate === false);
-      if (ids.size > 1 || first.length > 1) this.#breaks(`${name} was to be one message, and is ${[...ids].join()}`);
+      if (ids.size > 1 || first.length > 1)
+        this.#breaks(`${name} was not deduplicated: it has the IDs ${[...ids].join()}`);
     }
   }
 
@@ -332,7 +338,7 @@ class Judge {
               : priority < product.priority && product.ending === 'ok' && latest.asked > product.told;
           if (isBehind)
             this.#breaks(
-              `${nameOf(priority === product.priority ? highest : latest)} came to somebody while ${nameOf(one)} was in front of it`,
+              `${nameOf(priority === product.priority ? highest : latest)} was delivered although ${nameOf(one)} was ahead of it`,
             );
         }
       }
@@ -356,7 +362,9 @@ class Judge {
       for (const [time, by] of changes.sort((a, b) => a[0] - b[0] || a[1] - b[1])) {
         taken += by;
         if (taken > most) {
-          this.#breaks(`${taken} messages of ${queue} were taken at once at ${Math.round(time)} ms, of ${most}`);
+          this.#breaks(
+            `${taken} messages of ${queue} were in flight at ${Math.round(time)} ms, above the concurrency limit of ${most}`,
+          );
           break;
         }
       }

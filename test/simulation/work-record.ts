@@ -28,7 +28,7 @@ export class WorkRecord {
     const deliveries = this.#rows.get('delivery') as Map<string, Delivery> | undefined;
     const words = this.#all<Word & { readonly delivery: string }>('word').map((word) => {
       const of = deliveries?.get(word.delivery);
-      if (of === undefined) throw new Error(`a word is about ${word.delivery}, which was given to nobody`);
+      if (of === undefined) throw new Error(`a worker action refers to unknown delivery ${word.delivery}`);
       return { ...NOT_TOLD, ...word, of };
     });
     return {

@@ -108,8 +108,7 @@ export class WorkerWork implements Work {
         const { value } = await client.read('queue.look', ['', 9, 0, 1], { queue, timeout_ms });
         const [left] = value as unknown[][];
         if (left === undefined) break;
-        if (time.now() > end)
-          throw new BrokenPromise(`message ${left[0]} of ${queue} is ${left[1]}, and nobody gets it`);
+        if (time.now() > end) throw new BrokenPromise(`message ${left[0]} of ${queue} is stuck in state ${left[1]}`);
         await this.#pause(LOOK_MS);
       }
     this.#emptied = this.#moment();

@@ -138,7 +138,8 @@ export class Workload {
       const ended = await this.#work.serve(client, timeout_ms);
       if (ended === 'ok') break;
       // A node notices only after a while that its disk has room again.
-      if (ended !== 'NO_SPACE' || time.now() > end) throw new BrokenPromise(`a healed quorum answers ${ended}`);
+      if (ended !== 'NO_SPACE' || time.now() > end)
+        throw new BrokenPromise(`a command to the healed quorum failed with ${ended}`);
       await this.#pause(100);
     }
     await client.close();
@@ -162,7 +163,7 @@ export class Workload {
     void this.#live(name).catch((error) => {
       this.#failure ??= error;
     });
-    if (again) this.#cluster.note(`${name} takes the place of the one that is gone`);
+    if (again) this.#cluster.note(`${name} replaces a killed client`);
   }
 
   async #live(name: string): Promise<void> {
@@ -210,7 +211,7 @@ export class Workload {
   #transfer(client: Cluster): void {
     const dice = this.#dice;
     const [group, to] = [dice.one(this.#cluster.groups), dice.one(['', ...this.#cluster.ids])];
-    this.#cluster.note(`${client.clientId} asks the leader of ${group} to hand over to ${to || 'anyone'}`);
+    this.#cluster.note(`${client.clientId} requests a leadership transfer of ${group} to ${to || 'any node'}`);
     this.#cluster.count('hand-over asked for');
     // Whether the transfer had an effect shows in the trace.
     const asked = client.admin('transfer', { group, to }, { timeout_ms: TRANSFER_MS });
@@ -255,7 +256,7 @@ export class Workload {
         !sessions.alive(id) &&
         !this.#work.isDismissed?.(name)
       )
-        throw new BrokenPromise(`session ${id} has ended while ${name} was sure of it`);
+        throw new BrokenPromise(`session ${id} ended while ${name} still held a valid lease`);
     }
   }
 

@@ -55,7 +55,7 @@ export class SimulatedWorld {
   ): Promise<void> {
     if (await this.#run(condition, limit_ms)) return;
     throw new BrokenPromise(
-      `it did not come to pass within ${limit_ms} ms: ${typeof what === 'string' ? what : what()}`,
+      `timed out after ${limit_ms} ms waiting until: ${typeof what === 'string' ? what : what()}`,
     );
   }
 
@@ -80,7 +80,7 @@ export class SimulatedWorld {
       over = true;
     };
     promise.then(mark, mark);
-    await this.until(() => over, RESULT_MS_MAX, 'a call ends');
+    await this.until(() => over, RESULT_MS_MAX, 'a call completes');
     return promise;
   }
 

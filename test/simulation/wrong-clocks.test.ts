@@ -9,7 +9,7 @@ const HOUR_MS = 3_600_000;
 /** Longer than a node waits for unknown clocks after its start, and than the interval between two readings. */
 const SETTLE_MS = 5500;
 
-describe('a simulated cluster with one wrong clock', () => {
+describe('a cluster with one wrong wall clock', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   /** How far the dates of s0 were behind the true time at each probe, ms. */
@@ -44,7 +44,7 @@ describe('a simulated cluster with one wrong clock', () => {
   const tag = (size: number, wrong_ms: number) => (wrong_ms === (size === 5 ? -1200 : -50_000) ? '' : ' @long');
   for (const size of [2, 3, 5])
     for (const wrong_ms of [-1200, 1200, -50_000, 50_000, -HOUR_MS, HOUR_MS])
-      it(`dates nothing early across restarts (${size} nodes, ${wrong_ms} ms)${tag(size, wrong_ms)}`, async () => {
+      it(`fires no timer early across restarts (${size} nodes, clock off by ${wrong_ms} ms)${tag(size, wrong_ms)}`, async () => {
         await begin(size, wrong_ms);
         restart(majority(), HOUR_MS);
         for (const leader of ['n2', 'n1']) {
@@ -91,14 +91,14 @@ describe('a simulated cluster with one wrong clock', () => {
     expect(schedule?.next_ms).to.be.closeTo(HOUR_MS - (cluster.date % HOUR_MS), 200);
   });
 
-  it('counts a stop of two nodes, less the difference of their clocks', async () => {
+  it('counts the downtime of a two-node cluster, minus the difference between its clocks', async () => {
     await begin(2, -3000);
     restart(cluster.ids, 8 * HOUR_MS);
     await probe();
     expect(late()).to.be.closeTo(3000, 200);
   });
 
-  it('counts a stop in full if the third node starts a second after the others', async () => {
+  it('counts the full downtime if the third node starts a second after the others', async () => {
     await begin(3, -50_000);
     restart(majority(), 8 * HOUR_MS);
     const probed = client.queue().enqueue('x');
@@ -109,7 +109,7 @@ describe('a simulated cluster with one wrong clock', () => {
     expect(late()).to.be.closeTo(0, 200);
   });
 
-  it('does not slow the dates of an idle group after a fast clock is outvoted', async () => {
+  it('does not slow the wall-clock time of an idle Raft group after a fast clock is outvoted', async () => {
     await begin(3, 50_000);
     restart(majority());
     await probe();
@@ -121,7 +121,7 @@ describe('a simulated cluster with one wrong clock', () => {
   });
 
   for (const size of [1, 2])
-    it(`dates nothing early if the clock is set while the nodes run (cluster of ${size})`, async () => {
+    it(`fires no timer early if the clock is changed while the nodes run (cluster of ${size})`, async () => {
       await begin(size, -20_000);
       for (const wrong_ms of [20_000, 0, 2000]) {
         cluster.machine('n1').wrong_ms = wrong_ms;

@@ -32,7 +32,7 @@ async function useEverything(cluster: SimulatedCluster, client: Cluster): Promis
   await cluster.result(client.files.put('after', Buffer.from('after')));
 }
 
-describe('the replication factor of a simulated cluster', () => {
+describe('replication factor', () => {
   it('lets five nodes survive two failures once it is raised to five @long', async () => {
     const { cluster, client } = await placed({});
     expect((await cluster.result(client.command('shard.replicas', [5]))).value).to.equal(3);
@@ -63,7 +63,7 @@ describe('the replication factor of a simulated cluster', () => {
     await settled(cluster, 5);
   });
 
-  it('outlasts a restart of all nodes, whose settings still have the initial factor @long', async () => {
+  it('is kept across a restart of all nodes, although their settings still have the initial factor @long', async () => {
     const { cluster, client } = await placed({ zones: UNEVEN });
     await cluster.result(client.command('shard.replicas', [5]));
     for (const id of FIVE) cluster.cutPower(id);
@@ -72,8 +72,8 @@ describe('the replication factor of a simulated cluster', () => {
   });
 });
 
-describe('the zones of a simulated cluster', () => {
-  it('let it survive the loss of the zone that has most of its nodes, with a new file and memory write', async () => {
+describe('availability zones', () => {
+  it('survives the loss of the zone with most nodes, keeping a recent file and an in-memory cache write', async () => {
     const { cluster, client } = await placed({ zones: UNEVEN });
     await cluster.pass(2000);
     for (const id of ['n1', 'n2', 'n3']) expect(cluster.node(id).cache.backup).to.be.oneOf(['n4', 'n5']);
@@ -85,13 +85,13 @@ describe('the zones of a simulated cluster', () => {
     expect(await cluster.result(client.cache().get('recent'))).to.equal(1);
   });
 
-  it('reject a file whose copies would all be in one zone', async () => {
+  it('rejects a file whose copies would all be in one zone', async () => {
     const { cluster, client } = await placed({ zones: UNEVEN });
     const put = client.command('file.put', ['f', Buffer.alloc(32), 0, null, null, 0, ['n1', 'n2', 'n3'], null]);
     expect((await failure(cluster, put)).message).to.contain('are on only 3 of 5 members');
   });
 
-  it('move existing data when they are set by a rolling restart, and are forgotten when they are unset @long', async () => {
+  it('moves existing replicas when a rolling restart sets zones, and forgets a zone that is unset @long', async () => {
     const { cluster } = await placed({ shards: 4 });
     for (const zones of [UNEVEN, { n1: '', n4: 'a' }]) {
       for (const [id, zone] of Object.entries(zones)) {
@@ -105,7 +105,7 @@ describe('the zones of a simulated cluster', () => {
     expect(FIVE.map((id) => cluster.map?.zoneOf(id))).to.deep.equal(['', 'a', 'a', 'a', 'c']);
   });
 
-  it('keep every guarantee under random faults @long', async function () {
+  it('holds all invariants under random faults @long', async function () {
     this.timeout(300_000);
     const seeds = Array.from({ length: 200 }, (_, i) => i + 1).filter((seed) => swarmOf(seed).zones !== undefined);
     expect(seeds).to.have.length.above(3);

@@ -6,14 +6,14 @@ import { MIB } from './figures.js';
 /** @throws InvalidArgumentError */
 export function wholeNumber(text: string): number {
   const value = Number(text);
-  if (!Number.isInteger(value) || value < 1) throw new InvalidArgumentError('Give a whole number of at least 1.');
+  if (!Number.isInteger(value) || value < 1) throw new InvalidArgumentError('Expected an integer of at least 1.');
   return value;
 }
 
 /** Of ms. @throws InvalidArgumentError */
 export function duration(text: string): number {
   const ms = durationOf(text);
-  if (ms === undefined || ms === 0) throw new InvalidArgumentError('Give a duration, as 2s or 500ms.');
+  if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration, such as 2s or 500ms.');
   return ms;
 }
 

@@ -81,10 +81,10 @@ export async function runAway(plan: AwayPlan, tell: (line: string) => void): Pro
   const measured = () => sleep(plan.seconds * 1000);
   const settled = () => sleep(Math.min(SETTLE_MS, plan.seconds * 1000));
   const progress = (what: string, of: number) => (done: number) =>
-    tell(`${what}: ${((done / of) * 100).toFixed(0)} %; RssAnon at most ${memory}`);
+    tell(`${what}: ${((done / of) * 100).toFixed(0)} %; peak RssAnon ${memory}`);
 
-  tell(`budgets: memory ${mib(memory_budget)}, log ${mib(log_budget)}; ${leader} leads`);
-  await stream.puts(count, DEPTH, progress(`${mib(plan.live)} into the queue`, count));
+  tell(`budgets: memory ${mib(memory_budget)}, log ${mib(log_budget)}; leader ${leader}`);
+  await stream.puts(count, DEPTH, progress(`enqueuing ${mib(plan.live)}`, count));
   const first = new SteadyLoad(stream, plan.commands_per_s);
   await settled();
   const before = await phase('before', first, measured());
@@ -92,11 +92,11 @@ export async function runAway(plan: AwayPlan, tell: (line: string) => void): Pro
 
   if (plan.kill) await cluster.kill(away);
   else await cluster.stop(away);
-  tell(`${away} is away`);
-  await stream.pairs(pairs, DEPTH, progress(`${mib(plan.log)} through the queue`, pairs));
+  tell(`${away} is down`);
+  await stream.pairs(pairs, DEPTH, progress(`passing ${mib(plan.log)} through the queue`, pairs));
   const load = new SteadyLoad(stream, plan.commands_per_s);
   await settled();
-  await phase('without it', load, measured());
+  await phase('with the follower down', load, measured());
   memory.clear();
   const begun = performance.now();
   let ready_ms = 0;
@@ -105,9 +105,9 @@ export async function runAway(plan: AwayPlan, tell: (line: string) => void): Pro
     ready_ms = performance.now() - begun;
     await caughtUp(cluster, away);
   };
-  const during = await phase('while it catches up', load, returned());
+  const during = await phase('during catch-up', load, returned());
   const ms = performance.now() - begun;
-  tell(`${away} listens after ${seconds(ready_ms)}, has caught up after ${seconds(ms)}; RssAnon at most ${memory}`);
+  tell(`${away} is listening after ${seconds(ready_ms)} and caught up after ${seconds(ms)}; peak RssAnon ${memory}`);
   const peak = memory.of(away);
   const after = await phase('after', load, measured());
   await load.stop();
@@ -115,10 +115,10 @@ export async function runAway(plan: AwayPlan, tell: (line: string) => void): Pro
 
   await makeLeader(cluster, away);
   const intact = stream.length;
-  await stream.takes(intact, DEPTH, progress('out of the queue', intact));
+  await stream.takes(intact, DEPTH, progress('draining the queue', intact));
   const left = await (await cluster.client()).queue().size();
-  if (left > 0) throw new Error(`${left} messages are in the queue that nobody has put there`);
-  tell(`at the end RssAnon at most ${memory} since ${away} came back`);
+  if (left > 0) throw new Error(`${left} unexpected messages remain in the queue`);
+  tell(`peak RssAnon since ${away} restarted: ${memory}`);
   return { installed, caughtUp_ms: ms, peak, before, during, after, intact };
 }
 
@@ -130,26 +130,26 @@ export function awayFindings(plan: AwayPlan, run: AwayRun): Finding[] {
   const [first, ...others] = [before, during, after].map((phase) => p99(phase).toFixed(1));
   return [
     {
-      asked: `a follower away while ${mib(plan.log)} went by over ${mib(plan.live)} of live state returns, by a snapshot`,
+      asked: `a follower that missed ${mib(plan.log)} of log catches up from a snapshot of ${mib(plan.live)} of live state`,
       found:
         installed === null
           ? 'no snapshot'
-          : `${mib(installed.bytes)} installed in ${seconds(installed.ms)}; caught up ${seconds(caughtUp_ms)} after its start`,
+          : `${mib(installed.bytes)} installed in ${seconds(installed.ms)}; caught up ${seconds(caughtUp_ms)} after its restart`,
       kept: installed !== null,
     },
     {
-      asked: `in under 150 MB RssAnon (memory_budget ${mib(plan.memory_budget)})`,
+      asked: `the follower's RssAnon stays under 150 MB (memory_budget ${mib(plan.memory_budget)})`,
       found: `${(peak / 1e6).toFixed(0)} MB`,
       kept: peak > 0 && peak < MEMORY_MAX,
     },
     {
-      asked: `while p99 of ${counted(plan.commands_per_s)} commands/s stays within ${TIMES_MAX}x`,
-      found: `${first} ms before, ${others.join(' and ')} ms while it catches up and after`,
+      asked: `p99 latency at ${counted(plan.commands_per_s)} commands/s stays within ${TIMES_MAX}x of the baseline`,
+      found: `${first} ms before, ${others.join(' and ')} ms during and after catch-up`,
       kept: within(during) && within(after),
     },
     {
-      asked: 'and what it has is what the others had',
-      found: `${counted(intact)} messages came out of it as they went in`,
+      asked: 'the follower has the same messages as the other replicas',
+      found: `${counted(intact)} messages were dequeued intact with the former follower as leader`,
       kept: intact > 0,
     },
   ];

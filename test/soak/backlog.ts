@@ -52,7 +52,7 @@ export async function runBacklog(plan: BacklogPlan, tell: (line: string) => void
     (await sides.full.produce(ready(messages - ROOM))) +
     (await sides.full.produce(ready(Math.min(messages, ROOM)), OTHER));
   await sides.full.repeat();
-  tell(`${counted(messages)} messages in ${seconds(filled)}; RssAnon at most ${memory}`);
+  tell(`${counted(messages)} messages in ${seconds(filled)}; peak RssAnon ${memory}`);
   const produce = { bare: [] as number[], full: [] as number[] };
   const work = { bare: [] as number[], full: [] as number[] };
   // One more, that does not count: code gets compiled.
@@ -60,17 +60,17 @@ export async function runBacklog(plan: BacklogPlan, tell: (line: string) => void
     for (const side of round % 2 === 0 ? (['bare', 'full'] as const) : (['full', 'bare'] as const)) {
       const produced = (count / (await sides[side].produce(count))) * 1000;
       const worked = (count / (await sides[side].work(count))) * 1000;
-      tell(`${side}: ${counted(produced)}/s produced, ${counted(worked)}/s taken and acknowledged`);
+      tell(`${side}: ${counted(produced)}/s produced, ${counted(worked)}/s consumed and acknowledged`);
       if (round === 0) continue;
       produce[side].push(produced);
       work[side].push(worked);
     }
   }
-  const what = `${counted(messages)} messages of ${bytes} B, with priorities, delays and times to live`;
+  const what = `${counted(messages)} messages of ${bytes} B, with priorities, delays and TTLs`;
   return [
     memoryFinding(what, memory.greatest, memory_budget),
     rateFinding('produce', produce),
-    rateFinding('take and acknowledge', work),
+    rateFinding('consume and acknowledge', work),
   ];
 }
 

@@ -45,7 +45,7 @@ export async function runBackup({ bytes }: BackupPlan, tell: (line: string) => v
   await cluster.start();
   const client = await cluster.client({ timeout_ms: 60_000 });
   const hashes = await fill(client, bytes);
-  tell(`${mib(bytes)} of files and as much of messages`);
+  tell(`stored ${mib(bytes)} of files and the same amount of messages`);
 
   const load = new Load(client);
   await sleep(QUIET_MS);
@@ -86,11 +86,11 @@ export async function runBackup({ bytes }: BackupPlan, tell: (line: string) => v
     const damaged = await damagedOf(after, hashes);
     return [
       {
-        asked: 'each group is as of one instant, after the backup was asked for',
-        found: `${groups.join(' ')}: ${counted(there)} of ${counted(written.length)} writes are in it, ${gaps.length} missing ${gaps.slice(0, 3).join(', ')}`,
+        asked: 'each Raft group is restored as of a single instant after the backup was requested',
+        found: `${groups.join(' ')}: ${counted(there)} of ${counted(written.length)} writes restored, ${gaps.length} missing ${gaps.slice(0, 3).join(', ')}`,
         kept: gaps.length === 0 && there > 0 && there < written.length,
       },
-      { asked: 'all files are whole', found: `${hashes.size} files, ${damaged} damaged`, kept: damaged === 0 },
+      { asked: 'all files are intact', found: `${hashes.size} files, ${damaged} corrupt`, kept: damaged === 0 },
     ];
   } finally {
     await restored.kill();

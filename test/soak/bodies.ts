@@ -27,10 +27,11 @@ export class Bodies {
 
   /** The number of a message that came out of the queue. @throws Error when it is not as it was when it went in */
   read(body: unknown): number {
-    if (!Buffer.isBuffer(body) || body.length < NUMBER_BYTES) throw new Error(`came out, and never went in: ${body}`);
+    if (!Buffer.isBuffer(body) || body.length < NUMBER_BYTES)
+      throw new Error(`dequeued a body that was never enqueued: ${body}`);
     const number = body.readUIntBE(0, NUMBER_BYTES);
     if (!body.subarray(NUMBER_BYTES).equals(this.#content(number)))
-      throw new Error(`message ${number} did not come out as it went in: ${body.length} bytes`);
+      throw new Error(`message ${number} is corrupt: ${body.length} bytes`);
     return number;
   }
 

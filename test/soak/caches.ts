@@ -73,7 +73,7 @@ export async function runCaches({ rounds, seed }: CachesPlan, tell: (line: strin
     await sleep(CALM_MS);
     const [key = ''] = keys;
     const gone = [...cluster.nodes].filter(([, { active }]) => !active).map(([id]) => id);
-    if (gone.length > 0) throw new Error(`${gone.join(' ')} ended by itself\n${cluster.tail()}`);
+    if (gone.length > 0) throw new Error(`${gone.join(' ')} exited unexpectedly\n${cluster.tail()}`);
     const { group } = placeOf('line.find', key, SHARDS);
     const node = fault.role === 'leader' ? await cluster.leader(group) : await nodeOf(control, key, fault.role);
     const began = performance.now();
@@ -81,7 +81,7 @@ export async function runCaches({ rounds, seed }: CachesPlan, tell: (line: strin
     else cluster.pause(node);
     const ms = await untilWritten(control, `gap${nth}`, key, began, round);
     gaps.push({ fault: `${fault.role} ${fault.how}`, ms });
-    tell(`${fault.role} of ${key} (${node}) ${fault.how}: written again after ${seconds(ms)}`);
+    tell(`${fault.role} of ${key} (${node}) ${fault.how}: writable again after ${seconds(ms)}`);
     if (fault.how === 'kill') await cluster.start(node);
     else {
       await sleep(Math.max(0, BEYOND_MS - ms));
@@ -171,7 +171,7 @@ async function nodeOf(control: Cluster, key: string, role: Fault['role']): Promi
       if (session?.[1].startsWith('cache:')) return session[1].slice('cache:'.length);
     }
   }
-  throw new Error(`no node is ${role} of ${key}`);
+  throw new Error(`no node has the role ${role} for ${key}`);
 }
 
 /** How a key stands in its shard and on the nodes, for whoever has to find out why it is closed. */
@@ -208,13 +208,12 @@ export function cachesFindings({ calls, unknown, violation, gaps }: CachesRun): 
   const longest = gaps.reduce((most, gap) => (gap.ms > most.ms ? gap : most), { fault: '', ms: 0 });
   return [
     {
-      asked: `${gaps.length} faults: no stale read, no acknowledged write lost or done twice`,
-      found:
-        violation || `${counted(calls)} calls, ${counted(unknown)} of unknown outcome, every key like one register`,
+      asked: `${gaps.length} faults: no stale read, and no acknowledged write lost or applied twice`,
+      found: violation || `${counted(calls)} calls, ${counted(unknown)} with an unknown outcome, all keys linearizable`,
       kept: violation === '',
     },
     {
-      asked: `a key of the dead is written again within ${seconds(CLOSED_MS_MAX)}`,
+      asked: `a failed node's key is writable again within ${seconds(CLOSED_MS_MAX)}`,
       found: `${seconds(longest.ms)} at most (${longest.fault})`,
       kept: longest.ms <= CLOSED_MS_MAX,
     },

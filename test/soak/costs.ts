@@ -57,7 +57,7 @@ interface Cost {
 
 export async function runCosts(plan: CostsPlan, tell: (line: string) => void): Promise<string> {
   const rows = [
-    '| What | There are | One more | Processor time | Memory of a node | Disk of a node | A started node takes part | and has everything |',
+    '| Resource | Count | Latency to add one | CPU time | Node memory | Node disk use | Time to start | Time to catch up |',
     '|---|---|---|---|---|---|---|---|',
   ];
   for (const kind of plan.kinds)
@@ -98,7 +98,7 @@ async function* costsOf(kind: Kind, { levels, samples }: CostsPlan): AsyncGenera
     const begun = performance.now();
     await cluster.start('n2');
     const start_ms = performance.now() - begun;
-    await until('n2 has what the others have', () => isReady(client, 'n2'));
+    await until('n2 has caught up', () => isReady(client, 'n2'));
     const whole_ms = performance.now() - begun;
     yield { kind, count, ms: percentile(times, 50), processor_ms, memory, disk, start_ms, whole_ms };
   }

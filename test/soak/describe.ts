@@ -8,12 +8,12 @@ export function describeRun(seed: number, run: LockRun): string {
   const line = [
     `run ${seed}: ${acts} operations`,
     `acquires ${outcomes.join(' ')}`,
-    `${toll.kills} kills ${toll.pauses} pauses ${toll.cuts} cuts`,
+    `${toll.kills} kills ${toll.pauses} pauses ${toll.cuts} network faults`,
     `longest gap ${(gap_ms / 1000).toFixed(1)} s`,
-    `fenced updates ${fenced.written} (refused ${fenced.refused}, lost ${fenced.lost})`,
+    `fenced updates ${fenced.written} (rejected ${fenced.refused}, lost ${fenced.lost})`,
     `unfenced ${plain.written} (lost ${plain.lost})`,
-    `empty after ${empty_ms.toFixed(0)} ms`,
-    violations.length === 0 ? 'ok' : `BROKEN, see ${evidence}`,
+    `all locks free after ${empty_ms.toFixed(0)} ms`,
+    violations.length === 0 ? 'ok' : `FAILED, see ${evidence}`,
   ].join(' | ');
   return [line, ...violations.map(({ promise, what }) => `  ${promise}: ${what}`)].join('\n');
 }

@@ -28,7 +28,7 @@ export class Dice {
   /** One of these. @throws RangeError when there is none */
   one<T>(of: readonly T[]): T {
     const [found] = of.slice(this.below(of.length));
-    if (found === undefined) throw new RangeError('nothing to choose from');
+    if (found === undefined) throw new RangeError('cannot pick from an empty list');
     return found;
   }
 }

@@ -35,17 +35,17 @@ export async function runDisk(plan: DiskPlan, tell: (line: string) => void): Pro
   const begun = performance.now();
   const progress = (done: number) => {
     const rate = (2 * done) / ((performance.now() - begun) / 1000);
-    tell(`${counted(2 * done)} commands, ${counted(rate)}/s; disk at most ${disk}; RssAnon at most ${memory}`);
+    tell(`${counted(2 * done)} commands, ${counted(rate)}/s; peak disk use ${disk}; peak RssAnon ${memory}`);
   };
   const ms = await stream.pairs(pairs, DEPTH, progress);
   const held = await Promise.all([...cluster.nodes.keys()].map((id) => cluster.replica('s0', id)));
-  tell(`entries kept from ${held.map(({ first }) => first).join(', ')}; up to ${held[0]?.last}`);
+  tell(`first retained entries: ${held.map(({ first }) => first).join(', ')}; last entry: ${held[0]?.last}`);
   await stream.takes(stream.length, DEPTH);
   const allowed = TIMES_MAX * log_budget + messages * bytes;
   return [
     {
-      asked: `disk use after ${counted(2 * pairs)} small commands under ${TIMES_MAX} x log_budget (${mib(log_budget)}) + live state`,
-      found: `at most ${mib(disk.greatest)} at any time, ${counted((2 * pairs) / (ms / 1000))} commands/s; log from entry ${counted(held[0]?.first ?? 0)} on`,
+      asked: `disk use during ${counted(2 * pairs)} small commands stays under ${TIMES_MAX} x log_budget (${mib(log_budget)}) + live state`,
+      found: `peak ${mib(disk.greatest)}, ${counted((2 * pairs) / (ms / 1000))} commands/s; log starts at entry ${counted(held[0]?.first ?? 0)}`,
       kept: disk.greatest > 0 && disk.greatest < allowed,
     },
   ];

@@ -67,7 +67,7 @@ export async function runFilesJoin(plan: FilesJoinPlan, tell: (line: string) => 
   await cluster.leader(COORDINATION);
   const client = await cluster.client({ clientId: 'writer', timeout_ms: CALL_MS });
   const hashes = await fill(client, plan.bytes);
-  tell(`${counted(hashes.size)} files, ${mib(plan.bytes)}; RssAnon at most ${memory}`);
+  tell(`${counted(hashes.size)} files, ${mib(plan.bytes)}; peak RssAnon ${memory}`);
 
   const loads = [
     new SteadyLoad(new SmallFiles(await cluster.client({ clientId: 'files' })), plan.files_per_s),
@@ -85,8 +85,8 @@ export async function runFilesJoin(plan: FilesJoinPlan, tell: (line: string) => 
   const begun = performance.now();
   const during = await measured(join(cluster, client, 'n4', tell));
   const joined_ms = performance.now() - begun;
-  tell(`n4 has all files after ${seconds(joined_ms)}; RssAnon at most ${memory}`);
-  tell(`meanwhile: files ${during[0]}, messages ${during[1]}`);
+  tell(`n4 has all files after ${seconds(joined_ms)}; peak RssAnon ${memory}`);
+  tell(`during the join: files ${during[0]}, messages ${during[1]}`);
   const failures = await Promise.all(loads.map((load) => load.stop().then(() => '', String)));
   const { fetched, brought, stored } = await bytesOf(client, 'n4');
   const { checked, bad } = await verified(client, 'n4');
@@ -109,25 +109,25 @@ export function filesJoinFindings({ bytes }: FilesJoinPlan, run: FilesJoinRun): 
   const commands = during.reduce((sum, { times }) => sum + times.count, 0);
   return [
     {
-      asked: `a fourth node joins ${mib(bytes)} of files under constant load: no command fails`,
+      asked: `no command fails while a fourth node joins a cluster with ${mib(bytes)} of files under constant load`,
       found:
         failure ||
-        `${counted(commands)} commands in ${seconds(joined_ms)}; p99 for files and messages ${p99(before)} ms before, ${p99(during)} ms meanwhile`,
+        `${counted(commands)} commands in ${seconds(joined_ms)}; p99 for files and messages ${p99(before)} ms before, ${p99(during)} ms during the join`,
       kept: failure === '',
     },
     {
-      asked: `it is sent at most ${SENT_MAX} times the bytes that it lacks`,
-      found: `${mib(sent)} for ${mib(stored)}: ${(sent / stored).toFixed(3)}`,
+      asked: `the new node receives at most ${SENT_MAX} times the bytes that it lacks`,
+      found: `${mib(sent)} received, ${mib(stored)} stored: ${(sent / stored).toFixed(3)}`,
       kept: sent <= stored * SENT_MAX,
     },
     {
-      asked: 'every file is there as it was put',
-      found: `${counted(right)} of ${counted(files)} read from it; ${counted(bad)} of its ${counted(checked)} chunks are missing or damaged`,
+      asked: 'every file is intact on the new node',
+      found: `${counted(right)} of ${counted(files)} files read correctly; ${counted(bad)} of ${counted(checked)} chunks are missing or corrupt`,
       kept: right === files && bad === 0,
     },
     {
-      asked: `no node takes more than ${mib(MEMORY_MAX)} of memory`,
-      found: `${mib(memory)} at most`,
+      asked: `no node uses more than ${mib(MEMORY_MAX)} of memory`,
+      found: `peak ${mib(memory)}`,
       kept: memory > 0 && memory <= MEMORY_MAX,
     },
   ];
@@ -219,6 +219,7 @@ class SmallFiles {
     const pieces: Buffer[] = [];
     for await (const piece of this.#client.files.get(`load/${place}`, { timeout_ms: CALL_MS })) pieces.push(piece);
     const number = this.#bodies.read(Buffer.concat(pieces));
-    if (number % PATHS !== place) throw new Error(`file ${place} has what was put as ${number % PATHS}`);
+    if (number % PATHS !== place)
+      throw new Error(`file ${place} has content that was written to file ${number % PATHS}`);
   }
 }

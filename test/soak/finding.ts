@@ -10,7 +10,7 @@ export interface Finding {
 /** The rows of a table. */
 export function table(findings: readonly Finding[]): string {
   const rows = findings.map(({ asked, found, kept }) => `| ${asked} | ${found} | ${kept ? 'yes' : '**NO**'} |`);
-  return ['| Asked | Found | Kept |', '|---|---|---|', ...rows].join('\n');
+  return ['| Criterion | Observed | Passed |', '|---|---|---|', ...rows].join('\n');
 }
 
 /** Says something of how a run goes on, with the time since it began. */

@@ -90,7 +90,7 @@ async function visit(nodes: readonly string[], number: number, times: number[]):
       times.push(performance.now() - asked);
       const lock = await client.lock(`lock-${number}-${i}`).acquire(options);
       const message = await queue.dequeue(options);
-      if (message?.body !== i) throw new Error(`guest ${number} got ${message?.body} where ${i} was to come`);
+      if (message?.body !== i) throw new Error(`guest ${number} dequeued ${message?.body}, expected ${i}`);
       await lock.release();
     }
   } finally {
@@ -106,7 +106,7 @@ export function guestsFindings({ memory_budget, commands_per_s }: GuestsPlan, mi
   const flat = (what: string, of: (minute: Minute) => number, told: (value: number) => string): Finding => {
     const [before, after] = [most(second, of), most(last, of)];
     return {
-      asked: `${what} no greater in the last third than in the second`,
+      asked: `${what} does not grow from the second third of the run to the last`,
       found: `${told(before)}, then ${told(after)}`,
       kept: after <= before * GROWTH_MAX,
     };
@@ -115,14 +115,14 @@ export function guestsFindings({ memory_budget, commands_per_s }: GuestsPlan, mi
   const rate = (minutes.reduce((sum, { guests }) => sum + guests, 0) * GUEST_COMMANDS) / (minutes.length * 60);
   return [
     {
-      asked: `memory of a node under ${mib(memory_budget + BESIDE_BYTES)}, with ${counted(commands_per_s)} commands/s`,
-      found: `at most ${mib(memory)}, with ${counted(rate)} commands/s for ${minutes.length} min`,
+      asked: `node memory stays under ${mib(memory_budget + BESIDE_BYTES)} at ${counted(commands_per_s)} commands/s`,
+      found: `peak ${mib(memory)} at ${counted(rate)} commands/s for ${minutes.length} min`,
       kept: memory > 0 && memory < memory_budget + BESIDE_BYTES,
     },
     flat('memory', (minute) => minute.memory, mib),
     flat('disk use', (minute) => minute.disk, mib),
     flat(
-      'time for an enqueue (median)',
+      'median enqueue latency',
       (minute) => percentile(minute.times, 50),
       (ms) => `${ms.toFixed(1)} ms`,
     ),

@@ -143,7 +143,7 @@ export async function runJobs(
   await sessions.look(EMPTY_MS);
   const verdict = judgeWork({ ...facts, emptied, hasEnded: sessions.mayHaveEnded, datedSince: () => 0 });
   const broken = [...failures, ...verdict.broken];
-  if (broken.length > 0) tell(`what everybody was told: ${keep({ ...facts, emptied }, nemesis, cluster)}`);
+  if (broken.length > 0) tell(`the full history is in ${keep({ ...facts, emptied }, nemesis, cluster)}`);
   const acks = facts.words.filter(({ what, ending }) => what === 'ack' && ending === 'ok').map(({ told }) => told);
   acks.sort((a, b) => a - b);
   return {
@@ -163,9 +163,9 @@ export async function runJobs(
 export function jobsFinding({ broken, lost, unexpected, again, ...run }: JobsRun): Finding {
   const causes = Object.entries(again) as [Cause, number][];
   const twice = causes.filter(([, count]) => count > 0).map(([cause, count]) => `${cause} ${counted(count)}`);
-  const figures = `${counted(run.produced)} produced, ${counted(run.deliveries)} given, ${counted(run.acknowledged)} acknowledged; ${lost} lost, ${unexpected} unexpected; given again: ${twice.join(', ')}; longest gap ${seconds(run.gap_ms)}`;
+  const figures = `${counted(run.produced)} produced, ${counted(run.deliveries)} delivered, ${counted(run.acknowledged)} acknowledged; ${lost} lost, ${unexpected} unexpected; redelivered: ${twice.join(', ')}; longest gap ${seconds(run.gap_ms)}`;
   return {
-    asked: `${run.fault} (${run.strikes} times), ${run.killed} processes of workers killed: nothing lost, nothing unexpected, every duplicate explained`,
+    asked: `${run.fault} (${run.strikes} times), ${run.killed} worker processes killed: no lost job, no unexpected job, every redelivery explained`,
     found: [figures, ...broken.slice(0, 5)].join('; '),
     kept: broken.length === 0,
   };
@@ -190,7 +190,7 @@ async function replaced(cluster: TestCluster, control: Cluster, dice: Dice): Pro
     return !(await membersOf(control)).includes(leaves);
   };
   await until(`${leaves} has left`, isGone, () => cluster.tail(), EMPTY_MS);
-  return `${id} has joined, and ${leaves} has left`;
+  return `${id} joined and ${leaves} left`;
 }
 
 async function membersOf(control: Cluster): Promise<string[]> {

@@ -29,7 +29,7 @@ function judgeExclusion(story: Story): Violation[] {
   const [pair] = conflicts(beliefs);
   if (pair === undefined) return [];
   const [one, other] = pair;
-  const what = `${one.lock} was held by two: ${tellBelief(one)}; ${tellBelief(other)}`;
+  const what = `${one.lock} had two holders: ${tellBelief(one)}; ${tellBelief(other)}`;
   return [{ promise: 'exclusion', what, lock: one.lock, at: other.from }];
 }
 
@@ -51,13 +51,13 @@ function judgeFencing({ acts }: Story): Violation[] {
         return [
           {
             promise: 'fencing',
-            what: `${owner} and ${grant.owner} both have token ${grant.token} of ${lock}, alone`,
+            what: `${owner} and ${grant.owner} were both granted ${lock} exclusively with token ${grant.token}`,
             lock,
             at: grant.told,
           },
         ];
       if (before !== undefined && before.token >= grant.token && before.owner !== grant.owner) {
-        const what = `${grant.owner} was given ${lock} with token ${grant.token} after ${before.owner} had ${before.token}`;
+        const what = `${grant.owner} was granted ${lock} with token ${grant.token} after ${before.owner} had token ${before.token}`;
         return [{ promise: 'fencing', what, lock, at: grant.told }];
       }
     }
@@ -104,7 +104,7 @@ function grantsOf({ verb, locks, tokens, owner, asked, told }: Act): Grant[] {
 }
 
 function tellBelief({ owner, mode, token, from, to }: Belief): string {
-  return `${owner} in ${mode} with token ${token} from ${from.toFixed(3)} to ${to.toFixed(3)} ms`;
+  return `${owner} in mode ${mode} with token ${token} from ${from.toFixed(3)} to ${to.toFixed(3)} ms`;
 }
 
 function tellAct({ owner, verb, locks, hold_ms, asked, told, ending, code, tokens }: Act): string {

@@ -90,11 +90,13 @@ export class Ledger {
       if (typeof taken === 'string') continue;
       const { number, id } = taken;
       const told = this.acknowledged.get(number);
-      if (seen.has(number)) wrong.push(`${number} came out twice`);
-      else if (number < last) wrong.push(`${number} came out after ${last}`);
-      if (number > this.#sent) wrong.push(`${number} came out and was never sent`);
-      if (this.#failed.get(number)?.definite === true) wrong.push(`${number} was refused and came out`);
-      if (told !== undefined && told !== id) wrong.push(`${number} is message ${id}, and was told ${told}`);
+      if (seen.has(number)) wrong.push(`message ${number} was dequeued twice`);
+      else if (number < last) wrong.push(`message ${number} was dequeued after message ${last}`);
+      if (number > this.#sent) wrong.push(`message ${number} was dequeued but never enqueued`);
+      if (this.#failed.get(number)?.definite === true)
+        wrong.push(`message ${number} was dequeued although its enqueue was rejected`);
+      if (told !== undefined && told !== id)
+        wrong.push(`message ${number} has ID ${id}, but its enqueue returned ID ${told}`);
       seen.add(number);
       last = Math.max(last, number);
     }
@@ -102,12 +104,12 @@ export class Ledger {
     // A dequeue whose end nobody knows may have taken one of them.
     const may = this.#taken.filter((taken) => taken === 'unknown').length;
     const some = missing.slice(0, VIOLATIONS_MAX).join(' ');
-    if (missing.length > may) wrong.push(`${missing.length} acknowledged and lost: ${some}`);
+    if (missing.length > may) wrong.push(`${missing.length} acknowledged messages were lost: ${some}`);
     const refused = this.#taken.filter((taken) => taken === 'refused').length;
     const [number, error] = [...this.#failed][0] ?? [];
     if (error !== undefined)
-      wrong.push(`${this.#failed.size} refused, the first ${number}: ${error.code} ${error.message}`);
-    if (refused > 0) wrong.push(`${refused} dequeues refused`);
+      wrong.push(`${this.#failed.size} enqueues failed, first message ${number}: ${error.code} ${error.message}`);
+    if (refused > 0) wrong.push(`${refused} dequeues were rejected`);
     return wrong.slice(0, VIOLATIONS_MAX);
   }
 

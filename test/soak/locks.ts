@@ -64,7 +64,7 @@ export async function runLocks(
   await rage(nemesis, cluster);
   await cluster.leader('c');
   const idle = await Promise.race([workers.stop().then(() => true), sleep(IDLE_MS, false, { ref: false })]);
-  if (!idle) failed(`a call has not come to its end ${IDLE_MS} ms after all was healed`);
+  if (!idle) failed(`a call is still pending ${IDLE_MS} ms after all faults were removed`);
   const empty_ms = await emptied(control, violations);
   const story = storyOf(workers.journals.map(readJournal));
   violations.push(...judge(story));
@@ -84,7 +84,7 @@ async function emptied(control: Cluster, violations: Violation[]): Promise<numbe
     if (first === undefined) return waited;
     if (waited > TTL_MS + LEAK_MS) {
       const found = await control.read('lock.find', [first[0]]);
-      const what = `${waited.toFixed(0)} ms after all was released: ${JSON.stringify(rows)}, ${JSON.stringify(found.value)}`;
+      const what = `${waited.toFixed(0)} ms after all locks were released: ${JSON.stringify(rows)}, ${JSON.stringify(found.value)}`;
       violations.push({ promise: 'leak', what, lock: first[0], at: null });
       return waited;
     }
@@ -103,7 +103,7 @@ function cellsOf({ cells }: Workers, violations: Violation[]): Pick<LockRun, 'fe
     fenced.lost += looks.lost;
     plain.written += blind.written;
     plain.lost += blind.lost;
-    const what = `${looks.lost} of ${looks.written} updates under ${lock} were lost in spite of fences`;
+    const what = `${looks.lost} of ${looks.written} updates under ${lock} were lost despite fencing`;
     if (looks.lost !== 0) violations.push({ promise: 'lost update', what, lock, at: null });
   }
   return { fenced, plain };
@@ -129,6 +129,6 @@ function keep(
   if (violations.length === 0) return '';
   const path = join(tmpdir(), `concord-soak-${seed}-${process.pid}.txt`);
   const parts = violations.map((violation) => excerpt(story, violation));
-  writeFileSync(path, [...parts, 'What was done to the cluster:', ...deeds, '', cluster.tail(), ''].join('\n'));
+  writeFileSync(path, [...parts, 'Injected faults:', ...deeds, '', cluster.tail(), ''].join('\n'));
   return path;
 }

@@ -7,14 +7,14 @@ import { runLocks, TTL_MS } from './locks.js';
 import { runScale } from './scale.js';
 import { describeStuck, LATE_MS, runStuck } from './stuck.js';
 
-const program = new Command('soak').description('Locks of a real cluster, for longer than a test may take.');
+const program = new Command('soak').description('Run long lock tests on a real cluster.');
 
 program
   .command('locks')
-  .description('clients at work while nodes and clients are killed, stopped, cut off; everything they saw is judged')
-  .option('--runs <n>', 'how many runs', wholeNumber, 5)
-  .option('--seconds <n>', 'how long each', wholeNumber, 120)
-  .option('--seed <n>', 'of the first run; the next has the next', wholeNumber, 1)
+  .description('use locks while nodes and clients are killed, paused and partitioned, and check the history')
+  .option('--runs <n>', 'number of runs', wholeNumber, 5)
+  .option('--seconds <n>', 'duration of each run', wholeNumber, 120)
+  .option('--seed <n>', 'seed of the first run; incremented for each further run', wholeNumber, 1)
   .action(async ({ runs, seconds, seed }: { runs: number; seconds: number; seed: number }) => {
     for (let one = seed; one < seed + runs; one++) {
       const run = await runLocks(one, (nemesis) =>
@@ -27,9 +27,9 @@ program
 
 program
   .command('stuck')
-  .description('holders that never release what they acquired with --hold, and others that wait for it')
-  .option('--holders <n>', 'how many', wholeNumber, 1000)
-  .option('--hold <duration>', 'for how long they may hold', duration, 2000)
+  .description('check that waiters get the locks of holders that never release, once --hold expires')
+  .option('--holders <n>', 'number of holders', wholeNumber, 1000)
+  .option('--hold <duration>', 'time limit of each hold', duration, 2000)
   .action(async ({ holders, hold }: { holders: number; hold: number }) => {
     const run = await runStuck(holders, hold);
     console.log(describeStuck(run));
@@ -38,9 +38,9 @@ program
 
 program
   .command('scale')
-  .description('very many locks held, very many waiters on one: times, memory, a failover and a restart in that state')
-  .option('--locks <n>', 'how many are held', wholeNumber, 100_000)
-  .option('--waiters <n>', 'how many wait for one', wholeNumber, 10_000)
+  .description('measure latency, memory, failover and restart with many held locks and many waiters on one lock')
+  .option('--locks <n>', 'number of held locks', wholeNumber, 100_000)
+  .option('--waiters <n>', 'number of waiters on one lock', wholeNumber, 10_000)
   .action(({ locks, waiters }: { locks: number; waiters: number }) => runScale(locks, waiters, console.log));
 
 // By `exit`, so that what was started or stopped ends too.

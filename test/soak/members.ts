@@ -75,7 +75,7 @@ export async function runMembers(plan: MembersPlan, tell: (line: string) => void
   const other = ['n2', 'n3'].find((id) => id !== leader) ?? '';
   const left = [...cluster.nodes.keys()].filter((id) => id !== leader);
   const leave = (id: string) => () => control.command('member.leave', [id]);
-  await step(`${leader}, which leads ${COORDINATION}, leaves`, left, leave(leader));
+  await step(`${leader}, the leader of ${COORDINATION}, leaves`, left, leave(leader));
   const stay = left.filter((id) => id !== other);
   await step(`${other} leaves`, stay, leave(other));
   await sleep(plan.seconds * 1000);
@@ -89,7 +89,7 @@ export async function runMembers(plan: MembersPlan, tell: (line: string) => void
   );
   const lengths = await Promise.all(streams.map((_, i) => control.queue(`q${i}`).size()));
   const more = lengths.findIndex((length) => length > 0);
-  const doubled = more < 0 ? '' : `${lengths[more]} messages are left in q${more} that nobody has put there`;
+  const doubled = more < 0 ? '' : `${lengths[more]} unexpected messages remain in q${more}`;
   const rows = await mapOf(control);
   const held = stay.map((id) => rows.filter(([, replicas]) => replicas.includes(id)).length);
   return {
@@ -104,15 +104,15 @@ export async function runMembers(plan: MembersPlan, tell: (line: string) => void
 export function membersFindings({ steps, commands, failure, replicas }: MembersRun): Finding[] {
   return [
     {
-      asked: 'from 3 to 5 nodes and back to 3 under constant load: no command fails, no message is lost or doubled',
+      asked: 'from 3 to 5 nodes and back to 3 under constant load: no command fails, no message is lost or duplicated',
       found:
         failure ||
         `${counted(commands)} commands; ${steps.map(({ what, ms }) => `${what}: ${seconds(ms)}`).join(', ')}`,
       kept: failure === '',
     },
     {
-      asked: 'no node has more than 1.25 times the mean of replicas, rounded up',
-      found: `${replicas.most} at most, ${replicas.mean.toFixed(1)} on average`,
+      asked: 'no node has more than 1.25 times the mean number of replicas, rounded up',
+      found: `maximum ${replicas.most}, mean ${replicas.mean.toFixed(1)}`,
       kept: replicas.most <= Math.ceil(replicas.mean * 1.25),
     },
   ];

@@ -58,10 +58,10 @@ export async function runMillion(plan: MillionPlan, tell: (line: string) => void
   const stream = new Stream(await full.client({ clientId: 'stream' }), bodies);
   const other = new Stream(await bare.client({ clientId: 'stream' }), bodies);
   const progress = (what: string) => (done: number) =>
-    tell(`${counted(done)} messages ${what}; RssAnon at most ${memory}`);
+    tell(`${counted(done)} messages ${what}; peak RssAnon ${memory}`);
 
   await full.leader('s0');
-  const filled = await stream.puts(messages, DEPTH, progress('into the queue'));
+  const filled = await stream.puts(messages, DEPTH, progress('enqueued'));
   tell(`filled in ${seconds(filled)}`);
   const produce = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
   const dequeue = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
@@ -93,10 +93,10 @@ export async function runMillion(plan: MillionPlan, tell: (line: string) => void
   await stream.puts(UNDER_WAY_MAX, DEPTH);
   const [during, without] = delaysOf(loops(leader, full.folder), times);
   tell(`${counted(plan.commands_per_s)} commands/s: ${latencies}; ${times.spans.length} checkpoints on ${leader}`);
-  tell(`loop delay during them ${describe(during)}, without ${describe(without)}`);
+  tell(`event loop delay during checkpoints ${describe(during)}, otherwise ${describe(without)}`);
 
   const peak = memory.greatest;
-  tell(`RssAnon at most ${memory}`);
+  tell(`peak RssAnon ${memory}`);
   memory.clear();
   await full.kill();
   const begun = performance.now();
@@ -108,14 +108,14 @@ export async function runMillion(plan: MillionPlan, tell: (line: string) => void
   const serving = performance.now() - begun;
   await stream.put();
   tell(
-    `after kill -9 of all: listening after ${seconds(listening)}, serving after ${seconds(serving)}; RssAnon at most ${memory}`,
+    `after killing all nodes: listening after ${seconds(listening)}, serving after ${seconds(serving)}; peak RssAnon ${memory}`,
   );
-  await stream.takes(stream.length, DEPTH, progress('out of the queue'));
+  await stream.takes(stream.length, DEPTH, progress('dequeued'));
   await client.close();
   return [
     memoryFinding(`${counted(messages)} queued messages of ${bytes} B`, peak, memory_budget, memory.greatest),
     {
-      asked: 'restart to serving under 5 s, after kill -9 of all nodes',
+      asked: 'the cluster serves requests within 5 s of restarting after kill -9 of all nodes',
       found: seconds(serving),
       kept: serving < SERVING_MS_MAX,
     },
@@ -143,7 +143,7 @@ export function memoryFinding(what: string, peak: number, memory_budget: number,
   const after = restarted === 0 ? '' : `, ${(restarted / 1e6).toFixed(0)} MB after the restart`;
   return {
     asked: `${what}: RssAnon under memory_budget (${mib(memory_budget)}) + 150 MB`,
-    found: `${(peak / 1e6).toFixed(0)} MB at most${after}`,
+    found: `peak ${(peak / 1e6).toFixed(0)} MB${after}`,
     kept: Math.max(peak, restarted) < memory_budget + BESIDE_BYTES,
   };
 }
@@ -159,15 +159,15 @@ export function rateFinding(what: string, { bare, full }: Record<'bare' | 'full'
 
 function delayFindings(rate: number, checkpoints: number, during: Delays, without: Delays): Finding[] {
   const enough = Math.min(during.count, without.count) >= LOOKS_MIN;
-  const found = `${during.p999.toFixed(1)} ms, without ${without.p999.toFixed(1)} ms (${checkpoints} checkpoints${enough ? '' : ': TOO LITTLE TO TELL'})`;
+  const found = `${during.p999.toFixed(1)} ms, otherwise ${without.p999.toFixed(1)} ms (${checkpoints} checkpoints${enough ? '' : ': TOO FEW SAMPLES'})`;
   return [
     {
-      asked: `p99.9 of the loop delay during a checkpoint at most 50 ms (${counted(rate)} commands/s)`,
+      asked: `p99.9 event loop delay during a checkpoint is at most 50 ms (${counted(rate)} commands/s)`,
       found,
       kept: enough && during.p999 <= DELAY_MS_MAX,
     },
     {
-      asked: 'and at most 2x the same load without one',
+      asked: 'p99.9 event loop delay during a checkpoint is at most 2x the delay at other times',
       found: `${(during.p999 / without.p999).toFixed(1)}x`,
       kept: enough && during.p999 <= DELAY_TIMES_MAX * without.p999,
     },

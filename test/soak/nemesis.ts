@@ -74,7 +74,7 @@ export class Nemesis {
     const undo = await this.#do(mischief);
     await rested(ms, signal);
     await undo();
-    this.#note(`${mischief.kind} is over`);
+    this.#note(`${mischief.kind} ended`);
   }
 
   #againstNodes(dice: Dice): Mischief {
@@ -141,7 +141,7 @@ export class Nemesis {
         await this.#control.admin(word, argument, { node, timeout_ms: ORDER_MS });
         return;
       } catch (error) {
-        this.#note(`${node} did not ${word}: ${(error as Error).message}`);
+        this.#note(`admin request ${word} failed on ${node}: ${(error as Error).message}`);
         await sleep(ORDER_AGAIN_MS);
       }
     }

@@ -72,13 +72,13 @@ export async function runPower(
     const victims = victimsOf(dice, [...cluster.nodes.keys()], control.leaderOf('s0'));
     done++;
     const again = await cut(cluster, victims, dice, down_ms).catch((error: unknown) => {
-      broken.push(`after cut ${done}: ${(error as Error).message}`);
+      broken.push(`after power failure ${done}: ${(error as Error).message}`);
       return 0;
     });
     if (dice.percent(70)) await ledger.flows(FLOW).catch((error: unknown) => broken.push((error as Error).message));
-    const twice = again === 0 ? '' : ', once more while starting';
+    const twice = again === 0 ? '' : ', and again during startup';
     tell(
-      `cut ${done}: ${victims.join(' ')}${twice}; ${counted(ledger.acknowledged.size)} in, ${counted(ledger.out)} out`,
+      `power failure ${done}: ${victims.join(' ')}${twice}; ${counted(ledger.acknowledged.size)} enqueued, ${counted(ledger.out)} dequeued`,
     );
   }
   if (broken.length === 0) await emptied(cluster, control, ledger).catch((error: unknown) => broken.push(`${error}`));
@@ -109,16 +109,16 @@ export function powerFindings(run: PowerRun): Finding[] {
   const { cuts, acknowledged, out, unknown, snapshots, checkpoint, first, violations } = run;
   return [
     {
-      asked: `power cut at random moments ${cuts} times in real processes: nothing acknowledged lost, nothing doubled`,
+      asked: `${cuts} power failures at random times: no acknowledged message is lost or duplicated`,
       found:
         violations.length === 0
-          ? `${counted(acknowledged)} acknowledged, ${counted(out)} came out, each once and in order; ${unknown} commands of unknown end`
+          ? `${counted(acknowledged)} acknowledged, ${counted(out)} dequeued, each once and in order; ${unknown} commands with an unknown outcome`
           : violations.join('; '),
       kept: violations.length === 0,
     },
     {
-      asked: 'while checkpoints, given-back log and snapshots are in use',
-      found: `${snapshots} snapshots installed, checkpoints up to ${counted(checkpoint)}, log from ${counted(first)} on`,
+      asked: 'the run included checkpoints, log compaction and snapshots',
+      found: `${snapshots} snapshots installed, last checkpoint at ${counted(checkpoint)}, log starts at ${counted(first)}`,
       kept: snapshots > 0 && checkpoint > 0 && first > 1,
     },
   ];

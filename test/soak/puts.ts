@@ -70,8 +70,9 @@ export async function runPuts({ kills, bytes }: PutsPlan, tell: (line: string) =
     const [now = '', ...others] = there;
     const isNew = now === hashOf(data);
     const isRight = others.length === 0 && (isNew || (now === before && outcome !== 'ok'));
-    tell(`${node} killed after ${after_ms.toFixed(0)} ms: ${outcome}, ${isNew ? 'the new version' : 'the old one'}`);
-    if (!isRight) violations.push(`after kill ${kill + 1} (${outcome}) nodes have ${[...there].join(' and ')}`);
+    tell(`${node} killed after ${after_ms.toFixed(0)} ms: ${outcome}, ${isNew ? 'new version' : 'old version'}`);
+    if (!isRight)
+      violations.push(`after kill ${kill + 1} (${outcome}), the nodes have the hashes ${[...there].join(' and ')}`);
     if (outcome === 'ok') done++;
     else if (isNew) found++;
     before = now;
@@ -83,10 +84,10 @@ export async function runPuts({ kills, bytes }: PutsPlan, tell: (line: string) =
 export function putsFindings({ kills, done, found, violations }: PutsRun): Finding[] {
   return [
     {
-      asked: `${kills} kills at every step of a put: the old or the new version on all nodes, never a mixture`,
+      asked: `${kills} kills at every step of a put: all nodes have the old version, or all have the new version`,
       found:
         violations.length === 0
-          ? `${done} puts done in spite of it, ${found} told as failed and there, ${kills - done - found} not there`
+          ? `${done} puts acknowledged, ${found} failed but took effect, ${kills - done - found} had no effect`
           : violations.join('; '),
       kept: violations.length === 0,
     },

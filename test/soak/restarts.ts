@@ -60,13 +60,13 @@ export async function runRestarts(plan: RestartsPlan, tell: (line: string) => vo
       await node.start();
       await until(`${node.id} has caught up`, () => isReady(client, node.id));
       const ready = performance.now();
-      tell(`${node.id}: stopped after ${seconds(stopped - begun)}, ready after ${seconds(ready - stopped)} more`);
+      tell(`${node.id}: stopped in ${seconds(stopped - begun)}, ready ${seconds(ready - stopped)} later`);
       await sleep(REST_MS);
     }
   await Promise.all(programs.map((program) => program.stop()));
-  tell(`RssAnon at most ${memory}`);
+  tell(`peak RssAnon ${memory}`);
   return programs.map(({ name, times, failures }) => ({
-    asked: `${name}: no call fails, none takes more than ${seconds(LONGEST_MS)}`,
+    asked: `${name}: no call fails or takes more than ${seconds(LONGEST_MS)}`,
     found: `${counted(times.count)} calls, the longest ${seconds(times.max_ms)}${failures.length === 0 ? '' : `, ${failures.length} failed: ${failures[0]}`}`,
     kept: failures.length === 0 && times.max_ms <= LONGEST_MS,
   }));
@@ -88,7 +88,7 @@ async function fill(client: Cluster, { files, keys, log }: RestartsPlan, tell: (
       await client.queue('filler').enqueue(body);
       await client.queue('filler').dequeue();
     });
-  tell(`a log of ${mib(await logOf(client))}`);
+  tell(`log size ${mib(await logOf(client))}`);
 }
 
 async function logOf(client: Cluster): Promise<number> {

@@ -33,7 +33,7 @@ export async function runScale(locks: number, waiters: number, tell: (line: stri
     return `RssAnon MiB: ${all.join(' ')}`;
   };
 
-  tell(`empty: ${memory()}; acquire + release alone: ${await latency(other)}`);
+  tell(`no locks: ${memory()}; acquire + release: ${await latency(other)}`);
 
   const holders = await clients('holder', Math.ceil(locks / LOCKS_EACH));
   const held: Lock[][] = holders.map(() => []);
@@ -47,8 +47,8 @@ export async function runScale(locks: number, waiters: number, tell: (line: stri
       ),
     );
   });
-  tell(`${locks} locks of ${holders.length} sessions acquired: ${acquired}`);
-  tell(`then: ${memory()}; acquire + release beside them: ${await latency(other)}`);
+  tell(`${locks} locks acquired by ${holders.length} sessions: ${acquired}`);
+  tell(`with the locks held: ${memory()}; acquire + release: ${await latency(other)}`);
 
   const crowd = await clients('waiter', Math.ceil(waiters / WAITERS_EACH));
   const first = await other.lock(CROWD).acquire();
@@ -63,16 +63,16 @@ export async function runScale(locks: number, waiters: number, tell: (line: stri
   );
   const ended = Promise.all(all.flat());
   const waiting = async () => Number(((await other.read('lock.find', [CROWD])).value as readonly unknown[])[5]);
-  await until(`${waiters} wait`, async () => (await waiting()) === waiters);
-  tell(`${waiters} waiters of ${crowd.length} sessions in line after ${seconds(now() - begun)}`);
-  tell(`then: ${memory()}; acquire + release beside them: ${await latency(other)}`);
+  await until(`${waiters} waiters are queued`, async () => (await waiting()) === waiters);
+  tell(`${waiters} waiters of ${crowd.length} sessions queued after ${seconds(now() - begun)}`);
+  tell(`with the waiters queued: ${memory()}; acquire + release: ${await latency(other)}`);
 
   const leader = await cluster.leader('c');
   const killed = now();
   await cluster.kill(leader);
   await cycle(other);
-  tell(`leader killed: the next acquire + release was done after ${seconds(now() - killed)}`);
-  tell(`${await waiting()} wait, and the lock is ${first.state}, token ${first.token}`);
+  tell(`leader killed: the next acquire + release completed after ${seconds(now() - killed)}`);
+  tell(`${await waiting()} waiters; the lock is ${first.state}, token ${first.token}`);
   tell(`acquire + release with two nodes: ${await latency(other)}`);
   const started = now();
   await cluster.start(leader);
@@ -88,13 +88,15 @@ export async function runScale(locks: number, waiters: number, tell: (line: stri
     readonly bytes: { readonly log: number };
   };
   tell(
-    `restart of ${leader}, log of ${(bytes.bytes.log / MIB).toFixed(0)} MiB: listens after ${seconds(listening)}, has caught up after ${seconds(now() - started)}; ${memory()}`,
+    `restart of ${leader} with ${(bytes.bytes.log / MIB).toFixed(0)} MiB of log: listening after ${seconds(listening)}, caught up after ${seconds(now() - started)}; ${memory()}`,
   );
 
   turns.begin();
   await first.release();
   await ended;
-  tell(`all ${waiters} had their turn, in order of tokens ${turns.inOrder ? 'yes' : 'NO'}: ${turns.quarters()}`);
+  tell(
+    `all ${waiters} waiters were granted the lock; tokens increased: ${turns.inOrder ? 'yes' : 'NO'}; ${turns.quarters()}`,
+  );
   const released = await quarters(locks, async (note) => {
     await Promise.all(
       held.map((own) =>
@@ -107,7 +109,7 @@ export async function runScale(locks: number, waiters: number, tell: (line: stri
   });
   tell(`${locks} locks released: ${released}`);
   const left = (await other.read('lock.list', ['*', 0, 1])).value as readonly unknown[];
-  tell(`${left.length} locks left; ${memory()}; acquire + release alone: ${await latency(other)}`);
+  tell(`${left.length} locks left; ${memory()}; acquire + release: ${await latency(other)}`);
 }
 
 /** When the waiters had their turns. */
@@ -150,7 +152,7 @@ function tellQuarters(begun: number, times: readonly number[], count: number): s
     quarter === 0 ? begun : (times[Math.ceil((count * quarter) / 4) - 1] ?? Number.NaN),
   );
   const parts = marks.slice(1).map((mark, i) => seconds(mark - (marks[i] ?? begun)));
-  return `${seconds((marks.at(-1) ?? begun) - begun)} (by quarters ${parts.join(', ')})`;
+  return `${seconds((marks.at(-1) ?? begun) - begun)} (by quarter: ${parts.join(', ')})`;
 }
 
 /** Of acquire and release of a lock that nobody else wants, one after the other. */

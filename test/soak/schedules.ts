@@ -50,7 +50,7 @@ export async function runSchedules(plan: SchedulesPlan, tell: (line: string) => 
     const victim = await cluster.leader(client.groupOf('jobs'));
     await sleep(Math.max(0, killedAt - Date.now()));
     await cluster.kill(victim);
-    tell(`${victim} is killed`);
+    tell(`killed ${victim}`);
   });
   // Only reads: a write would log an entry, and hide a shard that stops while it is idle.
   const samples: Sample[] = [];
@@ -80,12 +80,12 @@ export async function runSchedules(plan: SchedulesPlan, tell: (line: string) => 
   const missing = counts.reduce((sum, count) => sum + Math.max(0, runs - count), 0);
   return [
     {
-      asked: 'each due job is produced once, although the leader is killed',
+      asked: 'each due job is produced exactly once, although the leader is killed',
       found: `due ${due}, produced ${produced}, duplicates ${duplicates}, missing ${missing}`,
       kept: duplicates === 0 && missing === 0,
     },
-    lateness('with a leader', steady, LATE_MS_MAX),
-    lateness('during the failover', failover, FAILOVER_MS),
+    lateness('due while there is a leader', steady, LATE_MS_MAX),
+    lateness('due during the failover', failover, FAILOVER_MS),
   ];
 }
 

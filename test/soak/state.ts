@@ -22,19 +22,28 @@ import { PUTS, type PutsPlan, putsFindings, runPuts } from './puts.js';
 import { RESTARTS, type RestartsPlan, runRestarts } from './restarts.js';
 import { runSchedules, SCHEDULES, type SchedulesPlan } from './schedules.js';
 
-const program = new Command('soak').description('What a real cluster holds, beyond memory and log.');
+const program = new Command('soak').description(
+  'Run long tests of a real cluster whose state exceeds its memory and log budgets.',
+);
 
 program
   .command('away')
-  .description('a follower returns after more than any log keeps, while clients go on')
-  .addOption(inMib('--live <MiB>', 'in the queue all the time', AWAY.live))
-  .addOption(inMib('--log <MiB>', 'goes through it meanwhile', AWAY.log))
-  .addOption(inMib('--memory-budget <MiB>', 'of each node', AWAY.memory_budget))
-  .addOption(inMib('--log-budget <MiB>', 'of each node', AWAY.log_budget))
-  .option('--segment-bytes <n>', 'of each node', wholeNumber, AWAY.segment_bytes)
-  .option('--rate <n>', 'commands a second of the steady load', wholeNumber, AWAY.commands_per_s)
-  .option('--seconds <n>', 'how long it is measured before and after', wholeNumber, AWAY.seconds)
-  .option('--kill', 'kill -9 in place of SIGTERM', false)
+  .description('restart a follower under load after it has missed more entries than any log retains')
+  .addOption(inMib('--live <MiB>', 'size of the messages that stay in the queue', AWAY.live))
+  .addOption(
+    inMib('--log <MiB>', 'size of the messages that pass through the queue while the follower is down', AWAY.log),
+  )
+  .addOption(inMib('--memory-budget <MiB>', 'memory budget of each node', AWAY.memory_budget))
+  .addOption(inMib('--log-budget <MiB>', 'log budget of each node', AWAY.log_budget))
+  .option('--segment-bytes <n>', 'log segment size of each node', wholeNumber, AWAY.segment_bytes)
+  .option('--rate <n>', 'commands per second of the steady load', wholeNumber, AWAY.commands_per_s)
+  .option(
+    '--seconds <n>',
+    'duration of the latency measurements before and after the outage',
+    wholeNumber,
+    AWAY.seconds,
+  )
+  .option('--kill', 'stop the follower with SIGKILL instead of SIGTERM', false)
   .action(({ memoryBudget, logBudget, segmentBytes, rate, ...rest }: AwayFlags) => {
     const budgets = { memory_budget: memoryBudget, log_budget: logBudget, segment_bytes: segmentBytes };
     const plan = { ...AWAY, ...rest, ...budgets, commands_per_s: rate };
@@ -43,82 +52,76 @@ program
 
 program
   .command('million')
-  .description(
-    'very many queued messages: memory, a restart, rates beside those of an empty queue, stalls of the event loop',
-  )
-  .option('--messages <n>', 'how many', wholeNumber, MILLION.messages)
-  .option('--bytes <n>', 'of a message', wholeNumber, MILLION.bytes)
-  .addOption(inMib('--memory-budget <MiB>', 'of each node', MILLION.memory_budget))
-  .option('--commands <n>', 'by which a rate is measured', wholeNumber, MILLION.commands)
-  .option('--rounds <n>', 'how often', wholeNumber, MILLION.rounds)
-  .option('--seconds <n>', 'how long the event loop is looked at', wholeNumber, MILLION.seconds)
-  .option('--rate <n>', 'commands a second meanwhile', wholeNumber, MILLION.commands_per_s)
+  .description('measure memory, restart time, throughput and event loop stalls with a very long queue')
+  .option('--messages <n>', 'number of queued messages', wholeNumber, MILLION.messages)
+  .option('--bytes <n>', 'size of a message', wholeNumber, MILLION.bytes)
+  .addOption(inMib('--memory-budget <MiB>', 'memory budget of each node', MILLION.memory_budget))
+  .option('--commands <n>', 'number of commands per throughput measurement', wholeNumber, MILLION.commands)
+  .option('--rounds <n>', 'number of throughput measurements', wholeNumber, MILLION.rounds)
+  .option('--seconds <n>', 'duration of the event loop measurement', wholeNumber, MILLION.seconds)
+  .option('--rate <n>', 'commands per second during the event loop measurement', wholeNumber, MILLION.commands_per_s)
   .action(({ memoryBudget, rate, ...rest }: MillionFlags) =>
     judged((tell) => runMillion({ ...rest, memory_budget: memoryBudget, commands_per_s: rate }, tell)),
   );
 
 program
   .command('backlog')
-  .description(
-    'very many messages that wait for workers or for their time: memory, and rates beside those of an empty queue',
-  )
-  .option('--messages <n>', 'how many', wholeNumber, BACKLOG.messages)
-  .option('--bytes <n>', 'of a message', wholeNumber, BACKLOG.bytes)
-  .option('--count <n>', 'by which a rate is measured', wholeNumber, BACKLOG.count)
-  .option('--rounds <n>', 'how often', wholeNumber, BACKLOG.rounds)
+  .description('measure memory and throughput with a large backlog of ready and delayed messages')
+  .option('--messages <n>', 'number of messages in the backlog', wholeNumber, BACKLOG.messages)
+  .option('--bytes <n>', 'size of a message', wholeNumber, BACKLOG.bytes)
+  .option('--count <n>', 'number of messages per throughput measurement', wholeNumber, BACKLOG.count)
+  .option('--rounds <n>', 'number of throughput measurements', wholeNumber, BACKLOG.rounds)
   .action((plan: Omit<BacklogPlan, 'memory_budget'>) => judged((tell) => runBacklog({ ...BACKLOG, ...plan }, tell)));
 
 program
   .command('disk')
-  .description('very many small commands: what they take on disk')
-  .option('--commands <n>', 'how many', wholeNumber, DISK.commands)
-  .addOption(inMib('--log-budget <MiB>', 'of each node', DISK.log_budget))
-  .option('--segment-bytes <n>', 'of each node', wholeNumber, DISK.segment_bytes)
-  .option('--bytes <n>', 'of a message', wholeNumber, DISK.bytes)
+  .description('measure disk use during millions of small commands')
+  .option('--commands <n>', 'number of commands', wholeNumber, DISK.commands)
+  .addOption(inMib('--log-budget <MiB>', 'log budget of each node', DISK.log_budget))
+  .option('--segment-bytes <n>', 'log segment size of each node', wholeNumber, DISK.segment_bytes)
+  .option('--bytes <n>', 'size of a message', wholeNumber, DISK.bytes)
   .action(({ logBudget, segmentBytes, ...rest }: DiskFlags) =>
     judged((tell) => runDisk({ ...DISK, ...rest, log_budget: logBudget, segment_bytes: segmentBytes }, tell)),
   );
 
 program
   .command('power')
-  .description(
-    'power cuts at random moments; writes of nodes to their own files are held back until their sync, those of LMDB are not',
-  )
-  .option('--cuts <n>', 'how many', wholeNumber, POWER.cuts)
-  .option('--seed <n>', 'of the random moments', wholeNumber, POWER.seed)
+  .description('simulate power failures at random times; unsynced file writes are lost, except those of LMDB')
+  .option('--cuts <n>', 'number of power failures', wholeNumber, POWER.cuts)
+  .option('--seed <n>', 'seed for the timing of the failures', wholeNumber, POWER.seed)
   .action((plan: Pick<PowerPlan, 'cuts' | 'seed'>) =>
     judged(async (tell) => powerFindings(await runPower({ ...POWER, ...plan }, tell))),
   );
 
 program
   .command('members')
-  .description('from 3 nodes to 5 and back to 3 while clients go on')
-  .option('--rate <n>', 'commands a second, all queues together', wholeNumber, MEMBERS.commands_per_s)
-  .option('--queues <n>', 'over which they are spread', wholeNumber, MEMBERS.queues)
-  .option('--seconds <n>', 'between two steps', wholeNumber, MEMBERS.seconds)
+  .description('grow from 3 nodes to 5 and shrink back to 3 under load')
+  .option('--rate <n>', 'commands per second, over all queues', wholeNumber, MEMBERS.commands_per_s)
+  .option('--queues <n>', 'number of queues', wholeNumber, MEMBERS.queues)
+  .option('--seconds <n>', 'delay between two membership changes', wholeNumber, MEMBERS.seconds)
   .action(({ rate, ...rest }: Omit<MembersPlan, 'commands_per_s'> & { readonly rate: number }) =>
     judged(async (tell) => membersFindings(await runMembers({ ...rest, commands_per_s: rate }, tell))),
   );
 
 program
   .command('caches')
-  .description('owners, backups and sharers of keys are killed and stand still while clients read and write')
-  .option('--rounds <n>', 'faults of each of eight kinds', wholeNumber, CACHES.rounds)
-  .option('--seed <n>', 'of what clients do', wholeNumber, CACHES.seed)
+  .description('kill and pause the owners, backup replicas and sharers of keys while clients read and write')
+  .option('--rounds <n>', 'number of faults of each of the eight kinds', wholeNumber, CACHES.rounds)
+  .option('--seed <n>', 'seed for the client operations', wholeNumber, CACHES.seed)
   .action((plan: CachesPlan) => judged(async (tell) => cachesFindings(await runCaches(plan, tell))));
 
 program
   .command('files')
-  .description('nodes are killed at every step of a put; each has to have the old version or the new one')
-  .option('--kills <n>', 'how many', wholeNumber, PUTS.kills)
-  .option('--bytes <n>', 'of the file', wholeNumber, PUTS.bytes)
+  .description('kill nodes at every step of a put, and check that all have the old version or all have the new one')
+  .option('--kills <n>', 'number of kills', wholeNumber, PUTS.kills)
+  .option('--bytes <n>', 'size of the file', wholeNumber, PUTS.bytes)
   .action((plan: PutsPlan) => judged(async (tell) => putsFindings(await runPuts(plan, tell))));
 
 program
   .command('guests')
-  .description('clients that come, do a little and go: memory, disk use and times have to stay what they were')
-  .option('--minutes <n>', 'how long', wholeNumber, GUESTS.minutes)
-  .option('--rate <n>', 'commands a second', wholeNumber, GUESTS.commands_per_s)
+  .description('run short-lived clients, and check that memory use, disk use and latency do not grow')
+  .option('--minutes <n>', 'duration of the run', wholeNumber, GUESTS.minutes)
+  .option('--rate <n>', 'commands per second', wholeNumber, GUESTS.commands_per_s)
   .action(({ minutes, rate }: { readonly minutes: number; readonly rate: number }) => {
     const plan: GuestsPlan = { ...GUESTS, minutes, commands_per_s: rate };
     return judged(async (tell) => guestsFindings(plan, await runGuests(plan, tell)));
@@ -126,11 +129,11 @@ program
 
 program
   .command('files-join')
-  .description('a fourth node joins a cluster that has many files, while clients put, get and enqueue')
-  .addOption(inMib('--bytes <MiB>', 'of all files', FILES_JOIN.bytes))
-  .option('--files-per-s <n>', 'small files put and read', wholeNumber, FILES_JOIN.files_per_s)
-  .option('--rate <n>', 'messages in and out a second', wholeNumber, FILES_JOIN.commands_per_s)
-  .option('--seconds <n>', 'how long it is measured before', wholeNumber, FILES_JOIN.seconds)
+  .description('add a fourth node to a cluster that has many files, while clients put, get and enqueue')
+  .addOption(inMib('--bytes <MiB>', 'total size of the files', FILES_JOIN.bytes))
+  .option('--files-per-s <n>', 'puts and gets of small files per second', wholeNumber, FILES_JOIN.files_per_s)
+  .option('--rate <n>', 'enqueues and dequeues per second', wholeNumber, FILES_JOIN.commands_per_s)
+  .option('--seconds <n>', 'duration of the latency measurement before the join', wholeNumber, FILES_JOIN.seconds)
   .action(({ filesPerS, rate, ...rest }: FilesJoinFlags) => {
     const plan = { ...rest, files_per_s: filesPerS, commands_per_s: rate };
     return judged(async (tell) => filesJoinFindings(plan, await runFilesJoin(plan, tell)));
@@ -138,17 +141,17 @@ program
 
 program
   .command('backup')
-  .description('a cluster that holds much is backed up while programs write, and another one begins with that')
-  .addOption(inMib('--bytes <MiB>', 'of files, and as many of messages', BACKUP.bytes))
+  .description('back up a large cluster while clients write, and check a cluster that is restored from the backup')
+  .addOption(inMib('--bytes <MiB>', 'total size of the files, and also of the messages', BACKUP.bytes))
   .action((plan: BackupPlan) => judged((tell) => runBackup(plan, tell)));
 
 program
   .command('restarts')
-  .description('the nodes of a cluster that holds much are restarted one after the other, while programs go on')
-  .option('--files <n>', 'how many', wholeNumber, RESTARTS.files)
-  .option('--keys <n>', 'how many', wholeNumber, RESTARTS.keys)
-  .addOption(inMib('--log <MiB>', 'on each node', RESTARTS.log))
-  .option('--rounds <n>', 'restarts of each node', wholeNumber, RESTARTS.rounds)
+  .description('perform a rolling restart of a large cluster under load')
+  .option('--files <n>', 'number of files', wholeNumber, RESTARTS.files)
+  .option('--keys <n>', 'number of keys', wholeNumber, RESTARTS.keys)
+  .addOption(inMib('--log <MiB>', 'log size on each node', RESTARTS.log))
+  .option('--rounds <n>', 'number of restarts of each node', wholeNumber, RESTARTS.rounds)
   .action((plan: RestartsPlan) => judged((tell) => runRestarts(plan, tell)));
 
 program
@@ -162,26 +165,28 @@ program
 program
   .command('costs')
   .description(
-    'what one more file, key, queue, message, lock and client takes when there are ten, a thousand and a hundred thousand',
+    'measure the cost of one more file, key, queue, message, lock and client at 10, 1,000 and 100,000 of each',
   )
-  .addOption(new Option('--kinds <kind...>', 'these only').choices(COST_KINDS).default(COST_KINDS))
+  .addOption(
+    new Option('--kinds <kind...>', 'measure only these kinds of resource').choices(COST_KINDS).default(COST_KINDS),
+  )
   .option(
     '--levels <n...>',
-    'how many there are',
+    'resource counts at which to measure',
     (n: string, before: number[]) => [...(before === COSTS.levels ? [] : before), wholeNumber(n)],
     COSTS.levels as number[],
   )
-  .option('--samples <n>', 'more of them by which it is measured', wholeNumber, COSTS.samples)
+  .option('--samples <n>', 'number of resources to add and time at each level', wholeNumber, COSTS.samples)
   .action(async (plan: CostsPlan) => console.log(`\n${await runCosts(plan, teller())}`));
 
 program
   .command('workers')
-  .description(
-    'clients produce and work while the cluster has one kind of fault, then the next; workers are killed at random',
+  .description('produce and process jobs under each kind of fault in turn, while worker processes are killed at random')
+  .addOption(
+    new Option('--fault <kind...>', 'inject only these kinds of fault').choices(JOB_FAULTS).default(JOB_FAULTS),
   )
-  .addOption(new Option('--fault <kind...>', 'these only').choices(JOB_FAULTS).default(JOB_FAULTS))
-  .option('--seconds <n>', 'of each', wholeNumber, 60)
-  .option('--seed <n>', 'of what clients do, and of the faults', wholeNumber, 1)
+  .option('--seconds <n>', 'duration for each kind of fault', wholeNumber, 60)
+  .option('--seed <n>', 'seed for the client operations and the faults', wholeNumber, 1)
   .action(
     ({ fault: faults, ...plan }: { readonly fault: JobFault[]; readonly seconds: number; readonly seed: number }) =>
       judged(async (tell) => {

@@ -16,7 +16,7 @@ export class Latencies {
   toString(): string {
     const { times } = this;
     const parts = [0.5, 0.99, 0.999].map((q) => `p${q * 100} ${times.quantile(q).toFixed(1)}`);
-    const skipped = this.skipped === 0 ? '' : `, ${this.skipped} not sent in time`;
+    const skipped = this.skipped === 0 ? '' : `, ${this.skipped} skipped`;
     return `${parts.join(' ')} max ${times.max_ms.toFixed(1)} ms (${times.count} commands${skipped})`;
   }
 }

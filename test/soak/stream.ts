@@ -47,7 +47,7 @@ export class Stream {
     const message = await this.#queue.dequeue({ timeout_ms: TIMEOUT_MS });
     if (message === undefined) throw new Error(`message ${wanted} is lost: the queue is empty`);
     const number = this.#bodies.read(message.body);
-    if (number !== wanted) throw new Error(`message ${number} came where ${wanted} was to come`);
+    if (number !== wanted) throw new Error(`dequeued message ${number}, expected ${wanted}`);
   }
 
   async pair(): Promise<void> {

@@ -109,10 +109,10 @@ function of(clients: readonly Cluster[], i: number): Cluster {
 export function describeStuck({ holders, hold_ms, late_ms, sinceAsked_ms, aborted, news, cycles }: StuckRun): string {
   const late = late_ms.filter((ms) => ms > LATE_MS).length;
   return [
-    `${holders} holders for ${hold_ms} ms each, ${WAITERS} waiters for each lock, ${cycles} cycles of others beside them`,
-    `freed later than granted + hold by: ${spread(late_ms)}; more than ${LATE_MS} ms: ${late}`,
-    `freed later than asked for + hold by: ${spread(sinceAsked_ms)}`,
-    `told of their loss: ${aborted} by signal, ${news} by news`,
-    late === 0 && aborted === holders ? 'ok' : 'BROKEN',
+    `${holders} holders for ${hold_ms} ms each, ${WAITERS} waiters per lock, ${cycles} background cycles`,
+    `delay after grant + hold: ${spread(late_ms)}; more than ${LATE_MS} ms: ${late}`,
+    `delay after request + hold: ${spread(sinceAsked_ms)}`,
+    `notified of their loss: ${aborted} by signal, ${news} by event`,
+    late === 0 && aborted === holders ? 'ok' : 'FAILED',
   ].join('\n');
 }

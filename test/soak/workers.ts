@@ -128,14 +128,14 @@ export class Workers implements AsyncDisposable {
     };
     child.on('exit', (code, signal) => {
       running.delete(child);
-      if (!worker.over) this.#failed(`the process of ${clients.join(', ')} ended with ${code ?? signal}`);
+      if (!worker.over) this.#failed(`the process of ${clients.join(', ')} exited with ${code ?? signal}`);
     });
     return worker;
   }
 
   #askCell(request: CellRequest) {
     const cell = this.cells.get(request.cell);
-    if (cell === undefined) throw new RangeError(`there is no cell ${request.cell}`);
+    if (cell === undefined) throw new RangeError(`unknown counter ${request.cell}`);
     return cell.ask(request);
   }
 

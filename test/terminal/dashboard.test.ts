@@ -23,9 +23,9 @@ describe('the dashboard in a terminal', () => {
     { columns: 120, rows: 40 },
     { columns: 80, rows: 24 },
   ])
-    it(`can be read on a light ground and on a dark one, and has the states of copies as bars: ${size.columns} columns`, async () => {
+    it(`uses colours for light and dark backgrounds, and draws cache line states as bars, at ${size.columns} columns`, async () => {
       const terminal = await started(size);
-      expect(terminal.inks.has(null), 'in the colour of its own text').to.equal(true);
+      expect(terminal.inks.has(null), 'uses the default foreground colour').to.equal(true);
       expect([...terminal.inks])
         .not.to.include(7)
         .and.not.to.include(15);
@@ -35,12 +35,12 @@ describe('the dashboard in a terminal', () => {
       expect(bars).to.deep.equal([2, 0, 13, 7]);
     });
 
-  it('draws its charts in ASCII too', async () => {
+  it('draws its charts in ASCII with --ascii', async () => {
     const terminal = await started({ columns: 80, rows: 24, env: { LANG: 'C' } }, '--ascii');
     expect(terminal.text()).to.include("'::").and.not.to.include('?');
   });
 
-  it('gives the shell its terminal on ^Z, and the terminal its title when it is left', async () => {
+  it('returns to the shell on Ctrl-Z and on quit, and never changes the window title', async () => {
     const env = { PS1: 'READY> ', ENV: '' };
     const terminal = new PseudoTerminal('-i', [], { program: 'sh', columns: 100, env });
     open.push(terminal);

@@ -114,7 +114,7 @@ async function execute(line: string, signal: AbortSignal): Promise<Reply> {
       process.stderr.write('a stray warning\n');
       return reply(line, null);
     default:
-      return failure(line, 'UNKNOWN_WORD', `there is no word ${word}`);
+      return failure(line, 'UNKNOWN_WORD', `there is no command ${word}`);
   }
 }
 
@@ -172,7 +172,7 @@ const context: ScreenContext = {
   session: () => session,
   confirm(line) {
     if (!line.startsWith('kill')) return null;
-    return { text: `${line}: it ends at once and writes nothing more`, line };
+    return { text: `${line}: the node stops immediately without writing`, line };
   },
   stops: () => [],
   leaves: (line) => ['exit', 'quit', '-1'].includes(line.trim()),

@@ -9,7 +9,7 @@ import { PseudoTerminal } from './pseudo-terminal.js';
 const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const CONTROL_D = '\u0004';
 
-describe('a lock between two terminals', function () {
+describe('a lock shared between the TUI and a line-mode terminal', function () {
   this.timeout(90_000);
   let home = '';
   const open: PseudoTerminal[] = [];
@@ -29,12 +29,12 @@ describe('a lock between two terminals', function () {
     return one;
   }
 
-  it('is held in sight of both, and its loss is told the moment it comes', async () => {
+  it('is visible in both, and its holder is notified immediately of a revocation', async () => {
     const first = terminal(['--temp']);
     await first.shows('any one node can fail');
     first.keys('acquire build --note nightly\r');
     await first.shows('you hold build exclusively');
-    await first.until('the lock in its panel', (each) => /build +you /.test(each.text()));
+    await first.until('the lock in the locks panel', (each) => /build +you /.test(each.text()));
     first.keys('nodes\r');
     await first.shows('ADDRESS');
     const addresses = [...new Set([...first.text().matchAll(/127\.0\.0\.1:\d+/g)].map(([address]) => address))];
@@ -52,7 +52,7 @@ describe('a lock between two terminals', function () {
     expect(first.text()).not.to.contain('lost the lock');
     second.keys('revoke build --yes\r');
     await first.shows('lost the lock build: it was revoked');
-    await first.until('a screen without it', (each) => !/build +you /.test(each.text()));
+    await first.until('a screen without the lock', (each) => !/build +you /.test(each.text()));
 
     second.keys('acquire build\r');
     await second.until('the lock', (each) => /lock build {2}mode x {2}token \d+/.test(each.text()));
@@ -63,7 +63,7 @@ describe('a lock between two terminals', function () {
     expect(await second.exited).to.equal(2);
     expect(second.raw).not.to.contain('\u001b');
     // While another program is connected, leaving asks first.
-    await first.until('nobody else connected', (each) => each.text().includes('1 client'));
+    await first.until('no other connected client', (each) => each.text().includes('1 client'));
     first.keys(CONTROL_D);
     expect(await first.exited).to.equal(0);
   });

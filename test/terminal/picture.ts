@@ -134,7 +134,7 @@ export class Picture {
     for (const line of lines) {
       const text = withoutColours(line);
       expect(text, 'control characters').not.to.match(/\p{Cc}/u);
-      expect(widthOf(text), `cells of "${text}"`).to.be.at.most(columns);
+      expect(widthOf(text), `width of "${text}"`).to.be.at.most(columns);
     }
     return this.out.frame;
   }
@@ -172,5 +172,5 @@ export function expectGolden(name: string, picture: string): void {
     writeFileSync(file, text);
     return;
   }
-  expect(text, `differs from ${file}; UPDATE=1 takes it over`).to.equal(readFileSync(file, 'utf8'));
+  expect(text, `differs from ${file}; run with UPDATE=1 to accept the change`).to.equal(readFileSync(file, 'utf8'));
 }

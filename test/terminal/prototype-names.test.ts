@@ -43,14 +43,14 @@ async function record(): Promise<Recording> {
   return recordingIn(fileOf(onlooker.recording('names')), 'names.recording');
 }
 
-describe('names of members of Object.prototype', () => {
+describe('resources named like Object.prototype members', () => {
   let recording: Recording;
 
   before(async () => {
     recording = await record();
   });
 
-  it('have queue samples and events in a recording that was read back', () => {
+  it('keeps their queue samples and events in a saved and reloaded recording', () => {
     const state = recording.stateAt(recording.to);
     expect(Object.keys(state.queues)).to.have.members(NAMES);
     expect(queuesOf(state).map(({ name, ready, dead }) => [name, ready, dead])).to.have.deep.members(
@@ -60,7 +60,7 @@ describe('names of members of Object.prototype', () => {
     for (const name of NAMES) expect(feed).to.include(`dead ${name}`);
   });
 
-  it('are shown on the screen', async () => {
+  it('shows them in the TUI', async () => {
     const screen = new Picture({ columns: 200, rows: 60 });
     try {
       for (const { told } of recording.told()) if (told.kind !== 'message') screen.store.dispatch(told);
@@ -75,25 +75,25 @@ describe('names of members of Object.prototype', () => {
     }
   });
 
-  it('leave the dashboard with a healthy row for each node', () => {
+  it('shows a healthy dashboard row for each such node', () => {
     const figures = { commits: new Map(), latencies: new Map(), messages: [], logs: new LogView() };
     const { title, nodes } = pictureOf(recording.stateAt(recording.to), LOOK, figures);
     expect(title).to.include(' AVAILABLE');
     expect(nodes.rows.map(([id]) => id)).to.deep.equal(NODES);
   });
 
-  it('leave a cell empty if only another row of the table has that key', () => {
+  it('leaves a table cell empty if only another row has a key named constructor', () => {
     const rows = tableRows([{ id: 1, constructor: 'x' }, { id: 2 }], 80, LOOK);
     expect(rows[2]?.map(({ text }) => text.trim())).to.deep.equal(['2', '-']);
   });
 
-  it('do not break the search for a row in a batch field', () => {
+  it('finds a row by a batch file field path if another row has a toString key', () => {
     const result = [{ body: { toString: 1 } }, { body: 'b', id: 2 }];
     expect(fieldOf(reply('peek', result), 'result.b.id')).to.equal(2);
   });
 });
 
-describe('the table of metrics', () => {
+describe('the metrics table', () => {
   it('keeps the title of a row if a node is named metric', () => {
     const rows = metricTable([{ node: 'metric', name: 'other', labels: {}, value: 1 }]);
     expect(rows).to.deep.equal([{ metric: 'other', 'node metric': '1' }]);

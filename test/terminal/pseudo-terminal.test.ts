@@ -13,7 +13,7 @@ const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const BACKSPACE = '\u007f';
 const ESC = '\u001b';
 
-describe('the screen in a terminal', () => {
+describe('the TUI in a pseudo-terminal', () => {
   let folder = '';
   let open: PseudoTerminal[] = [];
 
@@ -45,7 +45,7 @@ describe('the screen in a terminal', () => {
     return existsSync(file) ? readFileSync(file, 'utf8').trimEnd().split('\n') : [];
   }
 
-  it('loses nothing of what is typed, however it arrives', async () => {
+  it('loses no input, whether it arrives key by key or in bursts', async () => {
     const terminal = await started();
     for (const letter of 'hello') terminal.keys(letter);
     terminal.keys(`abc\rsecond${BACKSPACE}${BACKSPACE}`);
@@ -53,13 +53,13 @@ describe('the screen in a terminal', () => {
     terminal.keys(bytes.slice(0, 1));
     terminal.keys(`${bytes.slice(1)}${BACKSPACE}`);
     await terminal.shows('› secoé');
-    await terminal.shows('there is no word helloabc');
+    await terminal.shows('there is no command helloabc');
     terminal.keys(`\u0015${'enqueue(1)\r'.repeat(40)}`);
     await terminal.until('all lines run', () => done().filter((line) => line === 'run enqueue(1)').length === 40);
     await terminal.until('an empty line', (each) => /› *│?$/m.test(each.text()) && !each.text().includes('› secoé'));
   });
 
-  it('says whom it waits for while no node answers', async () => {
+  it('shows the address that it is waiting for while no node responds', async () => {
     const silent = createServer().listen(0, '127.0.0.1');
     await once(silent, 'listening');
     const address = `127.0.0.1:${(silent.address() as AddressInfo).port}`;
@@ -71,14 +71,14 @@ describe('the screen in a terminal', () => {
     silent.close();
   });
 
-  it('puts the cursor behind what is typed', async () => {
+  it('places the cursor after the typed text, counting wide characters', async () => {
     const terminal = await started({ columns: 80, rows: 24 });
     terminal.keys('enq宽');
     await terminal.shows('› enq宽');
     await terminal.until('the cursor', (each) => each.cursor.row === 22 && each.cursor.column === 9);
   });
 
-  it('takes a paste as one piece and asks before it runs several lines', async () => {
+  it('treats a paste as one input, and asks for confirmation before running several lines', async () => {
     const terminal = await started();
     terminal.keys(`${ESC}[200~enqueue(1)\nlog\n${ESC}[201~`);
     await terminal.shows('Run 2 pasted lines?');
@@ -88,7 +88,7 @@ describe('the screen in a terminal', () => {
     expect(done()).to.deep.equal(['history enqueue(1)', 'history log', 'run enqueue(1)', 'run log']);
   });
 
-  it('lives through a megabyte of paste', async () => {
+  it('truncates a 1 MB paste and keeps working', async () => {
     const terminal = await started();
     terminal.keys(`${ESC}[200~${'x'.repeat(1 << 20)}${ESC}[201~`);
     await terminal.shows('Input truncated');
@@ -96,7 +96,7 @@ describe('the screen in a terminal', () => {
     await terminal.until('the next command', () => done().includes('run log'));
   });
 
-  it('gives a waiting command up on ^C and goes on', async () => {
+  it('cancels a waiting command on Ctrl-C and accepts the next one', async () => {
     const terminal = await started();
     terminal.keys('dequeue --wait 10s\r');
     await terminal.shows('^C to cancel');
@@ -106,7 +106,7 @@ describe('the screen in a terminal', () => {
     await terminal.until('the next command', () => done().includes('run log'));
   });
 
-  it('is whole after a storm of resizes, down to nothing and back', async () => {
+  it('redraws completely after rapid resizes, including to 1x1', async () => {
     const terminal = await started({ columns: 120, rows: 40, env: { FIXTURE_BUSY: '1' } });
     const sizes = [
       [80, 24],
@@ -128,7 +128,7 @@ describe('the screen in a terminal', () => {
     const rows = terminal.rows();
     expect(rows.filter((row) => row.includes(' concord '))).to.have.lengthOf(1);
     expect(rows.filter((row) => row.includes('─ events '))).to.have.lengthOf(1);
-    for (const row of rows.slice(1)) expect(row, 'a row with both its edges').to.match(/^[╭│├╰].*[╮│┤╯]$/u);
+    for (const row of rows.slice(1)) expect(row, 'a row with both borders').to.match(/^[╭│├╰].*[╮│┤╯]$/u);
     for (const row of rows.slice(1)) expect(row).to.have.lengthOf(120);
   });
 
@@ -143,7 +143,7 @@ describe('the screen in a terminal', () => {
     }
   });
 
-  it('keeps what comes from outside in its place', async () => {
+  it('keeps escape sequences in command output from breaking the layout', async () => {
     const terminal = await started({ columns: 120, rows: 40 });
     terminal.keys('evil\r');
     await terminal.shows('宽字');
@@ -157,7 +157,7 @@ describe('the screen in a terminal', () => {
     ['SIGINT', 130],
     ['SIGQUIT', 131],
   ] as const) {
-    it(`gives the terminal back on ${signal}, lets go of the cluster, and keeps the last outputs in sight`, async () => {
+    it(`restores the terminal on ${signal}, disconnects, and leaves the last output visible`, async () => {
       const terminal = await started();
       terminal.keys('enqueue(41)\r');
       await terminal.shows('added message 1');
@@ -171,7 +171,7 @@ describe('the screen in a terminal', () => {
     });
   }
 
-  it('gives the terminal back when it is left', async () => {
+  it('restores the terminal on Ctrl-D', async () => {
     const terminal = await started();
     terminal.keys('\u0004');
     expect(await terminal.exited).to.equal(0);
@@ -179,7 +179,7 @@ describe('the screen in a terminal', () => {
     expect(done()).to.deep.equal(['left', 'code 0']);
   });
 
-  it('gives the terminal back before it shows a defect, and shows warnings only then', async () => {
+  it('restores the terminal before it prints a crash, and defers stderr warnings until then', async () => {
     const terminal = await started();
     terminal.keys('warn\rcrash\r');
     expect(await terminal.exited).not.to.equal(0);
@@ -189,7 +189,7 @@ describe('the screen in a terminal', () => {
     expect(after).to.include('a stray warning').and.include('a defect');
   });
 
-  it('gives the terminal back while it is stopped, and takes it again', async () => {
+  it('restores the terminal on SIGTSTP and redraws on SIGCONT', async () => {
     const terminal = await started();
     terminal.keys('enqueue(41)\r');
     await terminal.shows('added message 1');
@@ -201,7 +201,7 @@ describe('the screen in a terminal', () => {
     await terminal.until('the next command', () => done().includes('run log'));
   });
 
-  it('gives the shell its terminal on ^Z, also with a program in between as npm is, and comes back with fg', async () => {
+  it('returns to the shell on Ctrl-Z and resumes with fg, even under a wrapper process such as npm', async () => {
     const env = { FIXTURE_LEFT: join(folder, 'left'), PS1: 'READY> ', ENV: '' };
     const terminal = new PseudoTerminal('-i', [], { program: 'sh', env });
     open.push(terminal);
@@ -216,14 +216,14 @@ describe('the screen in a terminal', () => {
     await terminal.until('the next command', () => done().includes('run log'));
   });
 
-  it('stays on ^Z where there is no shell to go back to', async () => {
+  it('ignores Ctrl-Z if there is no shell with job control', async () => {
     const terminal = await started();
     terminal.keys('\u001alog\r');
     await terminal.until('the next command', () => done().includes('run log'));
     expect(terminal.isAlternate).to.equal(true);
   });
 
-  it('never takes the mouse, and never clears what was scrolled away', async () => {
+  it('never enables mouse reporting or clears the scrollback', async () => {
     const terminal = await started();
     terminal.keys('log\r');
     await terminal.shows('INDEX');
@@ -235,7 +235,7 @@ describe('the screen in a terminal', () => {
     expect(terminal.raw).not.to.include(`${ESC}[3J`);
   });
 
-  it('writes no colours with NO_COLOR, and no Unicode where the locale has none', async () => {
+  it('writes no colours with NO_COLOR, and only ASCII in a non-Unicode locale', async () => {
     const terminal = await started({ env: { NO_COLOR: '1', LANG: 'C' } });
     terminal.keys('nodes\r');
     await terminal.shows('ADDRESS');

@@ -107,7 +107,7 @@ export class PseudoTerminal {
   async until(what: string, holds: (terminal: PseudoTerminal) => boolean): Promise<void> {
     const end = performance.now() + WAIT_MS_MAX;
     while (!holds(this)) {
-      if (performance.now() > end) throw new Error(`waited in vain for ${what}:\n${this.text()}`);
+      if (performance.now() > end) throw new Error(`timed out waiting for ${what}:\n${this.text()}`);
       await new Promise((resolve) => setTimeout(resolve, 15));
     }
   }

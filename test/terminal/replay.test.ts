@@ -50,7 +50,7 @@ function failedDrill(): Buffer {
   return fileOf(recording);
 }
 
-describe('a recording on the screen', () => {
+describe('replaying a recording in the TUI', () => {
   let folder = '';
   let open: PseudoTerminal | null = null;
 
@@ -62,7 +62,7 @@ describe('a recording on the screen', () => {
     rmSync(folder, { recursive: true });
   });
 
-  it('opens where the drill failed, and shows what led to it and what followed', async () => {
+  it('opens where the drill failed, and can step to earlier and later events', async () => {
     const file = join(folder, 'leader-killed.recording');
     writeFileSync(file, failedDrill());
     const terminal = new PseudoTerminal(MAIN, ['replay', file], { columns: 80, rows: 24 });
@@ -90,7 +90,7 @@ describe('a recording on the screen', () => {
     expect(await terminal.exited).to.equal(0);
   });
 
-  it('is refused in a sentence when it is none', async () => {
+  it('rejects a truncated recording with a one-sentence error', async () => {
     const file = join(folder, 'half.recording');
     writeFileSync(file, failedDrill().subarray(0, 900));
     open = new PseudoTerminal(MAIN, ['replay', file]);

@@ -23,7 +23,7 @@ import {
 } from './scenes.js';
 import { down, failure, group, healthy, leading, local, reply, status, up } from './screen-world.js';
 
-describe('the screen', () => {
+describe('TUI rendering', () => {
   let open: Picture[] = [];
   const picture = (options: PictureOptions): Picture => {
     const made = new Picture(options);
@@ -47,7 +47,7 @@ describe('the screen', () => {
 
   for (const size of SIZES.slice(0, 4)) {
     const name = `${size.columns}x${size.rows}`;
-    it(`shows queues, locks, keys and files as soon as there are any, at ${name}`, async () => {
+    it(`shows queues, locks, keys and files as soon as they exist, at ${name}`, async () => {
       const text = await stored(locked(working(cached(picture(size))))).text();
       expectGolden(`busy-${name}`, text);
       const isWide = size.columns > 100;
@@ -56,11 +56,11 @@ describe('the screen', () => {
       expect(text).to.match(isWide ? /city +M +I +· +written by n1, invalid on n2/ : /city n1:M n2:I/);
       expect(text).to.match(isWide ? /models\/night\.bin +1\.2 GB +n1 n2 +copying to n3/ : /night\.bin/);
       expect(text).to.include('M1 E0 S0 I0');
-      expect(text, 'however many keys there are, the way out is told').to.include('^D quit');
+      expect(text, 'the quit key is shown however many shortcuts there are').to.include('^D quit');
       if (size.columns === 120) expect(text).to.contain('queue mail has 2 new dead letters. To inspect: dead mail');
     });
 
-    it(`shows Raft with every word explained, and each panel alone, at ${name}`, async () => {
+    it(`shows the Raft panel with explanations, and each other panel full-screen, at ${name}`, async () => {
       const shown = locked(working(cached(picture(size))));
       const open = (panel: PanelName) => shown.store.dispatch({ kind: 'open', panel });
       open('raft');
@@ -78,7 +78,7 @@ describe('the screen', () => {
 
   for (const size of SIZES.slice(1, 3)) {
     const name = `${size.columns}x${size.rows}`;
-    it(`stands still at ${name} while the cluster goes on, but for how that does now`, async () => {
+    it(`freezes the rewound view while only the current health keeps updating, at ${name}`, async () => {
       const shown = locked(working(cached(picture(size))));
       shown.store.dispatch({ kind: 'stand', at: shown.clock.now() - 1200 });
       const then = await shown.text();
@@ -92,7 +92,7 @@ describe('the screen', () => {
       expect(await shown.text()).to.match(/n3.* KILLED 3s/);
     });
 
-    it(`shows where the time of commands went, at ${name}`, async () => {
+    it(`shows where traced and slow commands spent their time, at ${name}`, async () => {
       const shown = traced(session(picture(size)));
       expect(await shown.text())
         .to.include('11 ms, 7 of them waiting for the disk of n2')
@@ -104,11 +104,11 @@ describe('the screen', () => {
     });
   }
 
-  it('shows that it knows nothing yet', async () => {
+  it('shows the initial screen before any status has arrived', async () => {
     expectGolden('begin-120x40', await picture({ columns: 120, rows: 40 }).text());
   });
 
-  it('tells a copy that was given back from one that is stale', async () => {
+  it('distinguishes an evicted cache line from an invalidated one', async () => {
     const shown = session(picture({ columns: 120, rows: 40 }));
     const none = { modified: 0, exclusive: 0, shared: 0, invalid: 0, hits: 0, misses: 0 };
     const tell = (node: string, state: CacheLine['state'], cause: CacheLine['cause']) => {
@@ -125,7 +125,7 @@ describe('the screen', () => {
     expect(await shown.text()).to.match(/seat +M +I +· +written by n1, invalid on n2/);
   });
 
-  it('does not say that a node wrote what it only got for a write that was refused', async () => {
+  it('does not show a key as written if a node acquired its cache line for a write that was rejected', async () => {
     const shown = session(picture({ columns: 120, rows: 40 }));
     const seat = { key: 'seat', version: 3, since_ms: 50 } as const;
     const cache = { modified: 0, exclusive: 1, shared: 0, invalid: 0, hits: 0, misses: 0 };
@@ -142,7 +142,7 @@ describe('the screen', () => {
     expect(await shown.text()).to.match(/seat +E +· +· +written by n1/);
   });
 
-  it('says in a panel without rows how to get one', async () => {
+  it('suggests an example command in an empty panel', async () => {
     const shown = session(picture({ columns: 80, rows: 24 }));
     for (const [panel, example] of Object.entries({
       queues: 'enqueue 5',
@@ -155,7 +155,7 @@ describe('the screen', () => {
     }
   });
 
-  it('shows nodes that start', async () => {
+  it('shows nodes that are starting or have failed to start', async () => {
     const nodes = [
       local('n1', 'starting'),
       local('n2', 'starting'),
@@ -170,7 +170,7 @@ describe('the screen', () => {
     );
   });
 
-  it('shows a lost quorum as such, with nothing stale in the guise of news', async () => {
+  it('shows a lost quorum, the affected nodes and the command that restores it', async () => {
     const shown = session(picture({ columns: 80, rows: 24 }));
     shown.processes(local('n1'), local('n2', 'paused'), local('n3', 'killed')).pass(3000);
     const text = await shown.text();
@@ -183,20 +183,20 @@ describe('the screen', () => {
 
   for (const size of SIZES.slice(1, 3)) {
     const name = `${size.columns}x${size.rows}`;
-    it(`shows the colours of a failover at ${name}, what is stale in the background`, async () => {
+    it(`colours a failover and dims stale values, at ${name}`, async () => {
       const shown = await failover(picture(size)).coloured();
       expectGolden(`colours-${name}`, shown.replaceAll(ESC, '^['));
       expect(shown).to.match(new RegExp(`${ESC}\\[2m[^${ESC}]*1,100`));
     });
   }
 
-  it('shows no colour at all when none is wanted, and every state as a word all the same', async () => {
+  it('uses no colour if colour is disabled, and still names every node state', async () => {
     const shown = await failover(picture({ columns: 120, rows: 40, colour: false })).coloured();
     expect(shown).not.to.match(/\[(?:[\d;]*;)?(?:3\d|4\d|9\d)m/);
     expect(shown).to.include('KILLED').and.include('LEADER').and.include('follower');
   });
 
-  it('shows ASCII only when that is asked for', async () => {
+  it('uses only ASCII characters in ASCII mode', async () => {
     const shown = failover(picture({ columns: 80, rows: 24, ascii: true })).ran('enqueue(ü)', reply('x', '宽é'));
     const text = await shown.text();
     expect(text).to.match(/^[\x20-\x7e\n]*$/);
@@ -205,7 +205,7 @@ describe('the screen', () => {
 
   for (const size of SIZES.slice(1, 3)) {
     const name = `${size.columns}x${size.rows}`;
-    it(`shows a damaged node, what it waits for and what that puts at risk, at ${name}`, async () => {
+    it(`shows a repairing node, what it waits for and which failures would stop groups, at ${name}`, async () => {
       const shown = damaged(session(picture(size)), ['n2'], '');
       const text = await shown.text();
       expectGolden(`damaged-${name}`, text);
@@ -217,7 +217,7 @@ describe('the screen', () => {
       expect(refills).to.include('AVAILABLE, but losing n1 stops groups c s0').and.include('resyncing from n1');
     });
 
-    it(`shows who is sent a snapshot at ${name}`, async () => {
+    it(`shows which node is receiving a snapshot, at ${name}`, async () => {
       const shown = session(picture(size));
       shown.tell(
         status('n1', {
@@ -236,7 +236,7 @@ describe('the screen', () => {
 
   for (const size of SIZES.slice(1, 3)) {
     const name = `${size.columns}x${size.rows}`;
-    it(`shows a cluster of five nodes and 33 groups that changes, and what a loss puts at risk, at ${name}`, async () => {
+    it(`shows a leaving member and a lost member in a cluster of five nodes and 33 groups, at ${name}`, async () => {
       const shown = spread(picture(size), { leaving: 'n5', moving: 's3' });
       const text = await shown.text();
       expectGolden(`members-${name}`, text);
@@ -251,7 +251,7 @@ describe('the screen', () => {
     });
   }
 
-  it('shows a damaged node in ASCII and without colour by its word and mark', async () => {
+  it('marks a repairing node with text and a symbol in ASCII mode without colour', async () => {
     const plain = await damaged(
       session(picture({ columns: 120, rows: 40, ascii: true, colour: false })),
       ['n2'],
@@ -262,7 +262,7 @@ describe('the screen', () => {
 
   for (const size of SIZES.slice(1, 3)) {
     const name = `${size.columns}x${size.rows}`;
-    it(`shows what a lock came to, who waits for whom, and a loss, at ${name}`, async () => {
+    it(`shows an acquired lock, lock waiters and a lost lock, at ${name}`, async () => {
       const held = { lock: 'build', mode: 'x', token: 118, session: 12 };
       const ci = { session: 17, client: 'ci-7', owner: 1 };
       const edges = [
@@ -280,7 +280,7 @@ describe('the screen', () => {
     });
   }
 
-  it('shows the help from the tables of keys and words', async () => {
+  it('shows help for key bindings and commands', async () => {
     const shown = session(picture({ columns: 120, rows: 40 }));
     shown.store.dispatch({ kind: 'help', open: true });
     const text = await shown.text();
@@ -289,7 +289,7 @@ describe('the screen', () => {
     expect(shown.cursor).to.equal(null);
   });
 
-  it('shows completions above the prompt, and the signature behind the line', async () => {
+  it("shows completions above the prompt, and the command's signature after the input", async () => {
     const candidates = ['n1', 'n2', 'n3'].map((text) => ({ text, help: 'node' }));
     const shown = session(picture({ columns: 80, rows: 24 })).edit(
       { do: 'type', text: 'kill ' },
@@ -315,13 +315,13 @@ describe('the screen', () => {
     expect(header).to.include('is faulty').and.include('1 node with faults');
   });
 
-  it('shows a question in place of the prompt', async () => {
+  it('shows a confirmation in place of the prompt', async () => {
     const question = { text: 'kill n1: no goodbye', line: 'kill n1 --yes', lines: [] };
     const shown = session(picture({ columns: 80, rows: 24 })).ask({ ...question, purpose: 'run' });
     expectGolden('question-80x24', await shown.text());
   });
 
-  it('shows the search in place of the prompt', async () => {
+  it('shows the history search in place of the prompt', async () => {
     const shown = session(picture({ columns: 60, rows: 20 })).edit(
       { do: 'load', history: ['enqueue(7)'] },
       { do: 'search.start' },
@@ -330,7 +330,7 @@ describe('the screen', () => {
     expect(await shown.text()).to.include('search "que" enqueue(7)');
   });
 
-  it('keeps the cursor of a long line in sight', async () => {
+  it('keeps the cursor visible in a long input line', async () => {
     const shown = session(picture({ columns: 60, rows: 20 })).edit({
       do: 'type',
       text: `enqueue("${'wide 宽 '.repeat(30)}")`,
@@ -340,7 +340,7 @@ describe('the screen', () => {
     expect(shown.cursor?.column).to.be.within(50, 58);
   });
 
-  it('shows values, tables and pages as people read them', async () => {
+  it('formats values, tables and help text in a human-readable way', async () => {
     const shown = picture({ columns: 100, rows: 40 })
       .ran('read k', reply('read k', { a: [1, 'two', null], b: { c: true }, d: Buffer.from('00ff', 'hex') }))
       .ran('read long', reply('read long', 'word '.repeat(60).trim()))
@@ -360,7 +360,7 @@ describe('the screen', () => {
     expectGolden('values-100x40', await shown.text());
   });
 
-  it('shows the group and the node that were chosen', async () => {
+  it('shows the selected Raft group and node', async () => {
     const shown = session(picture({ columns: 120, rows: 40 }));
     shown.store.dispatch({ kind: 'view', use: 'n2', focus: 'c' });
     expect(await shown.text())
@@ -368,23 +368,23 @@ describe('the screen', () => {
       .and.match(/^│ n2› +│$/m);
   });
 
-  it('says how far it is scrolled', async () => {
+  it('shows how many lines are below the scroll position', async () => {
     const shown = session(picture({ columns: 60, rows: 20 }));
     shown.store.dispatch({ kind: 'scroll', to: 2 });
     expect(await shown.text()).to.include('2 below, PgDn');
   });
 
-  it('says that it is too small, and what else there is', async () => {
+  it('suggests --plain if the terminal is too small', async () => {
     const text = await session(picture({ columns: 39, rows: 8 })).text();
     expect(text).to.include('too small').and.include('concord --plain');
   });
 
-  it('says that nothing may be changed', async () => {
+  it('shows READ ONLY in read-only mode', async () => {
     expect(await session(picture({ columns: 120, rows: 40, readonly: true })).text()).to.include('READ ONLY');
   });
 
   for (const size of SIZES)
-    it(`never hides that a fault is on, at ${size.columns}x${size.rows}`, async () => {
+    it(`always shows active injected faults in the header, at ${size.columns}x${size.rows}`, async () => {
       const none = { peer: null, way: null, ms: null, percent: null };
       const faults = ['n1', 'n3'].map((peer) => ({ ...none, fault: 'partition', peer, way: 'both' }) as const);
       const replicas = { c: group({ term: 3 }), s0: group() };
@@ -400,7 +400,7 @@ describe('the screen', () => {
       expect(await head()).not.to.match(/faults|heal/);
     });
 
-  it('tells in the feed when faults come and go', async () => {
+  it('logs the start and end of injected faults in the event log', async () => {
     const shown = session(picture({ columns: 120, rows: 40 }));
     const fill = { fault: 'fill', peer: null, way: null, ms: null, percent: null } as const;
     for (const faults of [[fill], []])
@@ -410,14 +410,14 @@ describe('the screen', () => {
       .and.include('all injected faults have ended');
   });
 
-  it('says why no node answers', async () => {
+  it('shows the connection error if no node responds', async () => {
     const text = await picture({ columns: 80, rows: 24 })
       .tell(down('n1', 'ECONNREFUSED'), down('n2', 'ECONNREFUSED'))
       .text();
     expect(text).to.include('NO RESPONSE from any node: ECONNREFUSED');
   });
 
-  it('shows many nodes as lines, and says how many more there are', async () => {
+  it('lists many nodes one per line, with a count of those that do not fit', async () => {
     const ids = Array.from({ length: 12 }, (_, nth) => `n${nth + 1}`);
     const shown = picture({ columns: 120, rows: 40 });
     for (const id of ids) shown.tell(up(id), status(id, { s0: group({ voters: ids, leader: '' }) }));
@@ -426,7 +426,7 @@ describe('the screen', () => {
       .and.include('and 2 more');
   });
 
-  it('lets nothing from outside act on the terminal or break a row', async () => {
+  it('keeps control characters in external text from reaching the terminal or breaking a row', async () => {
     const evil = '\u001b[2J\u001b]0;x\u0007\u202eab\u0000c\r\n宽👩‍👩‍👧\u0301\ud800 '.repeat(9);
     for (const size of SIZES) {
       const shown = picture({ ...size, title: evil });
@@ -454,7 +454,7 @@ describe('the screen', () => {
     }
   });
 
-  it('fills exactly the rows it has and never more, at any size', async () => {
+  it('fills exactly the available rows at any size', async () => {
     const size = fc.record({ columns: fc.integer({ min: 1, max: 220 }), rows: fc.integer({ min: 1, max: 70 }) });
     await fc.assert(
       fc.asyncProperty(size, async ({ columns, rows }) => {
@@ -473,7 +473,7 @@ describe('the screen', () => {
     );
   });
 
-  it('changes only the rows that have something new', async () => {
+  it('changes only a few rows when the commit index advances', async () => {
     const shown = session(picture({ columns: 120, rows: 40 }));
     const before = (await shown.coloured()).split('\n');
     shown.tell(...healthy(1101));

@@ -17,7 +17,7 @@ interface Row {
   readonly on: string[];
 }
 
-describe('admin words', () => {
+describe('admin requests', () => {
   let world: GroupsWorld;
   let client: Listener;
   let words: Map<string, Admin>;
@@ -67,7 +67,7 @@ describe('admin words', () => {
       ring: (name) => ({ name }),
       cache: (word, argument, _, done) => done({ word, ...argument }),
       files: () => {
-        throw new Error('nobody asked for files');
+        throw new Error('unexpected admin request for files');
       },
       wake: () => {},
     });
@@ -91,7 +91,7 @@ describe('admin words', () => {
     return `${failure?.code}: ${failure?.message}`;
   }
 
-  it('that do not exist, or have a wrong argument, are refused with what is wrong', () => {
+  it('rejects an unknown request or an invalid argument, and states the reason', () => {
     expect(complaint(ask('dance'))).to.equal('UNKNOWN_COMMAND: unknown admin request dance');
     expect(complaint(ask('log', { group: 's9', count: 1 }))).to.equal('NO_SUCH_GROUP: this node has no Raft group s9');
     for (const argument of [null, 7, [], { group: 's0' }, { group: 's0', count: -1 }, { group: 5, count: 1 }])
@@ -99,19 +99,19 @@ describe('admin words', () => {
     expect(complaint(ask('transfer', { group: 's0' }))).to.match(/^INVALID: transfer: /);
   });
 
-  it('status is answered by any node, sessions by the leader of c', () => {
+  it('serves `status` on any node, but `sessions` only on the leader of the coordination group', () => {
     expect(said(ask('status', null, { node: 'n2' }))).to.deep.equal({ node: 'n2' });
     expect(said(ask('sessions'))).to.deep.equal(['rows']);
     expect(said(ask('sessions', null, { node: 'n2' }))).to.equal('NOT_LEADER');
   });
 
-  it('ring takes the name of a queue, and none for all members', () => {
+  it('accepts a queue name for `ring`, and defaults to all members', () => {
     expect(said(ask('ring', { name: 'jobs' }, { node: 'n3' }))).to.deep.equal({ name: 'jobs' });
     expect(said(ask('ring'))).to.deep.equal({ name: '' });
     expect(complaint(ask('ring', { name: 5 }))).to.match(/^INVALID: ring: /);
   });
 
-  it('metrics takes a pattern, and none for all of them', () => {
+  it('accepts a pattern for `metrics`, and defaults to all metrics', () => {
     expect(said(ask('metrics', { pattern: 'disk_*' }, { node: 'n3' }))).to.deep.equal([['metric disk_*', {}, 1]]);
     expect(said(ask('metrics', {}))).to.deep.equal([['metric ', {}, 1]]);
     expect(said(ask('metrics'))).to.deep.equal([['metric ', {}, 1]]);
@@ -119,7 +119,7 @@ describe('admin words', () => {
       expect(complaint(ask('metrics', { pattern })), `${pattern}`).to.match(/^INVALID: metrics: /);
   });
 
-  describe('log', () => {
+  describe('the `log` request', () => {
     let session: number;
     /** Index of the no-op that began this term. */
     let base: number;
@@ -141,7 +141,7 @@ describe('admin words', () => {
     const indexes = (count: number, from?: number) =>
       log(from === undefined ? { count } : { count, from: base + from }).map(({ index }) => index - base);
 
-    it('shows the last entries, or those from an index on', () => {
+    it('lists the last log entries, or the entries from a given index', () => {
       fill();
       expect(indexes(6)).to.deep.equal([0, 1, 2, 3, 4, 5]);
       expect(indexes(2)).to.deep.equal([4, 5]);
@@ -153,7 +153,7 @@ describe('admin words', () => {
       expect(log({ count: 1, from: 0 })[0]?.index).to.equal(1);
     });
 
-    it('tells what each entry is and on which nodes the leader knows it durable', () => {
+    it('describes each entry and lists the nodes on which the leader knows it to be durable', () => {
       fill();
       const [first, second] = log({ count: 6 });
       const { term } = world.replica('n1', 's0').raft;
@@ -173,12 +173,12 @@ describe('admin words', () => {
       expect(log({ count: 1 })[0]?.on).to.deep.equal(['n1', 'n3']);
     });
 
-    it('of a follower tells of itself alone', () => {
+    it('lists only the follower itself as holding an entry when sent to a follower', () => {
       fill();
       expect(log({ count: 1 }, 'n2')[0]?.on).to.deep.equal(['n2']);
     });
 
-    it('is read from disk where memory no longer holds it', () => {
+    it('reads entries from disk if they are no longer cached in memory', () => {
       fill();
       const remembered = log({ count: 100 });
       expect(loads).to.equal(0);
@@ -190,7 +190,7 @@ describe('admin words', () => {
       expect(gist(read)).to.deep.equal(gist(remembered));
     });
 
-    it('says what was given back, and which checkpoint stands in for it', () => {
+    it('reports the compacted entries and the checkpoint that replaces them', () => {
       fill();
       const { raft } = world.replica('n1', 's0');
       checkpoint = base + 3;
@@ -212,7 +212,7 @@ describe('admin words', () => {
       expect(indexes(3)).to.deep.equal([3, 4, 5]);
     });
 
-    it('is answered when entries are given back while they are read', () => {
+    it('responds even if entries are compacted while they are being read', () => {
       begin(['n1', 'n2', 'n3'], 0);
       fill();
       const { raft } = world.replica('n1', 's0');
@@ -225,7 +225,7 @@ describe('admin words', () => {
       expect(log({ count: 6 }).map(({ kind }) => kind)).to.deep.equal(['released', 'command', 'command', 'command']);
     });
 
-    it('is answered in bounded pieces', () => {
+    it('returns at most 500 entries per response', () => {
       for (let i = 0; i < 600; i++) world.replica('n1', 's0').propose(proposalOf(Buffer.from([20])), null);
       world.turn();
       const rows = log({ count: 2 ** 40 });
@@ -233,11 +233,11 @@ describe('admin words', () => {
     });
   });
 
-  describe('transfer', () => {
+  describe('the `transfer` request', () => {
     const transfer = (to: string, options: { node?: string; deadline_ms?: number; group?: string } = {}) =>
       ask('transfer', { group: options.group ?? 's0', to }, options);
 
-    it('is answered once the transfer target leads, and moves one group alone', () => {
+    it('responds once the target is leader, and transfers leadership of only the named Raft group', () => {
       const term = world.replica('n1', 's0').raft.term;
       const asked = transfer('n2');
       expect(said(asked)).to.deep.equal({ group: 's0', from: 'n1', to: 'n2', term: term + 1 });
@@ -245,7 +245,7 @@ describe('admin words', () => {
       expect(world.replica('n1', 'c').raft.leads).to.equal(true);
     });
 
-    it('is refused by a node that does not lead, to itself, to nobody, and while another is under way', () => {
+    it('rejects a request to a follower, a target that is the leader or unknown, and a concurrent transfer', () => {
       expect(complaint(transfer('n2', { node: 'n2' }))).to.match(/^NOT_LEADER: n1/);
       expect(complaint(transfer('n1'))).to.match(/^ALREADY: n1/);
       expect(complaint(transfer('n9'))).to.match(/^TRANSFER_FAILED: n9 cannot lead s0 now/);
@@ -256,7 +256,7 @@ describe('admin words', () => {
       expect(said(first)).to.equal(undefined);
     });
 
-    it('fails when the transfer target does not lead in time, and the old leader goes on', () => {
+    it('fails if the target does not become leader in time, and the old leader keeps leading', () => {
       world.unreached.add('n2/s0');
       const asked = transfer('n2', { deadline_ms: 300 });
       expect(words.get('n1')?.deadline()).to.equal(world.now + 300);
@@ -269,7 +269,7 @@ describe('admin words', () => {
       expect(world.replica('n1', 's0').raft.leads).to.equal(true);
     });
 
-    it('is not waited for longer than a hand-over can take, whatever the client allows', () => {
+    it('fails after the maximum duration of a leadership transfer, even if the client deadline is longer', () => {
       world.unreached.add('n2/s0');
       const asked = transfer('n2', { deadline_ms: 4_000_000_000 });
       world.pass(10_000);

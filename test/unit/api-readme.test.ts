@@ -17,7 +17,7 @@ function withPaths(declarations: readonly Declaration[], prefix = ''): (Declarat
   ]);
 }
 
-describe('protocol/client/docs/api.md', () => {
+describe('the API reference page', () => {
   let all: ReturnType<typeof withPaths>;
 
   before(() => {

@@ -23,7 +23,7 @@ function costOf(way: readonly (readonly Option[])[], burdens: readonly number[])
   return sum;
 }
 
-describe('an assignment', () => {
+describe('assignment of shard replicas to nodes', () => {
   const options = fc.uniqueArray(
     fc.record({ node: fc.constantFrom(...nodes), cost: fc.integer({ min: -9, max: 9 }) }),
     {
@@ -37,7 +37,7 @@ describe('an assignment', () => {
     burdens: fc.array(fc.integer({ min: -9, max: 9 }), { minLength: 1, maxLength: 4 }),
   });
 
-  it('is the cheapest there is, and refused when there is none', () => {
+  it('finds the cheapest assignment, and throws if none exists', () => {
     fc.assert(
       fc.property(cases, ({ shards, copies, burdens: drawn }) => {
         const burdens = drawn.toSorted((a, b) => a - b);

@@ -50,7 +50,7 @@ describe('the audit log', () => {
     audit = new Audit(world.scheduler, (_, line) => lines.push(line));
   });
 
-  it('covers every operation whose declaration can need operate', () => {
+  it('covers every operation that can require the `operate` permission', () => {
     // Also finds a permission that depends on the argument, which the audit log cannot derive by itself.
     const names = Object.keys(OPERATIONS) as OperationName[];
     const privileged = names.filter((name) => {
@@ -84,13 +84,13 @@ describe('the audit log', () => {
     expect(lines.map(({ action }) => action)).to.deep.equal(words);
   });
 
-  it('logs the start of a backup, but not its pieces', () => {
+  it('logs the start of a backup, but not the requests that read its data', () => {
     for (const argument of [{ group: 's0' }, { reading: 1 }])
       audit.watch(CLIENT, admin('backup', argument)).answer(DONE);
     expect(lines.map(({ action, target }) => [action, target])).to.deep.equal([['backup', 's0']]);
   });
 
-  it('leaves ordinary commands and the end of an own session unwrapped', () => {
+  it('does not audit ordinary commands, or a client that closes its own session', () => {
     expect(audit.watchCommand(CLIENT, envelope('queue.enqueue', [Buffer.from('1')]))).to.equal(CLIENT);
     expect(audit.watchCommand(CLIENT, envelope('session.close', [7]))).to.equal(CLIENT);
     expect(audit.watchCommand(CLIENT, envelope('session.close', [8]))).not.to.equal(CLIENT);
@@ -108,7 +108,7 @@ describe('the audit log', () => {
     expect(lines.map(({ outcome }) => outcome)).to.deep.equal(['unknown']);
   });
 
-  it('contains no secret, hash or private key', () => {
+  it('never logs a secret, hash or private key', () => {
     const hash = hashOf(SECRET);
     audit.watchCommand(CLIENT, envelope('user.set', [SECRET, null, 1, hash, 0])).answer(DONE);
     audit.watch(CLIENT, admin('certificate', { cert: RANDOM, key: RANDOM, ca: RANDOM })).answer(DONE);
@@ -130,7 +130,7 @@ describe('the audit log', () => {
     expect(lines).to.have.length(13);
   });
 
-  it('limits forbidden actions, but never successful ones', () => {
+  it('rate-limits log lines for forbidden actions, but never for successful actions', () => {
     for (let i = 0; i < 150; i++) audit.rejected(CLIENT, admin('fill'), FORBIDDEN);
     audit.watch(CLIENT, admin('heal')).answer(DONE);
     audit.close();

@@ -22,29 +22,29 @@ function usersOf(secrets: Record<string, string>): UserSecrets[] {
   return Object.entries(secrets).map(([user, ids]) => [user, [...ids].map((id) => (id === '?' ? null : id))]);
 }
 
-describe('the next authority', () => {
+describe('choice of the next certificate authority', () => {
   const cases: readonly (readonly [string, NodeCertificate, string, string | null])[] = [
     ['a newer second authority', node('n1', 'ab', 'a'), '?', 'b'],
-    ['a newer second authority that comes first in ca', node('n1', 'ba', 'a'), 'a', 'b'],
-    ['none after the change', node('n1', 'ab', 'b'), 'b?', null],
-    ['none in a bundle of several authorities', node('n1', 'abc', 'a'), 'a', null],
-    ['the authority of a bundle for which a secret was issued', node('n1', 'abc', 'c'), 'ac', 'a'],
-    ['none after a change to an older authority', node('n1', 'ab', 'a'), 'ab', null],
-    ['never an authority that the node has left', node('n1', 'ab', 'a', { former: ['b'] }), 'a?', null],
+    ['a newer second authority that is listed first in `ca`', node('n1', 'ba', 'a'), 'a', 'b'],
+    ['no authority after the rotation has finished', node('n1', 'ab', 'b'), 'b?', null],
+    ['no authority from a bundle of several authorities', node('n1', 'abc', 'a'), 'a', null],
+    ['the authority in a bundle for which a secret was issued', node('n1', 'abc', 'c'), 'ac', 'a'],
+    ['no authority after a rotation to an older authority', node('n1', 'ab', 'a'), 'ab', null],
+    ['no authority that the node has already rotated away from', node('n1', 'ab', 'a', { former: ['b'] }), 'a?', null],
   ];
   for (const [title, one, secrets, expected] of cases)
-    it(`is ${title}`, () => {
+    it(`selects ${title}`, () => {
       expect(nextAuthority(one, usersOf({ ann: secrets }))).to.equal(expected);
     });
 });
 
-describe("doctor's report on authorities", () => {
+describe('the `doctor` report on certificate authorities', () => {
   const report = (nodes: NodeCertificate[], secrets: Record<string, string>, current: string, next: string | null) => {
     const { findings, notes } = authorityReport({ nodes, users: usersOf(secrets), isRecorded: true, current, next });
     return [...findings.map(({ what }) => what), ...notes.map((note) => `note: ${note}`)];
   };
 
-  it('lists the nodes and users that are not ready for a new authority, without invitations', () => {
+  it('lists the nodes and users that are not ready for a new authority, and ignores invitations', () => {
     const nodes = [node('n1', 'ab', 'a'), node('n2', 'a', 'a')];
     expect(report(nodes, { ann: 'ba', bob: 'a', eve: '??', 'join-1': '' }, 'a', 'b')).to.deep.equal([
       'the new CA b (CN=b) is not trusted by n2',
@@ -58,13 +58,13 @@ describe("doctor's report on authorities", () => {
     );
   });
 
-  it('lists users who are locked out, and users whose secret depends on an intermediate', () => {
+  it('lists users who are locked out, and users whose secret depends on an intermediate certificate', () => {
     const [lockedOut, indirect] = report([node('n1', 'b', 'ib')], { ann: 'a', bob: 'i', eve: '?' }, 'b', null);
     expect(lockedOut).to.match(/secrets of ann are for another CA than the certificate of n1,/);
     expect(indirect).to.match(/secrets of bob pin an intermediate/);
   });
 
-  it('shows why a node has refused its files', () => {
+  it('shows why a node rejected its new certificate files', () => {
     expect(report([node('n1', 'a', 'a', { refusal: 'cert expired' })], {}, 'a', null)).to.deep.equal([
       'n1 keeps its previous certificate: cert expired',
     ]);

@@ -27,8 +27,8 @@ async function refusal(bytes: Buffer): Promise<string> {
   );
 }
 
-describe('the format of backups', () => {
-  it('gives back every record, however the bytes come', async () => {
+describe('the backup file format', () => {
+  it('returns every record, regardless of how the input is split into chunks', async () => {
     for (const length of [1, 7, 10_000]) {
       const [first, ...others] = await read(WHOLE, length);
       expect(clusterIn(first as BackupRecord)).to.deep.equal({ cluster: 'concord#1', shards: 4 });
@@ -39,12 +39,12 @@ describe('the format of backups', () => {
     }
   });
 
-  it('refuses a backup that ends too early, wherever that is', async () => {
+  it('rejects a backup that is truncated at any offset', async () => {
     for (let end = 0; end < WHOLE.length; end++)
       expect(await refusal(WHOLE.subarray(0, end)), `${end} bytes`).to.contain('is truncated');
   });
 
-  it('refuses a backup in which any byte has changed, or to which one was added', async () => {
+  it('rejects a backup in which any byte was changed or a byte was appended', async () => {
     for (let at = 0; at < WHOLE.length; at++) {
       const damaged = Buffer.from(WHOLE);
       damaged[at] = (damaged[at] as number) ^ 1;
@@ -53,7 +53,7 @@ describe('the format of backups', () => {
     expect(await refusal(Buffer.concat([WHOLE, Buffer.from([0])]))).to.contain('corrupt');
   });
 
-  it('refuses a backup from which a whole record was taken', async () => {
+  it('rejects a backup from which a whole record was removed', async () => {
     const other = new BackupWriter();
     const head = other.begin('concord#1', 4);
     other.add(KIND.rows, Buffer.from('lost'));
@@ -63,7 +63,7 @@ describe('the format of backups', () => {
 
 describe('a compressed backup', () => {
   for (const [tool, magic] of Object.entries({ gzip: '1f8b08', zstd: '28b52ffd', xz: 'fd377a585a00' }))
-    it(`is rejected with the ${tool} command that unpacks it, and without the hint about local files`, async () => {
+    it(`fails with an error that names the ${tool} command to unpack it, and has no hint about local files`, async () => {
       const records = backupRecords(inPieces(Buffer.concat([Buffer.from(magic, 'hex'), WHOLE]), 100));
       const error = await records.next().catch((thrown) => thrown);
       expect(error.message).to.contain(`${tool} -dc FILE`);

@@ -21,8 +21,8 @@ function reply(result: unknown, more: Partial<Reply> = {}): Reply {
 
 const failure = failed('size', new ConcordError('NO_LEADER', 'nobody leads s0', { details: { group: 's0' } }), 2);
 
-describe('variables of a batch', () => {
-  it('are one value again wherever they stand in a command', () => {
+describe('variable substitution in batch files', () => {
+  it('round-trips any value as a single argument in every command syntax', () => {
     const values = [
       'plain',
       'with space',
@@ -49,7 +49,7 @@ describe('variables of a batch', () => {
         ).to.deep.equal(x);
   });
 
-  it('are text inside quotes, JSON inside brackets, and part of a word inside one', () => {
+  it('inserts text inside quotes, JSON inside brackets, and plain characters inside an argument', () => {
     expect(filled(`enqueue("a \${x} b")`, { x: 'say "hi"\\' })).to.equal('enqueue("a say \\"hi\\"\\\\ b")');
     expect(filled(`enqueue({a: \${x}, b: [\${x},\${n}]})`, { x: 'p q', n: 3 })).to.equal(
       'enqueue({a: "p q", b: ["p q",3]})',
@@ -60,35 +60,35 @@ describe('variables of a batch', () => {
     expect(filled(`enqueue("\${n}")`, { n: 3 })).to.equal('enqueue("3")');
   });
 
-  it('leave a word whole that they are a part of', () => {
+  it('quotes the whole argument if a variable inside it contains spaces', () => {
     const folder = '/my files (1)';
     expect(filled(`put \${folder}/a.txt a.txt`, { folder })).to.equal('put "/my files (1)/a.txt" a.txt');
     expect(filled(`put(\${folder}/a.txt, b-\${n})`, { folder, n: 3 })).to.equal('put("/my files (1)/a.txt", b-3)');
   });
 
-  it('are left alone behind two dollars', () => {
+  it('does not substitute a reference that is escaped with two dollar signs', () => {
     expect(filled(`enqueue($\${x})`, {})).to.equal(`enqueue(\${x})`);
     expect(filled(`$\${x}\${x}`, { x: 1 })).to.equal(`\${x}1`);
   });
 
-  it('lead back from the line to where they were written', () => {
+  it('maps positions in the substituted command back to the template', () => {
     const { text, origin } = fillCommand(template(`log \${n} --timeot 5s`), () => 12345);
     expect(text).to.equal('log 12345 --timeot 5s');
     expect([0, 4, 8, text.indexOf('--')].map(origin)).to.deep.equal([0, 4, 4, 9]);
   });
 
-  it('need names that can be read, and values', () => {
+  it('rejects a malformed variable name and a variable without a value', () => {
     for (const text of [`\${}`, `\${a b}`, `\${1}`, `x \${a`]) expect(() => template(text)).to.throw(BadTemplate);
     expect(() => filled(`enqueue(\${x})`, {})).to.throw(NoValue, `variable \${x} has no value`);
   });
 
-  it('keep their kind where a text is nothing else', () => {
+  it('preserves the type of the value if the string consists only of the variable', () => {
     const fill = (text: string) => fillText(template(text), () => 5);
     expect(fill(`\${n}`)).to.equal(5);
     expect(fill(`job-\${n}`)).to.equal('job-5');
   });
 
-  it('are read as at the prompt from the command line', () => {
+  it('parses a value from the command line by the same rules as the prompt', () => {
     expect(typedValue('5')).to.equal(5);
     expect(typedValue('{a: 1}')).to.deep.equal({ a: 1 });
     expect(typedValue('"5"')).to.equal('5');
@@ -97,13 +97,13 @@ describe('variables of a batch', () => {
   });
 });
 
-describe('fields of a reply', () => {
+describe('field paths into a reply', () => {
   const groups = reply([
     { group: 'c', leader: 'n1' },
     { group: 's0', leader: 'n2' },
   ]);
 
-  it('are found by keys, indexes, the first column of a row, and length', () => {
+  it('resolves keys, indexes, the first column of a row, and `length`', () => {
     expect(fieldOf(groups, 'result.s0.leader')).to.equal('n2');
     expect(fieldOf(groups, 'result.0.leader')).to.equal('n1');
     expect(fieldOf(groups, 'result.length')).to.equal(2);
@@ -114,7 +114,7 @@ describe('fields of a reply', () => {
       expect(fieldOf(groups, path)).to.equal(undefined);
   });
 
-  it('begin at the reply', () => {
+  it('rejects a path that does not start with a top-level field of the reply, and suggests a correction', () => {
     expect(fieldProblem('result.s0.leader')).to.equal(null);
     expect(fieldProblem('leader')).to.contain('did you mean result.leader?');
     expect(fieldProblem('reslt.id')).to.contain('did you mean result?');
@@ -122,12 +122,12 @@ describe('fields of a reply', () => {
   });
 });
 
-describe('an expectation', () => {
+describe('step expectations in batch files', () => {
   const nothing = reply(null, { found: false });
   const row = reply({ id: 7, leader: 'n2', tags: ['a', 'b'] }, { node: 'n1', ms: 12 });
 
   const TABLE: readonly (readonly [what: string, expectation: Expectation | null, holds: Reply, misses: Reply])[] = [
-    ['of nothing in particular', null, row, failure],
+    ['of plain success', null, row, failure],
     [
       'of a healthy cluster',
       null,
@@ -136,31 +136,31 @@ describe('an expectation', () => {
     ],
     ['of a value', { equals: 5 }, reply(5), reply('5')],
     [
-      'of an object, its keys in any order',
+      'of an object with its keys in any order',
       { equals: { b: [1], a: null } },
       reply({ a: null, b: [1] }),
       reply({ a: null, b: [2] }),
     ],
     ['of bytes', { equals: 'hex:00ff' }, reply(Buffer.from([0, 255])), reply('hex:00ff')],
-    ['of no other key', { equals: { a: 1 } }, reply({ a: 1 }), reply({ a: 1, b: 1 })],
-    ['of another value', { not: 5 }, reply(6), reply(5)],
+    ['of an object without extra keys', { equals: { a: 1 } }, reply({ a: 1 }), reply({ a: 1, b: 1 })],
+    ['of inequality', { not: 5 }, reply(6), reply(5)],
     ['of a pattern', { match: '/^job-\\d+$/' }, reply('job-12'), reply('job-x')],
-    ['of a pattern in a value as it is written', { match: '/tags.*"B"/i' }, row, reply(5)],
-    ['of a pattern where there is a value at all', { match: '/^n/' }, reply('n1'), reply(null)],
-    ['of one of several', { in: [1, { a: 2 }] }, reply({ a: 2 }), reply(2)],
-    ['of a number above', { above: 3 }, reply(4), reply(3)],
-    ['of a number below', { below: 3 }, reply(2), reply('2')],
+    ['of a pattern in a formatted value', { match: '/tags.*"B"/i' }, row, reply(5)],
+    ['of a pattern that null does not match', { match: '/^n/' }, reply('n1'), reply(null)],
+    ['of one of several values', { in: [1, { a: 2 }] }, reply({ a: 2 }), reply(2)],
+    ['of a lower bound', { above: 3 }, reply(4), reply(3)],
+    ['of an upper bound', { below: 3 }, reply(2), reply('2')],
     ['of a range', { above: 1, below: 3 }, reply(2), reply(3)],
-    ['of nothing there', { empty: true }, nothing, reply(null)],
-    ['of something there', { empty: false }, reply(null), nothing],
+    ['of an absent result', { empty: true }, nothing, reply(null)],
+    ['of a present result', { empty: false }, reply(null), nothing],
     ['of an empty list', { empty: true }, reply([]), reply([{ id: 1 }])],
-    ['of a list with something in it', { empty: false }, reply([{ id: 1 }]), reply([])],
-    ['of a number as YAML writes it', { equals: { n: ['1e3'] } }, reply({ n: [1000] }), reply({ n: [100] })],
-    ['of the same as a text', { equals: '1e3' }, reply('1e3'), reply('1000')],
-    ['of a number beyond such a one', { above: '1e3', below: '+2000' }, reply(1001), reply(1000)],
+    ['of a non-empty list', { empty: false }, reply([{ id: 1 }]), reply([])],
+    ['of a number in YAML exponent notation', { equals: { n: ['1e3'] } }, reply({ n: [1000] }), reply({ n: [100] })],
+    ['of a string that looks like a number', { equals: '1e3' }, reply('1e3'), reply('1000')],
+    ['of bounds that are written as strings', { above: '1e3', below: '+2000' }, reply(1001), reply(1000)],
     ['of a field', { field: 'result.tags.1', equals: 'b' }, row, reply({ tags: ['b'] })],
-    ['of a field beside the result', { field: 'node', equals: 'n1' }, row, reply(1)],
-    ['of another field than one that is missing', { field: 'result.leader', not: 'n1' }, row, reply({})],
+    ['of a field outside the result', { field: 'node', equals: 'n1' }, row, reply(1)],
+    ['of inequality for a field that can be missing', { field: 'result.leader', not: 'n1' }, row, reply({})],
     ['of an error', { error: 'NO_LEADER' }, failure, row],
     [
       'of one of several errors',
@@ -174,7 +174,7 @@ describe('an expectation', () => {
       failure,
       failed('x', new ConcordError('NO_LEADER'), 1),
     ],
-    ['of success, not only of a field', { field: 'ms', below: 100 }, row, failure],
+    ['of a field, which also requires success', { field: 'ms', below: 100 }, row, failure],
     [
       'of several fields',
       {
@@ -195,13 +195,13 @@ describe('an expectation', () => {
   ];
 
   for (const [what, expectation, holds, misses] of TABLE)
-    it(`${what} holds and misses`, () => {
+    it(`distinguishes matching from non-matching replies for an expectation ${what}`, () => {
       const full = expectation && fillExpectation(expectation, () => undefined);
       expect(differenceOf(full, holds)).to.equal(null);
       expect(differenceOf(full, misses)).not.to.equal(null);
     });
 
-  it('takes variables: typed where they stand alone, literally in patterns', () => {
+  it('substitutes variables with their type when used alone, and as literal text in patterns', () => {
     const values: Record<string, unknown> = { n: 5, name: 'a.b' };
     const lookup = (name: string) => values[name];
     expect(fillExpectation({ equals: { id: `\${n}`, text: `x\${n}` } }, lookup)).to.deep.equal({
@@ -214,13 +214,13 @@ describe('an expectation', () => {
   });
 });
 
-describe('the difference between a reply and what was expected', () => {
+describe('the diff between an expectation and a reply', () => {
   const told = (expectation: Expectation | null, given: Reply) => {
     const difference = differenceOf(expectation, given);
     return difference === null ? [] : diffLines(difference).map(({ mark, text }) => `${mark} ${text}`);
   };
 
-  it('is one line each for short values', () => {
+  it('shows one line for each side if the values are short', () => {
     expect(told({ equals: 6 }, reply(5))).to.deep.equal(['- 6', '+ 5']);
     expect(told({ equals: { a: 1, b: 'x' } }, reply({ a: 1, b: 'y' }))).to.deep.equal([
       '- {"a": 1, "b": "x"}',
@@ -229,7 +229,7 @@ describe('the difference between a reply and what was expected', () => {
     expect(told({ equals: 'hex:01' }, reply(Buffer.from([2])))).to.deep.equal(['- "hex:01"', '+ "hex:02"']);
   });
 
-  it('names fields and conditions', () => {
+  it('names the field and the condition', () => {
     expect(told({ field: 'result.id', equals: 1 }, reply({ id: 2 }))).to.deep.equal([
       '- result.id: 1',
       '+ result.id: 2',
@@ -248,7 +248,7 @@ describe('the difference between a reply and what was expected', () => {
     expect(told({ empty: false }, reply(null, { found: false }))).to.deep.equal(['- something', '+ nothing']);
   });
 
-  it('says which error came, or that none did', () => {
+  it('shows the error that occurred, or that the command succeeded', () => {
     const error = '+ error NO_LEADER: nobody leads s0. Retry shortly. If the error persists, run `concord health`.';
     expect(told(null, failure)).to.deep.equal(['- success', error]);
     expect(told({ equals: 5 }, failure)).to.deep.equal(['- 5', error]);
@@ -256,7 +256,7 @@ describe('the difference between a reply and what was expected', () => {
     expect(told({ error: 'TIMEOUT' }, reply(5))).to.deep.equal(['- error TIMEOUT', '+ success: 5']);
   });
 
-  it('marks the lines of long values that differ, and shows little of the rest', () => {
+  it('marks the differing lines of long values, with two lines of context', () => {
     const list = Array.from({ length: 30 }, (_, i) => `value ${i}`);
     const other = list.map((text, i) => (i === 15 ? 'another' : text));
     expect(told({ equals: list }, reply(other))).to.deep.equal([
@@ -271,7 +271,7 @@ describe('the difference between a reply and what was expected', () => {
     ]);
   });
 
-  it('is bounded, whatever the values are', () => {
+  it('limits the number and length of lines for very large values', () => {
     const lines = (expectation: Expectation, given: Reply): DiffLine[] =>
       diffLines(differenceOf(expectation, given) ?? { field: '', expected: 0, got: 0 });
     const many = lines(
@@ -283,7 +283,7 @@ describe('the difference between a reply and what was expected', () => {
     expect(long.map(({ text }) => text)).to.deep.equal([`…${'x'.repeat(20)}a"`, `…${'x'.repeat(20)}b"`]);
   });
 
-  it('shows no character that could move the cursor', () => {
+  it('escapes control characters that could move the cursor', () => {
     expect(told({ equals: 'a' }, reply('\u001b[2J\u202e'))).to.deep.equal(['- "a"', '+ "\\u001b[2J\\u202e"']);
     expect(diffLines({ field: '', expected: new Phrase('\u001b'), got: 1 })[0]?.text).to.equal('\\u001b');
   });

@@ -30,8 +30,8 @@ function mistakes(text: string, file = 'b.yaml', set: Record<string, unknown> = 
 /** A batch whose only client has these lines under `steps:`. */
 const steps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 
-describe('a batch file', () => {
-  it('has steps for one client, in short or at length', () => {
+describe('batch file parsing', () => {
+  it('reads the steps of a single client in short and long form', () => {
     const batch = read(steps('- enqueue(5)', '- run: dequeue', '  expect: 5', '- sleep: 200ms'));
     expect(batch).to.include({ file: 'b.yaml', name: 'b', goesOn: false });
     expect(batch.target).to.deep.equal({ kind: 'local' });
@@ -44,14 +44,14 @@ describe('a batch file', () => {
     expect(client?.steps[2]).to.include({ number: 3, ms: 200 });
   });
 
-  it('may take over what another step says by <<, as many YAML files do', () => {
+  it('supports the YAML merge key << for copying the keys of another step', () => {
     const text = steps('- &first {run: size, within: 2s}', '- <<: *first', '  expect: 2');
     const [first, second] = read(text).clients[0]?.steps ?? [];
     expect([first, second].map((step) => step && 'within_ms' in step && step.within_ms)).to.deep.equal([2000, 2000]);
     expect(mistakes(text.replace('expect', 'expct'))).to.deep.equal(['5:5 unexpected key expct; did you mean expect?']);
   });
 
-  it('takes what only looks like a number for the text that it is at the prompt', () => {
+  it('keeps a value that only resembles a number as a string, as the prompt does', () => {
     const text = `version: 1
 vars: {commit: 72225e2, code: 0150, v: 3.10, n: 1e3}
 steps:
@@ -61,17 +61,20 @@ steps:
     const { commit, code, v } = Object.fromEntries(clients[0]?.variables ?? []);
     expect([commit, code, v]).to.deep.equal(['72225e2', '0150', 3.1]);
     expect(notes).to.deep.equal(['b.yaml:2:40: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"']);
-    expect(clients[0]?.steps[0], 'where a number is wanted').to.have.nested.property('repeat.times', 1000);
+    expect(clients[0]?.steps[0], 'parsed as a number where a number is required').to.have.nested.property(
+      'repeat.times',
+      1000,
+    );
     const json = read('{"version": 1, "vars": {"n": [1e3, 1e21]}, "steps": ["size"]}', 'b.json');
-    expect(json.clients[0]?.variables.get('n'), 'in JSON a number is one').to.deep.equal([1000, 1e21]);
+    expect(json.clients[0]?.variables.get('n'), 'a JSON number stays a number').to.deep.equal([1000, 1e21]);
   });
 
-  it('is known by how it begins where Windows has given it another ending', () => {
+  it('detects the format from the content if Windows has appended .txt to the file name', () => {
     expect(read(`# mine\n\n${steps('- size')}`, 'b.yaml.txt').clients[0]?.steps).to.have.lengthOf(1);
     expect(read('{"version": 1, "steps": ["size"]}', 'b.json.txt').clients[0]?.steps).to.have.lengthOf(1);
   });
 
-  it('may have lines that end in CR alone', () => {
+  it('accepts lines that end in CR alone', () => {
     const folder = mkdtempSync(join(tmpdir(), 'batch-test-'));
     try {
       for (const [name, content] of [
@@ -87,12 +90,12 @@ steps:
     }
   });
 
-  it('may give a client a TTL of its own', () => {
+  it('reads a session TTL for each client', () => {
     const text = `version: 1\nvars: {ttl: 2s}\nclients:\n  - {name: a, ttl: "\${ttl}", steps: [size]}\n  - {name: b, steps: [size]}\n`;
     expect(read(text).clients.map(({ ttl_ms }) => ttl_ms)).to.deep.equal([2000, null]);
   });
 
-  it('may be JSON, indented with tabs, too', () => {
+  it('accepts JSON, including tab indentation', () => {
     const text = JSON.stringify(
       { version: 1, name: 'j', temp: { nodes: 5 }, steps: [{ run: 'size', expect: 0 }] },
       null,
@@ -105,7 +108,7 @@ steps:
     ]);
   });
 
-  it('may be plain text with one command a line, up to an exit', () => {
+  it('accepts plain text with one command per line, and stops at `exit`', () => {
     const batch = read(`# a comment\n\n  enqueue(5)\r\nenqueue(\${x})\nexit\nsize\n`, 'b.txt');
     expect(batch.goesOn).to.equal(true);
     const [client] = batch.clients;
@@ -121,7 +124,7 @@ steps:
     expect(() => read('size\n', 'b.txt', { x: 1 })).to.throw(ConcordError, 'has no variables');
   });
 
-  it('says where it runs', () => {
+  it('reads the target cluster from `temp` or `connect`', () => {
     const target = (line: string) => read(`${steps('- size')}${line}\n`).target;
     expect(target('temp: true')).to.deep.equal({ kind: 'temp', nodes: 3 });
     expect(target('temp: false')).to.deep.equal({ kind: 'local' });
@@ -129,7 +132,7 @@ steps:
     expect(target('connect: ["[::1]:1"]')).to.deep.equal({ kind: 'connect', addresses: ['[::1]:1'] });
   });
 
-  it('says what a drill goes by, and what its nodes lose when they are killed', () => {
+  it('reads the drill settings and the fault mode of a temporary cluster', () => {
     const batch = read(
       `temp: true\nfaults: hold-writes\ndrill: {outage: 5s, durability: quorum, size: 100}\n${steps('- size')}`,
     );
@@ -144,7 +147,7 @@ steps:
     ]);
   });
 
-  it('makes copies of a client, each with its own name and number', () => {
+  it('expands `count` into copies of a client, each with its own name and index', () => {
     const batch = read('version: 1\nclients:\n  - {name: a, count: 2, steps: [size]}\n  - {name: b}\n');
     expect(
       batch.clients.map(({ name, variables }) => [name, variables.get('client'), variables.get('index')]),
@@ -155,13 +158,13 @@ steps:
     ]);
   });
 
-  it('knows the folder that it stands in, unless it calls something else so', () => {
+  it('sets the `folder` variable to the directory of the file, unless `vars` defines it', () => {
     const folderIn = (text: string) => read(text, '/batches/b.yaml').clients[0]?.variables.get('folder');
     expect(folderIn(steps(`- put \${folder}/a.txt a`))).to.equal('/batches');
     expect(folderIn(`vars: {folder: inbox}\n${steps(`- size \${folder}`)}`)).to.equal('inbox');
   });
 
-  it('takes quantities from variables, which --set overrides', () => {
+  it('reads counts and durations from variables, which --set overrides', () => {
     const text = `vars: {n: 3, t: 5s}\n${steps(`- run: enqueue(\${i})`, `  repeat: \${n}`, `  pace: \${t}`, `  within: \${t}`)}`;
     expect(read(text).clients[0]?.steps[0]).to.deep.include({ repeat: { times: 3, pace_ms: 5000 }, within_ms: 5000 });
     expect(read(text, 'b.yaml', { n: 7 }).clients[0]?.steps[0]).to.deep.include({
@@ -173,14 +176,14 @@ steps:
     ]);
   });
 
-  it('lets commands be wrong whose mistake is expected', () => {
+  it('accepts an invalid command if the step expects its error', () => {
     expect(mistakes(steps('- run: nonsense', '  expect: {error: UNKNOWN_WORD}'))).to.be.empty;
     expect(mistakes(steps('- run: log x', '  expect: {error: [USAGE, INVALID]}'))).to.be.empty;
     expect(mistakes(steps('- run: session 4 kill', '  expect: {error: CONFIRM}'))).to.be.empty;
     expect(mistakes(steps('- run: nonsense', '  expect: {error: USAGE}'))).to.have.length(1);
   });
 
-  it('is checked as if any value may be captured', () => {
+  it('validates commands on the assumption that a captured variable can have any value', () => {
     const capture = ['- run: groups s0', '  capture: {x: result.s0.leader, y: result.s0.term, z: ms}'];
     const uses = [`- kill \${x}`, `- log \${y} --timeout \${z} @\${x}`, `- dequeue --wait \${z}`, `- enqueue(a-\${x})`];
     expect(mistakes(steps(...capture, ...uses))).to.be.empty;
@@ -188,13 +191,13 @@ steps:
     expect(mistakes(steps(...capture, `- enqueue(\${x}) \${x}`))).to.have.length(1);
   });
 
-  it('gives what stands in finally every capture before it', () => {
+  it('makes every earlier capture available to the steps in `finally`', () => {
     const text = `${steps('- run: enqueue(1)', '  capture: {id: result.id}')}finally:\n  - enqueue(\${id})\n`;
     expect(mistakes(text)).to.be.empty;
     expect(leavesOf(read(text).clients[0]?.finally ?? [])).to.have.length(1);
   });
 
-  it('is refused when there is no such file, it is no text, or too large', () => {
+  it('rejects a file that is missing, is not valid text, or is too large', () => {
     const folder = mkdtempSync(join(tmpdir(), 'batch-test-'));
     try {
       const file = join(folder, 'b.txt');
@@ -215,96 +218,112 @@ steps:
   });
 });
 
-describe('the mistakes of a batch file', () => {
+describe('batch file errors', () => {
   const TABLE: readonly (readonly [what: string, text: string, ...told: string[]])[] = [
-    ['nothing in it', '', '1:1 expected a batch file with `version: 1` and either `steps` or `clients`'],
-    ['no version', 'steps: [size]\n', '1:1 the format version is missing: add `version: 1`'],
+    ['an empty file', '', '1:1 expected a batch file with `version: 1` and either `steps` or `clients`'],
+    ['a missing version', 'steps: [size]\n', '1:1 the format version is missing: add `version: 1`'],
     [
-      'another version, before anything else',
+      'an unsupported version, before any other error',
       'name: x\nversion: 2\nstesp: []\n',
       '2:10 unsupported batch file version 2; this release reads version 1: use the release that the file was written for, or convert the file',
     ],
-    ['nothing to do', 'version: 1\n', '1:1 the batch has no steps: add `steps`, or `clients` with steps'],
+    ['a batch without steps', 'version: 1\n', '1:1 the batch has no steps: add `steps`, or `clients` with steps'],
     ['an unknown key', `${steps('- size')}nmae: x\n`, '4:1 unexpected key nmae; did you mean name?'],
     [
-      'a key of another place',
+      'a key that belongs elsewhere in the file',
       steps('- do: [size]', '  expect: 5'),
       '4:5 unexpected key expect: it is valid only in another part of the file',
     ],
     [
-      'a timeout',
+      'a `timeout` key in a step',
       steps('- {run: size, timeout: 5s}'),
       '3:17 unexpected key timeout: add --timeout 5s to the command instead',
     ],
-    ['a key twice', 'version: 1\nversion: 1\n', '2:1 Map keys must be unique'],
-    ['an unknown word', steps('- size', '- enqueu(5)'), '4:5 unknown command "enqueu"; did you mean enqueue?'],
-    ['a wrong argument', steps('- run: log 3x'), '3:14 n must be an integer from 1 to 500, got "3x"'],
-    ['the same in quotes', steps('- run: "log 3x"'), '3:15 n must be an integer from 1 to 500, got "3x"'],
+    ['a duplicate key', 'version: 1\nversion: 1\n', '2:1 Map keys must be unique'],
+    ['an unknown command', steps('- size', '- enqueu(5)'), '4:5 unknown command "enqueu"; did you mean enqueue?'],
+    ['an invalid argument', steps('- run: log 3x'), '3:14 n must be an integer from 1 to 500, got "3x"'],
+    [
+      'an invalid argument in a quoted command',
+      steps('- run: "log 3x"'),
+      '3:15 n must be an integer from 1 to 500, got "3x"',
+    ],
     ['an unknown flag', steps('- run: size --timeot 5s'), '3:15 unknown flag --timeot; did you mean --timeout?'],
-    ['what destroys', steps('- session 4 kill'), '3:5 this session command is destructive: add --yes to confirm it'],
-    ['an exit', steps('- exit'), '3:5 `exit` is not allowed here: a batch ends after its last step'],
+    [
+      'a destructive command without --yes',
+      steps('- session 4 kill'),
+      '3:5 this session command is destructive: add --yes to confirm it',
+    ],
+    ['an `exit` command', steps('- exit'), '3:5 `exit` is not allowed here: a batch ends after its last step'],
     [
       'a command that YAML reads as a map',
       steps('- enqueue({a: 1})'),
       '3:5 expected a command, or a step with one of the keys run, do, barrier, sleep or vanish; put quotes around a command that contains ": "',
     ],
     [
-      'the same behind run',
+      'a command after `run` that YAML reads as a map',
       steps('- run: enqueue({a: 1})'),
       '3:10 Nested mappings are not allowed in compact mappings; put quotes around a command that contains ": "',
     ],
     [
-      'no step',
+      'a number in place of a step',
       steps('- 5'),
       '3:5 expected a command, or a step with one of the keys run, do, barrier, sleep or vanish',
     ],
     [
-      'a TTL that no session may have',
+      'a session TTL that is out of range',
       'version: 1\nclients:\n  - {name: a, ttl: 10ms, steps: [size]}\n',
       '3:20 the session TTL must be between 1000 and 3600000 ms',
     ],
-    ['nobody who vanishes', steps('- vanish: nobody'), '3:13 unknown client nobody; the clients are main'],
-    ['two steps in one', steps('- {run: size, sleep: 1s}'), '3:5 a step can have only one of the keys run and sleep'],
-    ['an empty do', steps('- do: []'), '3:9 expected at least one step'],
-    ['a mistake inside do', steps('- do:', '    - do: [sise]'), '4:14 unknown command "sise"; did you mean size?'],
+    ['`vanish` with an unknown client', steps('- vanish: nobody'), '3:13 unknown client nobody; the clients are main'],
+    [
+      'two step kinds in one step',
+      steps('- {run: size, sleep: 1s}'),
+      '3:5 a step can have only one of the keys run and sleep',
+    ],
+    ['an empty `do`', steps('- do: []'), '3:9 expected at least one step'],
+    ['an error inside `do`', steps('- do:', '    - do: [sise]'), '4:14 unknown command "sise"; did you mean size?'],
     [
       'an unknown variable',
       steps(`- enqueue(\${jobz})`),
       `3:13 variable \${jobz} is not defined in \`vars\` or captured by an earlier step`,
     ],
     [
-      'a mistyped one',
+      'a misspelled variable',
       `vars: {jobs: 1}\n${steps(`- enqueue(a-\${jobz})`)}`,
       `4:15 variable \${jobz} is not defined in \`vars\` or captured by an earlier step; did you mean \${jobs}?`,
     ],
     [
-      'no variable at all',
+      'a malformed variable reference',
       steps(`- enqueue(\${a b})`),
       `3:13 invalid variable reference: write \${name}, or $\${ for a literal \${`,
     ],
     [
-      'a count outside of repeats',
+      'the repeat counter outside a repeated step',
       steps(`- enqueue(\${i})`),
       `3:13 variable \${i} is not defined in \`vars\` or captured by an earlier step; it is defined only inside a step with \`repeat\``,
     ],
     [
-      'a variable of an expectation',
+      'an undefined variable in an expectation',
       steps('- run: size', `  expect: {equals: [1, {a: "x\${y}"}]}`),
       `4:32 variable \${y} is not defined in \`vars\` or captured by an earlier step`,
     ],
     [
-      'one captured later',
+      'a variable used before it is captured',
       steps(`- enqueue(\${id})`, '- {run: size, capture: {id: result}}'),
       `3:13 variable \${id} is not defined in \`vars\` or captured by an earlier step`,
     ],
-    ['a variable that is given', `vars: {i: 1}\n${steps('- size')}`, '1:8 i is a built-in variable: use another name'],
     [
-      'a bad name',
+      'a redefined built-in variable',
+      `vars: {i: 1}\n${steps('- size')}`,
+      '1:8 i is a built-in variable: use another name',
+    ],
+    [
+      'an invalid variable name',
       `vars: {a-b: 1}\n${steps('- size')}`,
       '1:8 expected a variable name of letters, digits and _ that does not start with a digit',
     ],
     [
-      'a capture over a variable',
+      'a capture that overwrites a variable',
       `vars: {x: 1}\n${steps('- {run: size, capture: {x: result}}')}`,
       '4:27 x is already defined in `vars`: use another name',
     ],
@@ -314,27 +333,27 @@ describe('the mistakes of a batch file', () => {
       '4:14 unexpected key abov; did you mean above?',
     ],
     [
-      'a result whose field has two letters',
+      'an expected object with a two-letter key',
       steps('- run: enqueue 5', '  expect: {id: 1}'),
       '4:14 unexpected key id; to expect an object, write equals: { ... }',
     ],
     [
-      'a step whose kind is mistyped',
+      'a misspelled step kind',
       steps('- rnu: size'),
       '3:5 expected a command, or a step with one of the keys run, do, barrier, sleep or vanish; did you mean run?',
     ],
     [
-      'an object as a value',
+      'an expected object without `equals`',
       steps('- run: size', '  expect: {queue: default}'),
       '4:14 unexpected key queue; to expect an object, write equals: { ... }',
     ],
     [
-      'an unknown code',
+      'an unknown error code',
       steps('- run: size', '  expect: {error: NO_LEADR}'),
       '4:21 unknown error code NO_LEADR; did you mean NO_LEADER?',
     ],
     [
-      'a field outside of the reply',
+      'a field path that does not start at the reply',
       steps('- run: size', '  expect: {field: leader, equals: n1}'),
       '4:21 expected the path of a reply field, such as result.id, node or error.code; did you mean result.leader?',
     ],
@@ -344,7 +363,7 @@ describe('the mistakes of a batch file', () => {
       '4:13 `field` needs a condition: equals, not, match, in, above or below',
     ],
     [
-      'a broken pattern',
+      'an invalid regular expression',
       steps('- run: size', '  expect: /a(/'),
       '4:13 Invalid regular expression: /a(/: Unterminated group',
     ],
@@ -354,55 +373,59 @@ describe('the mistakes of a batch file', () => {
       '4:21 expected a regular expression between slashes, such as /^job-/',
     ],
     [
-      'a bound that is no number',
+      'a bound that is not a number',
       steps('- run: size', '  expect: {above: many}'),
       `4:21 expected a number, or a \${variable}`,
     ],
     [
-      'a time without its unit',
+      'a duration without a unit',
       steps('- {run: size, within: 5}'),
       '3:25 expected a duration such as 200ms, 5s or 2m, got 5',
     ],
-    ['a count of none', steps('- {run: size, repeat: 0}'), '3:25 expected an integer from 1 to 1000000, got 0'],
+    ['a repeat count of zero', steps('- {run: size, repeat: 0}'), '3:25 expected an integer from 1 to 1000000, got 0'],
     [
-      'a pace without repeat',
+      '`pace` without `repeat`',
       steps('- {run: size, pace: 1s}'),
       '3:17 `pace` is the delay between repetitions, so it requires `repeat`',
     ],
     [
-      'a captured value as a quantity',
+      'a captured value used as a repeat count',
       steps('- {run: size, capture: {n: result}}', `- {run: size, repeat: "\${n}"}`),
       `4:25 variable \${n} has no value: a count or duration can use only variables from \`vars\``,
     ],
     ['an unknown client', steps('- {run: size, as: mian}'), '3:21 unknown client mian; did you mean main?'],
     [
-      'two clients of a name',
+      'duplicate client names',
       'version: 1\nclients: [{name: a-1}, {name: a, count: 1}]\n',
       '2:18 duplicate client name a-1',
       '2:31 duplicate client name a-1',
     ],
     [
-      'steps beside clients',
+      'top-level steps together with clients',
       `${steps('- size')}clients: [{name: a}]\n`,
       '2:1 `steps` must be inside a client if the batch has `clients`',
     ],
-    ['a barrier for one', steps('- barrier: go'), '3:5 barrier go is used by only one client, but needs at least two'],
+    [
+      'a barrier with only one client',
+      steps('- barrier: go'),
+      '3:5 barrier go is used by only one client, but needs at least two',
+    ],
     [
       'a mistyped barrier',
       'version: 1\nclients:\n  - {name: a, count: 2, steps: [barrier: start]}\n  - {name: b, steps: [barrier: strat]}\n',
       '4:23 barrier strat is used by only one client, but needs at least two; did you mean start?',
     ],
     [
-      'a barrier at the end',
+      'a barrier in `finally`',
       'version: 1\nclients:\n  - {name: a, count: 2, finally: [barrier: x]}\n',
       '3:35 a barrier is not allowed in `finally`, because another client may already have stopped',
     ],
     [
-      'temp and connect',
+      '`temp` together with `connect`',
       `${steps('- size')}temp: true\nconnect: a:1\n`,
       '4:1 a batch can set `temp` or `connect`, but not both',
     ],
-    ['no address', `${steps('- size')}connect: [a:1, b]\n`, '4:16 invalid address "b": expected host:port'],
+    ['an invalid address', `${steps('- size')}connect: [a:1, b]\n`, '4:16 invalid address "b": expected host:port'],
     [
       'too many nodes',
       `${steps('- size')}temp: {nodes: 10}\n`,
@@ -434,39 +457,39 @@ describe('the mistakes of a batch file', () => {
       '4:1 the file must contain only one YAML document: remove the --- line that starts a second one',
     ],
     [
-      'aliases of nothing',
+      'undefined YAML anchors',
       steps('- *a', '- &a size', '- *a', '- *jobs'),
       '3:5 undefined YAML anchor &a; quote a string that starts with *',
       '6:5 undefined YAML anchor &jobs; quote a string that starts with *',
     ],
     [
-      'a space from a web page',
+      'a no-break space',
       steps('- size').replace(': 1', ':\u00A01'),
       '1:9 found a no-break space (U+00A0), probably copied from a web page: replace it with a normal space',
     ],
     [
-      'the frame of the page it was copied from',
+      'a Markdown code fence',
       `\`\`\`yaml\n${steps('- size')}\`\`\`\n`,
       '1:1 found a Markdown code fence, which is not YAML: remove this line and the closing fence',
     ],
     [
-      'a comment that is none',
+      'a comment that starts with //',
       `// mine\n${steps('- size')}`,
       '1:1 // does not start a comment in YAML: use #, or remove the line',
     ],
     [
-      'no end',
+      'an unclosed list',
       'version: 1\nsteps: [size\n',
       '3:1 Flow sequence in block collection must be sufficiently indented and end with a ]',
     ],
   ];
 
   for (const [what, text, ...told] of TABLE)
-    it(`${what}: told at its place`, () => {
+    it(`reports the line and column for ${what}`, () => {
       expect(mistakes(text)).to.deep.equal(told);
     });
 
-  it('are told all at once, whatever kind they are of', () => {
+  it('reports errors of different kinds together', () => {
     const text = steps(
       '- enqueu(5)',
       '- {run: size, expet: 5}',
@@ -475,14 +498,14 @@ describe('the mistakes of a batch file', () => {
       `- enqueue(\${no})`,
       '- {run: size, within: soon}',
     );
-    expect(mistakes(text).map((told) => told.split(' ')[0])).to.deep.equal(['3:5', '4:17', '5:31', '7:13', '8:25']);
+    expect(mistakes(text).map((error) => error.split(' ')[0])).to.deep.equal(['3:5', '4:17', '5:31', '7:13', '8:25']);
   });
 
-  it('do not follow from a step that could not be read', () => {
+  it('reports no follow-up errors for a step that could not be parsed', () => {
     expect(mistakes(steps('- {runs: size, capture: {id: result.id}}', `- enqueue(\${id})`))).to.have.length(1);
   });
 
-  it('are shown up to a limit, and counted', () => {
+  it('lists errors up to a limit, and counts the rest', () => {
     const many = BATCH_LIMITS.mistakes_max + 5;
     const text = steps(...Array<string>(many).fill('- sise'));
     expect(mistakes(text)).to.have.length(BATCH_LIMITS.mistakes_max);

@@ -37,10 +37,10 @@ function text({ ended, batch }: Played, style = PLAIN): string[] {
   return ended.flatMap((one) => stepText({ ...one, ms: 3 }, batch, style).split('\n'));
 }
 
-describe('the text of a batch', () => {
+describe('the text report of a batch run', () => {
   const cluster = () => queueCluster({ sessions: [] });
 
-  it('has a line for each step, and for each miss where, what, and how it differs', async () => {
+  it('prints one line per step, and the location and diff of each failed step', async () => {
     const played = await play(TEXT, { cluster: cluster() });
     const byClient = (name: string) => {
       const lines = text({ ...played, ended: played.ended.filter(({ client }) => client === name) });
@@ -67,7 +67,7 @@ describe('the text of a batch', () => {
     ]);
   });
 
-  it('cuts no value that was taken out and is nowhere else any more', async () => {
+  it('does not truncate a dequeued value, because the queue no longer has it', async () => {
     const body = `${'x'.repeat(300)}THE-END`;
     const batch = `version: 1\nsteps:\n  - enqueue ${body}\n  - dequeue\n  - enqueue ${body}\n  - {run: dequeue, expect: 5}\n`;
     const [put, taken, , , ...missed] = text(await play(batch, { cluster: cluster() }));
@@ -76,14 +76,14 @@ describe('the text of a batch', () => {
     expect(missed.join('\n')).to.include(`removed from the queue: ${body}`);
   });
 
-  it('says with its place what else there is to say of an answer', async () => {
+  it('prints notes about a reply with the location of the step', async () => {
     const { ended, batch } = await play('enqueue 3.10\n', { file: 'b.txt', cluster: cluster() });
     expect(ended.flatMap((one) => notesOn(one, batch))).to.deep.equal([
       'b.txt:1:1: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
     ]);
   });
 
-  it('leaves the name out where there is one client, and says why without a difference', async () => {
+  it('omits the client name if there is one client, and prints the reason for a failure without a diff', async () => {
     const played = await play('version: 1\nsteps:\n  - {run: size, capture: {x: result.id}}\n');
     expect(text(played)).to.deep.equal([
       'MISS   3.0 ms  size',
@@ -92,7 +92,7 @@ describe('the text of a batch', () => {
     ]);
   });
 
-  it('has colours and marks on a terminal only, and no line longer than that', async () => {
+  it('uses colours and symbols only on a terminal, and fits lines to the terminal width', async () => {
     const played = await play(`version: 1\nsteps: ["enqueue(${'x'.repeat(200)})", {run: size, expect: 5}]\n`);
     for (const line of text(played)) expect(line.length).to.be.at.most(80);
     expect(text(played).join('')).not.to.contain(ESCAPE);
@@ -103,7 +103,7 @@ describe('the text of a batch', () => {
     expect(second).to.contain(`${ESCAPE}31m✗`);
   });
 
-  it('sums up', async () => {
+  it('prints a header and a summary with the totals', async () => {
     const played = await play(TEXT, { cluster: cluster() });
     const totals: Totals = { ...played.totals, ms: 1234 };
     expect(headText(played.batch, 'a temporary cluster of 3 nodes')).to.equal(
@@ -116,18 +116,18 @@ describe('the text of a batch', () => {
     expect(endText(played.batch, good, PLAIN)).to.equal('b: all 3 steps passed; 8 commands, 1.2 s');
   });
 
-  it('names mistakes as compilers do', () => {
+  it('formats batch file errors as file:line:column, like a compiler', () => {
     const mistakes = [{ line: 3, column: 5, message: 'no\u001b[2J' }];
     expect(mistakesText('b.yaml', mistakes, 1)).to.equal('b.yaml:3:5: no\\u001b[2J\n1 error; nothing was run');
     expect(mistakesText('b.yaml', mistakes, 9)).to.contain('and 8 more\n9 errors');
   });
 });
 
-describe('the JSON of a batch', () => {
+describe('the JSON report of a batch run', () => {
   const KEYS =
     'command ok result error node group term index ms step client place outcome expected why runs tries'.split(' ');
 
-  it('is one object a step with all keys always there', async () => {
+  it('emits one object per step, always with the same keys', async () => {
     const played = await play(TEXT, { cluster: queueCluster({ sessions: [] }) });
     const objects = played.ended.map((ended) => JSON.parse(stepJson(ended, played.batch)));
     expect(objects).to.have.length(7);
@@ -155,7 +155,7 @@ describe('the JSON of a batch', () => {
     });
   });
 
-  it('ends with the totals, or with why nothing was run', async () => {
+  it('ends with the totals, or with the error that prevented the run', async () => {
     const { totals } = await play('version: 1\nsteps: [size]\n');
     const reply = { ...failed('run b.yaml', new Error(''), 1), ok: true, error: null };
     const end = JSON.parse(endJson(reply, totals));

@@ -13,12 +13,12 @@ const steps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) =>
 function miss({ ended }: Played) {
   const [first, ...more] = ended.filter(({ outcome }) => outcome === 'missed');
   expect(more).to.be.empty;
-  if (first === undefined) throw new Error('nothing was missed');
+  if (first === undefined) throw new Error('no step failed');
   return first;
 }
 
-describe('the steps of a batch', () => {
-  it('run in order, up to the first that misses', async () => {
+describe('step execution in batch files', () => {
+  it('runs steps in order and stops at the first failed step', async () => {
     const played = await play(steps('- enqueue(5)', '- run: dequeue', '  expect: 6', '- size'));
     expect(played.lines).to.deep.equal(['main enqueue(5) held', 'main dequeue missed']);
     expect(miss(played).difference).to.deep.equal({ field: 'result', expected: 6, got: 5 });
@@ -34,7 +34,7 @@ describe('the steps of a batch', () => {
     });
   });
 
-  it('miss when they fail, unless that is expected', async () => {
+  it('fails a step whose command returns an error, unless the step expects that error', async () => {
     const cluster = () => queueCluster({ 'queue.size': new ConcordError('NO_LEADER') });
     expect((await play(steps('- size'), { cluster: cluster() })).totals.code).to.equal(EXIT.failed);
     const expected = await play(steps('- {run: size, expect: {error: NO_LEADER}}'), { cluster: cluster() });
@@ -42,7 +42,7 @@ describe('the steps of a batch', () => {
     expect((await play(steps('- {run: size, expect: {error: NO_LEADER}}'))).totals.code).to.equal(EXIT.failed);
   });
 
-  it('capture fields of a reply for those that follow', async () => {
+  it('captures fields of a reply for later steps', async () => {
     const cluster = queueCluster();
     const played = await play(
       steps(
@@ -63,7 +63,7 @@ describe('the steps of a batch', () => {
     ]);
   });
 
-  it('run with what was captured, also when that is nothing', async () => {
+  it('substitutes a captured value even if it is null', async () => {
     const cluster = queueCluster();
     const captured = ['- {run: dequeue, capture: {body: result}}', `- enqueue(\${body})`];
     const played = await play(steps(...captured), { cluster });
@@ -72,7 +72,7 @@ describe('the steps of a batch', () => {
   });
 
   for (const name of ['__proto__', 'constructor', 'toString'])
-    it(`can set and capture a variable named ${name}`, async () => {
+    it(`sets and captures a variable named ${name}`, async () => {
       const [given, captured] = [queueCluster(), queueCluster()];
       await play(`${steps(`- enqueue(\${${name}})`)}vars: {${name}: 7}\n`, { cluster: given });
       const capture = `- {run: enqueue(5), capture: {${name}: result.id}}`;
@@ -83,7 +83,7 @@ describe('the steps of a batch', () => {
       expect(bodies).to.deep.equal([[7], [5, 1]]);
     });
 
-  it('find fields by variables', async () => {
+  it('substitutes variables in field paths', async () => {
     const played = await play(
       steps(
         '- {run: groups, capture: {leader: result.s0.leader}}',
@@ -95,7 +95,7 @@ describe('the steps of a batch', () => {
     expect(played.totals, played.lines.join('\n')).to.include({ held: 4, code: EXIT.ok });
   });
 
-  it('miss where there is nothing to capture, or too much of it', async () => {
+  it('fails a step if the field to capture is missing or the captures exceed the size limit', async () => {
     const nothing = await play(steps('- run: size', '  capture: {x: result.id}'));
     expect(miss(nothing).why).to.equal('cannot capture x: the reply has no field result.id');
     const large = 'x'.repeat(900_000);
@@ -106,7 +106,7 @@ describe('the steps of a batch', () => {
     expect(miss(much).why).to.contain(String(BATCH_LIMITS.captured_bytes_max));
   });
 
-  it('are repeated, with their count and a pause in between, and reported once', async () => {
+  it('repeats a step with a counter and a delay, and reports it once', async () => {
     const cluster = queueCluster();
     const played = await play(steps(`- run: enqueue(job-\${i})`, '  repeat: 3', '  pace: 10ms'), { cluster });
     expect(cluster.asked.map(bodyOf)).to.deep.equal(['job-1', 'job-2', 'job-3']);
@@ -115,7 +115,7 @@ describe('the steps of a batch', () => {
     expect(played.totals).to.include({ runs: 3, ms: 20 });
   });
 
-  it('are repeated together by do, each reported once', async () => {
+  it('repeats the steps of a `do` block together, and reports each once', async () => {
     const played = await play(
       steps(
         '- repeat: 3',
@@ -133,14 +133,14 @@ describe('the steps of a batch', () => {
     ]);
   });
 
-  it('are reported once, too, where repeats stand inside each other', async () => {
+  it('reports a step once even if repeats are nested', async () => {
     const cluster = queueCluster();
     const played = await play(steps('- repeat: 2', '  do:', `    - {run: "enqueue(\${i})", repeat: 3}`), { cluster });
     expect(cluster.asked.map(bodyOf)).to.deep.equal([1, 2, 3, 1, 2, 3]);
     expect(played.ended.map(({ runs }) => runs)).to.deep.equal([6]);
   });
 
-  it('are all reported when one of a repetition misses', async () => {
+  it('reports every step of a repeated block if one of them fails', async () => {
     const played = await play(
       steps(
         '- repeat: 5',
@@ -159,7 +159,7 @@ describe('the steps of a batch', () => {
     expect(played.totals).to.include({ steps: 3, held: 2, missed: 1, skipped: 0, runs: 9 });
   });
 
-  it('are tried within their time until they hold', async () => {
+  it('retries a step until its expectation is met or the `within` time expires', async () => {
     let size = 0;
     const cluster = queueCluster({ 'queue.size': () => ++size });
     const played = await play(steps('- {run: size, within: 5s, expect: 4}'), { cluster });
@@ -170,7 +170,7 @@ describe('the steps of a batch', () => {
     expect(never.totals.ms).to.be.at.most(100);
   });
 
-  it('miss with the last answer that there was, and not with the silence behind it', async () => {
+  it('reports the last response of a failed step, not the timeout of its final attempt', async () => {
     let asked = 0;
     const cluster = queueCluster({
       'queue.size': ({ options }: Asked) => {
@@ -184,13 +184,13 @@ describe('the steps of a batch', () => {
     expect(missed.tries).to.equal(asked);
   });
 
-  it('have no more time for a command than is left within theirs', async () => {
+  it('limits the timeout of a command to the remaining `within` time', async () => {
     const cluster = queueCluster();
     await play(steps('- {run: size, within: 100ms}', '- {run: size, within: 1h}', '- size --timeout 3s'), { cluster });
     expect(cluster.asked.map(({ options }) => options?.timeout_ms)).to.deep.equal([100, 5000, 3000]);
   });
 
-  it('miss when they hold only after their time', async () => {
+  it('fails a step whose expectation is met only after the `within` time', async () => {
     let pass = (_ms: number) => {};
     const cluster = queueCluster({
       'queue.size': () => {
@@ -206,7 +206,7 @@ describe('the steps of a batch', () => {
     expect(played.totals.code).to.equal(EXIT.failed);
   });
 
-  it('that may have happened are not tried again', async () => {
+  it('does not retry a command after an indefinite error', async () => {
     const cluster = queueCluster({ 'queue.enqueue': new ConcordError('TIMEOUT') });
     const played = await play(steps('- {run: enqueue 5, within: 5s}'), { cluster });
     expect(miss(played).tries).to.equal(1);
@@ -215,19 +215,19 @@ describe('the steps of a batch', () => {
     expect(miss(await play(steps('- {run: enqueue 5, within: 1s}'), { cluster: definite })).tries).to.be.greaterThan(5);
   });
 
-  it('order nodes about', async () => {
+  it('runs commands that control nodes, such as `kill`', async () => {
     const played = await play(steps('- kill n2', '- {run: kill n9, expect: {error: UNKNOWN_NODE}}'));
     expect(played.ended[0]?.reply.result).to.deep.equal({ node: 'n2', state: 'killed', pid: null });
     expect(played.totals.code).to.equal(EXIT.ok);
   });
 
-  it('wait where they are told to', async () => {
+  it('waits for the duration of a `sleep` step', async () => {
     const played = await play(steps('- sleep: 2s'));
     expect(played.lines).to.deep.equal(['main sleep 2000ms held']);
     expect(played.totals).to.include({ ms: 2000, runs: 0 });
   });
 
-  it('of plain text all run, whatever comes of the ones before', async () => {
+  it('continues a plain text batch after a failure, unless it is set to stop on errors', async () => {
     const cluster = () => queueCluster({ 'queue.dequeue': new ConcordError('NO_LEADER') });
     const played = await play('dequeue\nsize\n', { file: 'b.txt', cluster: cluster() });
     expect(played.lines).to.deep.equal(['main dequeue missed', 'main size held']);
@@ -237,10 +237,10 @@ describe('the steps of a batch', () => {
   });
 });
 
-describe('the steps in finally', () => {
+describe('`finally` steps in batch files', () => {
   const last = 'finally:\n  - {run: size, expect: 9}\n  - dequeue\n';
 
-  it('run also after a miss, each whatever came of the one before', async () => {
+  it('runs every `finally` step after a failure, even if an earlier `finally` step fails', async () => {
     const played = await play(`${steps('- enqueue(5)', '- {run: size, expect: 7}', '- size')}${last}`);
     expect(played.lines).to.deep.equal([
       'main enqueue(5) held',
@@ -251,14 +251,14 @@ describe('the steps in finally', () => {
     expect(played.totals).to.include({ skipped: 1, code: EXIT.failed });
   });
 
-  it('are skipped where they need what was never captured', async () => {
+  it('skips a step that needs a variable that was never captured', async () => {
     const text = `${steps('- {run: size, expect: 7}', '- {run: size, capture: {n: result}}')}finally:\n  - enqueue(\${n})\n  - dequeue\n`;
     const played = await play(text);
     expect(played.lines).to.deep.equal(['main size missed', 'main dequeue held']);
     expect(played.totals.skipped).to.equal(2);
   });
 
-  it('run after an interruption, but not after a second one', async () => {
+  it('runs the steps after one interrupt, but stops at a second interrupt', async () => {
     const cluster = () => queueCluster({ 'queue.dequeue': untilGivenUp });
     const text = `${steps('- dequeue --wait 1h', '- size')}finally:\n  - size\n  - dequeue --wait 1h\n`;
     const played = await play(text, {
@@ -276,17 +276,17 @@ describe('the steps in finally', () => {
     expect(played.totals).to.include({ stopped: 2, missed: 0, skipped: 1, code: EXIT.interrupted });
   });
 
-  it('do not run when nothing else did', async () => {
+  it('skips the steps if no other step has run', async () => {
     const played = await play(`${steps('- size')}${last}`, { interrupts: (once) => once() });
     expect(played.ended).to.be.empty;
     expect(played.totals).to.include({ skipped: 3, code: EXIT.interrupted });
   });
 });
 
-describe('the clients of a batch', () => {
+describe('multiple clients in a batch file', () => {
   const clients = (...lines: string[]) => `version: 1\nclients:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 
-  it('have a session and variables each, and run in parallel', async () => {
+  it('runs clients in parallel, each with its own session and variables', async () => {
     const asked: string[] = [];
     const cluster = queueCluster();
     const played = await play(
@@ -301,7 +301,7 @@ describe('the clients of a batch', () => {
     expect(played.totals).to.include({ clients: 3, steps: 4, held: 4 });
   });
 
-  it('cut a client off where they are told to', async () => {
+  it('disconnects the client that a `vanish` step names', async () => {
     const gone: string[] = [];
     const text = clients('- {name: a, steps: [size, {vanish: b}, {vanish: a}, size]}', '- {name: b}');
     const played = await play(text, { onVanish: (client) => gone.push(client) });
@@ -309,7 +309,7 @@ describe('the clients of a batch', () => {
     expect(played.lines).to.deep.equal(['a size held', 'a vanish b held', 'a vanish a held', 'a size held']);
   });
 
-  it('lend their sessions to the steps of others', async () => {
+  it('runs a step in the session of the client that `as` names', async () => {
     const asked: string[] = [];
     const text = clients(
       '- {name: a, steps: [{run: size, as: b}, {as: b, do: [size, {run: size, as: a}]}]}',
@@ -319,7 +319,7 @@ describe('the clients of a batch', () => {
     expect(asked).to.deep.equal(['b', 'b', 'a']);
   });
 
-  it('go on when another one misses, unless told to stop', async () => {
+  it('continues other clients after one fails, unless the run is set to stop on errors', async () => {
     const text = clients(
       '- {name: a, steps: [{run: size, expect: 5}, size]}',
       '- {name: b, steps: [{sleep: 1s}, size]}',
@@ -331,7 +331,7 @@ describe('the clients of a batch', () => {
     expect(stopped.totals).to.include({ missed: 1, stopped: 1, skipped: 2, code: EXIT.failed });
   });
 
-  it('meet at barriers before any goes on, as often as they come there', async () => {
+  it('holds clients at a barrier until all have arrived, on every repetition', async () => {
     const cluster = queueCluster();
     const text = clients(
       `- {name: a, count: 2, steps: [{repeat: 3, do: ["enqueue(\${i})", {barrier: x}]}]}`,
@@ -342,7 +342,7 @@ describe('the clients of a batch', () => {
     expect(cluster.asked.map((asked: Asked) => bodyOf(asked))).to.deep.equal([1, 1, 1, 2, 2, 2, 3, 3, 3]);
   });
 
-  it('do not wait at a barrier for one that can no longer come', async () => {
+  it('fails a barrier step if another client has ended without reaching the barrier', async () => {
     const text = clients(
       '- {name: a, steps: [{run: size, expect: 5}, {barrier: x}]}',
       '- {name: b, steps: [{barrier: x}, size]}',
@@ -357,7 +357,7 @@ describe('the clients of a batch', () => {
     expect((await play(early)).ended.at(-1)?.why).to.equal('client a ended before it reached barrier x');
   });
 
-  it('do not wait for each other at different barriers', async () => {
+  it('reports a deadlock if clients wait for each other at different barriers', async () => {
     const text = clients(
       '- {name: a, steps: [{barrier: x}, {barrier: y}]}',
       '- {name: b, steps: [{barrier: y}, {barrier: x}]}',
@@ -367,7 +367,7 @@ describe('the clients of a batch', () => {
     expect(played.ended[0]?.why).to.equal('deadlock: the clients are waiting for each other at different barriers');
   });
 
-  it('are let go from barriers by an interruption', async () => {
+  it('releases clients from barriers on an interrupt', async () => {
     const cluster = queueCluster({ 'queue.dequeue': untilGivenUp });
     const text = clients('- {name: a, steps: [{barrier: x}]}', '- {name: b, steps: [dequeue --wait 1h, {barrier: x}]}');
     const played = await play(text, { cluster, interrupts: (once) => setImmediate(() => setImmediate(once)) });
@@ -376,13 +376,13 @@ describe('the clients of a batch', () => {
   });
 });
 
-describe('the exit code of a batch', () => {
+describe('the exit code of a batch run', () => {
   const code = async (error: ConcordError, line = '- size') => {
     const cluster = queueCluster({ 'queue.size': error, 'queue.enqueue': error });
     return (await play(steps(line), { cluster })).totals.code;
   };
 
-  it('is that of its worst step', async () => {
+  it('uses the exit code of the most severe step outcome', async () => {
     expect((await play(steps('- size'))).totals.code).to.equal(EXIT.ok);
     expect(await code(new ConcordError('NO_LEADER'))).to.equal(EXIT.failed);
     expect(await code(new ConcordError('UNREACHABLE'))).to.equal(EXIT.unreachable);

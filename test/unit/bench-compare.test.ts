@@ -42,8 +42,8 @@ function contender(name: string, rates: number[], measured: string[] = []): Cont
   };
 }
 
-describe('servers that are compared', () => {
-  it('take turns, and count by the median of their runs', async () => {
+describe('benchmark comparison of servers', () => {
+  it('measures the servers in alternation, and reports the median of their runs', async () => {
     const measured: string[] = [];
     const begun: string[] = [];
     const runs = new Runs();
@@ -61,7 +61,7 @@ describe('servers that are compared', () => {
     expect(medians[2]?.per_second_of).to.deep.equal([900, 100, 200]);
   });
 
-  it('keep what was measured when one of them fails, and leave out a run that was interrupted', async () => {
+  it('keeps earlier measurements if a server fails, and ignores an interrupted run', async () => {
     const runs = new Runs();
     const failure = await inTurns([contender('a', [10, 30]), contender('b', [5])], 2, runs, () => {}).catch(String);
     expect(failure).to.contain('b is gone');
@@ -74,7 +74,7 @@ describe('servers that are compared', () => {
     ]);
   });
 
-  it('are shown side by side in 80 columns, with what a write is worth and what went wrong', () => {
+  it('shows the servers side by side in 80 columns, with their durability and any warnings', () => {
     const runs = new Runs();
     const redis: Contender = { ...contender('Redis', []), version: '7.0.15', nodes: 1, durable: 'memory' };
     const failed = { errors: 3, error_codes: { UNREACHABLE: 1, INVALID: 2 }, elections: 2, client_core_share: 0.97 };
@@ -91,7 +91,7 @@ describe('servers that are compared', () => {
     expect(text).to.not.contain('! Concord');
   });
 
-  it('are all started by the bench', () => {
+  it('rejects --connect, because the benchmark starts every server', () => {
     expect(() => benchOptions('compare', { ...DEFAULTS, connect: ['a:1'] }))
       .to.throw('--connect')
       .with.property('code', 'USAGE');
@@ -108,8 +108,8 @@ async function listening<T>(server: Server, work: (address: string) => Promise<T
   }
 }
 
-describe('the load on another server', () => {
-  it('writes one key after the other, and tells what the server said when it takes no more', async () => {
+describe('the write workload for other servers', () => {
+  it('cycles through its keys, and reports the server error once too many writes have failed', async () => {
     const written: string[] = [];
     const write = async (key: string) => void written.push(key);
     const load = new Writes([{ write, close: () => {} }], 32 << 20);
@@ -122,7 +122,7 @@ describe('the load on another server', () => {
     expect(await load.check().catch(({ message }) => message)).to.equal('no space');
   });
 
-  it('empties what keeps every write before it is full, like the queue of Concord, and removes it at the end', async () => {
+  it('empties a server that retains every write before it is full, and cleans up at the end', async () => {
     const done: string[] = [];
     const did = (what: string) => async () => void done.push(what);
     const keeping = { write: did('write'), empty: did('empty'), leave: did('leave'), close: () => {} };
@@ -137,8 +137,8 @@ describe('the load on another server', () => {
   });
 });
 
-describe('writes to Redis', () => {
-  it('are SET commands, answered in their order', async () => {
+describe('the benchmark client for Redis', () => {
+  it('sends SET commands and matches the responses in order', async () => {
     let received = '';
     const expected = ['a', 'key', 'b']
       .map((key) => `*3\r\n$3\r\nSET\r\n$${key.length}\r\n${key}\r\n$4\r\nxxxx\r\n`)
@@ -162,7 +162,7 @@ describe('writes to Redis', () => {
     });
   });
 
-  it('fail when the connection ends, and when there is none', async () => {
+  it('fails with UNREACHABLE if the connection closes or cannot be opened', async () => {
     const gone = await listening(
       createServer((socket) => socket.on('data', () => socket.destroy())),
       async (address) => {
@@ -177,8 +177,8 @@ describe('writes to Redis', () => {
   });
 });
 
-describe('writes to etcd', () => {
-  it('are Put requests by gRPC, with the outcome in the trailers', async () => {
+describe('the benchmark client for etcd', () => {
+  it('sends gRPC Put requests and reads the outcome from the trailers', async () => {
     const server = createHttp2Server();
     const requests: Buffer[] = [];
     server.on('stream', (stream, headers) => {
@@ -211,7 +211,7 @@ describe('writes to etcd', () => {
     expect(requests[0]?.subarray(5)).to.deep.equal(message);
   });
 
-  it('go to the node that leads', async () => {
+  it('finds the leader from the metrics of the nodes', async () => {
     const metrics = (leads: number) =>
       createHttpServer((_, response) => {
         response.setHeader('connection', 'close');
@@ -225,7 +225,7 @@ describe('writes to etcd', () => {
   });
 });
 
-describe('writes to ZooKeeper', () => {
+describe('the benchmark client for ZooKeeper', () => {
   /** An answer with its length; the first one, to a session, looks different and is only counted. */
   const answer = (request: number, outcome: number) => {
     const made = Buffer.alloc(20);
@@ -235,7 +235,7 @@ describe('writes to ZooKeeper', () => {
     return made;
   };
 
-  it('open a session, make a key and set it', async () => {
+  it('opens a session, creates a key and sets its value', async () => {
     let received = Buffer.alloc(0);
     const frames: Buffer[] = [];
     const outcomes = [0, -110, 0, -4];
@@ -266,7 +266,7 @@ describe('writes to ZooKeeper', () => {
     expect(frames[0]).to.have.length(4 + 8 + 4 + 8 + 4 + 16);
   });
 
-  it('go to the node that leads', async () => {
+  it('finds the leader with the `srvr` command', async () => {
     const node = (mode: string) =>
       createServer((socket) =>
         socket.once('data', (asked) => socket.end(`${asked}` === 'srvr' ? `Mode: ${mode}\n` : '')),
@@ -279,7 +279,7 @@ describe('writes to ZooKeeper', () => {
   });
 });
 
-describe('writes to RabbitMQ', () => {
+describe('the benchmark client for RabbitMQ', () => {
   interface Frame {
     readonly type: number;
     readonly content: Buffer;
@@ -322,7 +322,7 @@ describe('writes to RabbitMQ', () => {
   const called = (frames: readonly Frame[], kind: number, id: number) =>
     frames.filter(({ type, content }) => type === 1 && content[1] === kind && content[3] === id);
 
-  it('are persistent messages, each confirmed by itself or with those before it', async () => {
+  it('publishes persistent messages, and handles single and cumulative confirms', async () => {
     const frames: Frame[] = [];
     let published = 0;
     const answers = Buffer.concat([method(60, 120, 0, 0, 0, 0, 0, 0, 0, 2, 0), ack(3), ack(5, true)]);
@@ -353,7 +353,7 @@ describe('writes to RabbitMQ', () => {
     expect(called(frames, 50, 40)).to.have.length(1);
   });
 
-  it('take several frames when they are large', async () => {
+  it('splits a large message into several frames', async () => {
     const frames: Frame[] = [];
     await listening(
       node(frames, (method) => (method === '60.40' ? ack(1) : undefined)),
@@ -369,7 +369,7 @@ describe('writes to RabbitMQ', () => {
     expect(parts).to.deep.equal([131_064, 131_064, 37_872]);
   });
 
-  it('go to the node where the queue is made, when the others know it', async () => {
+  it('uses the node that declares the queue as leader, and checks that the other nodes know the queue', async () => {
     const [leader, follower]: [Frame[], Frame[]] = [[], []];
     await listening(node(leader), (one) =>
       listening(node(follower), async (other) => expect(await leaderOfRabbitmq([one, other])).to.equal(one)),
@@ -387,7 +387,7 @@ describe('writes to RabbitMQ', () => {
     );
   });
 
-  it('fail with what the server says when it takes no more, and when the connection ends', async () => {
+  it('fails with the reason if the server blocks publishers, and with UNREACHABLE if the connection closes', async () => {
     const blocked = method(10, 60, ...text('low on memory'));
     await listening(
       node([], (method) => (method === '60.40' ? blocked : undefined)),
@@ -408,11 +408,11 @@ describe('writes to RabbitMQ', () => {
   });
 });
 
-describe('the processes of other servers', () => {
+describe('server processes for benchmark comparisons', () => {
   const [etcd] = OTHER_SERVERS;
   const plan = { id: 'redis', name: 'Mock', program: process.execPath, nodes: 1, ports: 1 } as const;
 
-  it('listen where they are told to, and are gone at the end with their folder', async () => {
+  it('starts a process on the assigned port, and removes the process and its directory at the end', async () => {
     const processes = new ServerProcesses();
     let own = '';
     const settingsOf = ({ addresses: [[address = ''] = []], folder }: Place) => {
@@ -427,7 +427,7 @@ describe('the processes of other servers', () => {
     expect(existsSync(own)).to.equal(false);
   });
 
-  it('start when the one that they need listens, and know where', async () => {
+  it('starts a server after its dependency is listening, and passes it the address of the dependency', async () => {
     const processes = new ServerProcesses();
     const listen = "net.createServer().listen(process.env.OWN, '127.0.0.1')";
     const portOf = (address = '') => address.split(':')[1] ?? '';
@@ -442,7 +442,7 @@ describe('the processes of other servers', () => {
     await processes.end();
   });
 
-  it('tell why they did not start', async () => {
+  it('reports why a process failed to start', async () => {
     const failure = async (program: string, ...words: string[]) => {
       const processes = new ServerProcesses();
       const start = processes.start({ ...plan, program, settingsOf: () => ({ words }) });
@@ -475,7 +475,7 @@ describe('the processes of other servers', () => {
     });
   }
 
-  it('are held by another one, and end with it', async () => {
+  it('runs the servers under a supervising process, and stops them when that process ends', async () => {
     const listen =
       "require('net').createServer().listen(process.argv[process.argv.indexOf('--port') + 1], '127.0.0.1')";
     await holding(listen, async (hold) => {
@@ -490,7 +490,7 @@ describe('the processes of other servers', () => {
     });
   });
 
-  it('end when the bench is interrupted before they listen', async () => {
+  it('stops the servers if the benchmark is interrupted before they listen', async () => {
     const file = join(mkdtempSync(join(tmpdir(), 'mock-pid-')), 'pid');
     const idle = `require('fs').writeFileSync('${file}', String(process.pid)); setInterval(() => {}, 1000)`;
     await holding(idle, async (hold) => {
@@ -505,7 +505,7 @@ describe('the processes of other servers', () => {
     rmSync(dirname(file), { recursive: true });
   });
 
-  it('know each other where a server has several', () => {
+  it('configures the nodes of a multi-node server with the addresses of their peers', () => {
     const addresses = [
       ['h:1', 'h:2'],
       ['h:3', 'h:4'],

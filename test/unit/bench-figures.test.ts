@@ -12,8 +12,8 @@ import { agreed } from '../../tui/bench/target.js';
 
 const COLUMNS = 80;
 
-describe('what the kernel tells of processes', () => {
-  it('is read from its lines, whatever the process is called', () => {
+describe('process statistics from /proc', () => {
+  it('parses CPU times even if the process name contains spaces or parentheses', () => {
     const rest = '1 2 3 4 5 6 7 8 9 10 150 25 0 0 20';
     const time = { user_us: 1_500_000, system_us: 250_000 };
     expect(cpuIn(`77 (node) S ${rest}`)).to.deep.equal(time);
@@ -21,7 +21,7 @@ describe('what the kernel tells of processes', () => {
     expect(machineCpuIn('cpu  100 20 3 9999 5 6 7 8\ncpu0 50 10 1 5000 2 3 3 4\n')).to.equal(1_230_000);
   });
 
-  it('grows with the work of a process', () => {
+  it('reports more CPU time after the process has done work', () => {
     if (process.platform !== 'linux') return;
     const machine = machineCpu_us() ?? Number.NaN;
     const before = cpuOf(process.pid)?.user_us ?? Number.NaN;
@@ -32,11 +32,11 @@ describe('what the kernel tells of processes', () => {
     expect(rssAnonOf(process.pid)).to.be.within(1 << 20, process.memoryUsage().rss);
   });
 
-  it('is nothing of a process that is not there', () => {
+  it('returns null for a process that does not exist', () => {
     expect([cpuOf(2 ** 30), rssAnonOf(2 ** 30)]).to.deep.equal([null, null]);
   });
 
-  it('is asked for on this machine only', () => {
+  it('treats only loopback addresses as local', () => {
     const local = ['127.0.0.1:7101', '127.1.2.3:1', '[::1]:7101', 'localhost:7101'];
     const remote = ['10.0.0.1:7101', '127.evil.org:1', 'host:1', '[::2]:1'];
     expect(local.map((address) => isLocal({ address }))).to.not.include(false);
@@ -56,8 +56,8 @@ function mark(at_ms: number, parts: Partial<Mark>): Mark {
   return { at_ms, client: cpu(0), nodes: new Map(), machine_us: null, told: new Map(), ...parts };
 }
 
-describe('what was used between two marks', () => {
-  it('is by process, and the rest of the machine', () => {
+describe('resource usage between two samples', () => {
+  it('reports CPU time per process and for the rest of the machine', () => {
     const from = mark(1000, { client: cpu(10, 1), nodes: new Map([['n1', cpu(100, 50)]]), machine_us: 1000 });
     const to = mark(3000, { client: cpu(40, 3), nodes: new Map([['n1', cpu(160, 90)]]), machine_us: 1500 });
     const { ms, client, nodes, others_us } = spentBetween(from, to);
@@ -65,7 +65,7 @@ describe('what was used between two marks', () => {
     expect(others_us).to.equal(500 - 32 - 100);
   });
 
-  it('comes from the nodes where the kernel knows nothing of them, by their own clocks', () => {
+  it('falls back to the metrics and uptime of a node if /proc has no data for it', () => {
     const from = mark(0, { told: new Map([['n1', told(5000, 100, 1, 1000)]]), machine_us: 0 });
     const to = mark(1000, { told: new Map([['n1', told(7000, 300, 1, 5000)]]), machine_us: 700 });
     const { nodes, syncs, others_us } = spentBetween(from, to);
@@ -73,7 +73,7 @@ describe('what was used between two marks', () => {
     expect(others_us).to.equal(700);
   });
 
-  it('leaves out a node that was started again or did not answer, but not its elections', () => {
+  it('omits a node that restarted or did not respond, but counts its elections', () => {
     const from = mark(0, { told: new Map([['n1', told(9000, 50, 4)]]) });
     const to = mark(1000, {
       told: new Map([
@@ -87,7 +87,7 @@ describe('what was used between two marks', () => {
     expect(electionsBetween(calm, mark(1, { told: new Map([['n1', told(9001, 50, 4)]]) }))).to.equal(0);
   });
 
-  it('adds up', () => {
+  it('sums the usage of two intervals', () => {
     const part = spentBetween(
       mark(0, { told: new Map([['n1', told(1, 0)]]), machine_us: 0 }),
       mark(100, { client: cpu(5), told: new Map([['n1', told(101, 7)]]), machine_us: 50 }),
@@ -96,7 +96,7 @@ describe('what was used between two marks', () => {
     expect([sum.ms, sum.client, sum.syncs.get('n1'), sum.others_us]).to.deep.equal([200, cpu(10), 14, 90]);
   });
 
-  it('is read from the rows of metrics', () => {
+  it('reads uptime, CPU time, syncs and elections from metric rows', () => {
     const row = (name: `${MetricName}` | `${MetricName}_count`, value: number, labels = {}): MetricRow => [
       `${METRIC_PREFIX}${name}`,
       labels,
@@ -148,8 +148,8 @@ const SETTING = {
   load_after: 2,
 };
 
-describe('the figures of a load', () => {
-  it('are rates, quantiles and processor time a command', () => {
+describe('the results of a load benchmark', () => {
+  it('includes throughput, latency quantiles and CPU time per command', () => {
     const figures = loadFigures(SETTING, SAMPLE);
     expect(figures).to.deep.include({ ...SETTING, seconds: 0.5, commands: 1000, per_second: 2000, max_ms: 10 });
     expect(figures.p50_ms).to.be.within(5, 5.1);
@@ -160,7 +160,7 @@ describe('the figures of a load', () => {
     expect(figures).to.deep.include({ client_core_share: 0.012, other_cores: 0.5, syncs_per_s: { n2: 200 } });
   });
 
-  it('are cycles and hand-overs where locks are shared', () => {
+  it('includes cycles and handover latency if locks are shared', () => {
     const figures = loadFigures({ ...SETTING, bench: 'lock', names: 4 }, { ...SAMPLE, handOvers: LATENCIES });
     expect(figures.hand_over_p50_ms).to.equal(figures.p50_ms);
     expect(loadFigures(SETTING, SAMPLE).hand_over_p50_ms).to.equal(null);
@@ -169,13 +169,13 @@ describe('the figures of a load', () => {
     expect(text).to.include('cycles/s').and.to.include('handed over p50 ms');
   });
 
-  it('say into how many queues it went, if there were several', () => {
+  it('states the number of queues only if there are several', () => {
     const text = (queues: number) => reportText([loadFigures({ ...SETTING, queues }, SAMPLE)], false);
     expect(text(16)).to.contain('B into 16 queues, ');
     expect(text(1)).to.not.contain('into');
   });
 
-  it('have all their keys whatever could be told', () => {
+  it('has the same keys even if nothing could be measured', () => {
     const nothing: Sample = {
       ...SAMPLE,
       latencies: new Histogram(),
@@ -190,7 +190,7 @@ describe('the figures of a load', () => {
     expect(empty).to.deep.include({ leader: null, per_second: 0, p99_ms: 0, other_cores: null });
   });
 
-  it('tell what failed', () => {
+  it('reports errors, elections and an interrupt', () => {
     const failures = new Map([
       ['TIMEOUT', 2],
       ['QUEUE_FULL', 1],
@@ -216,8 +216,8 @@ const BROAD: LoadFigures = {
   error_codes: { TIMEOUT: 1000 },
 };
 
-describe('the tables of a bench', () => {
-  it('have a line for each depth, and fit 80 columns', () => {
+describe('benchmark report tables', () => {
+  it('prints one row per pipeline depth within 80 columns', () => {
     const text = reportText([BROAD, loadFigures(SETTING, SAMPLE)], true);
     for (const line of text.split('\n')) expect(line.length, line).to.be.at.most(COLUMNS);
     const lines = text.split('\n');
@@ -227,7 +227,7 @@ describe('the tables of a bench', () => {
     expect(lines[4]).to.match(/^ +64 +2000 +5\.\d+ +9\.\d+ +10 +200 +0 +0$/);
   });
 
-  it('show processor time beside its budget when asked', () => {
+  it('shows CPU time next to its budget on request', () => {
     const rows = reportText([loadFigures(SETTING, SAMPLE)], true)
       .split('\n')
       .map((line) => line.trim().split(/ {2,}/));
@@ -239,7 +239,7 @@ describe('the tables of a bench', () => {
     expect(reportText([loadFigures(SETTING, SAMPLE)], false)).to.not.contain('budget');
   });
 
-  it('have a line for each fault of a failover', () => {
+  it('prints one row per fault type of a failover benchmark', () => {
     const rest = { load_before: 1, load_after: 2, interrupted: false };
     const killed = failoverFigures('kill', [300, 20, 100, 60], new Map(), rest);
     expect(killed).to.deep.include({ trials: 4, median_ms: 80, min_ms: 20, max_ms: 300, gaps_ms: [300, 20, 100, 60] });
@@ -254,7 +254,7 @@ describe('the tables of a bench', () => {
     ]);
   });
 
-  it('have a line for each node at rest', () => {
+  it('prints one row per node of an idle benchmark', () => {
     const figures: IdleFigures = {
       ...{
         bench: 'idle',
@@ -273,7 +273,7 @@ describe('the tables of a bench', () => {
     expect(lines[4]).to.equal('total CPU 2.5 % of one core; elections 0; other processes - cores');
   });
 
-  it('have a line for each way to use caches or work queues, without times where one is too short to be told', () => {
+  it('prints one row per cache or job queue scenario, and omits latencies that are too short to measure', () => {
     const one = {
       bench: 'cache',
       in_flight: 1,
@@ -299,12 +299,12 @@ describe('the tables of a bench', () => {
     expect(reportText([work, { ...work, cpu_us: 21.5 }], false)).to.match(/CPU us.*\n.* - {2}1,1\n.* 21\.5 {2}1,1$/);
   });
 
-  it('are nothing when nothing was found', () => {
+  it('prints nothing if there are no results', () => {
     expect(reportText([], true)).to.equal('');
   });
 });
 
-describe('a cluster that a bench waits for', () => {
+describe('the cluster readiness check of a benchmark', () => {
   const view = (leader: string, applied: number, last = 7, term = 2) => ({
     groups: {
       s0: {
@@ -326,7 +326,7 @@ describe('a cluster that a bench waits for', () => {
     },
   });
 
-  it('agrees on a leader in a term, and everybody has applied the same', () => {
+  it('requires all nodes to agree on the leader, the term and the applied index', () => {
     expect(agreed([view('n1', 7), view('n1', 7)], 's0')).to.equal(true);
     expect(agreed([view('n1', 7), view('n2', 7)], 's0')).to.equal(false);
     expect(agreed([view('', 7), view('', 7)], 's0')).to.equal(false);

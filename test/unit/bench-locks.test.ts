@@ -37,8 +37,8 @@ class FakeLocks {
   }
 }
 
-describe('the lock load', () => {
-  it('gives each place a lock of its own, or deals out those that are shared', async () => {
+describe('the lock benchmark workload', () => {
+  it('gives each pipeline slot its own lock, or distributes the shared locks among the slots', async () => {
     const names = (shared: number) => {
       const locks = new FakeLocks();
       for (const call of new LockCycles([locks.cluster], shared).callsOf(6)) void call();
@@ -47,7 +47,7 @@ describe('the lock load', () => {
     expect([names(0), names(4), names(1)]).to.deep.equal([6, 4, 1]);
   });
 
-  it('times a hand-over from the beginning of a release to the next holder, as far as it counts', async () => {
+  it('times a handover from the start of a release to the next grant, only while measuring', async () => {
     const locks = new FakeLocks();
     let now = 0;
     const load = new LockCycles([locks.cluster], 1, () => now);
@@ -55,7 +55,7 @@ describe('the lock load', () => {
     for (const call of places) void call();
     load.count(true);
     await locks.grant();
-    expect(load.handOvers?.count, 'nobody gave it to the first').to.equal(0);
+    expect(load.handOvers?.count, 'the first holder has no predecessor').to.equal(0);
     now = 3;
     await locks.grant();
     await locks.release();
@@ -63,18 +63,21 @@ describe('the lock load', () => {
     now = 4;
     await locks.grant();
     expect(load.handOvers?.count).to.equal(2);
-    expect(load.handOvers?.quantile(0), 'the end of an earlier release changes nothing').to.be.within(1, 1.02);
+    expect(load.handOvers?.quantile(0), 'the completion of an earlier release does not affect the timing').to.be.within(
+      1,
+      1.02,
+    );
     await locks.release();
     await locks.release();
     await locks.grant();
-    expect(load.handOvers?.count, 'it lay free in between').to.equal(2);
+    expect(load.handOvers?.count, 'the lock was free in between').to.equal(2);
     load.count(false);
     void places[0]?.();
     await locks.grant();
     expect(load.handOvers?.count).to.equal(2);
   });
 
-  it('knows no hand-over where nothing is shared', () => {
+  it('records no handovers if no lock is shared', () => {
     expect(new LockCycles([], 0).handOvers).to.equal(null);
   });
 });

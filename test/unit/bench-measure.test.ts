@@ -63,8 +63,8 @@ class FakeWorkload implements Workload {
 const WANTED = { depth: 4, seconds: 0.2 };
 const NEVER = new AbortController().signal;
 
-describe('a measurement', () => {
-  it('leaves out what was answered before and after the time that counts', async () => {
+describe('benchmark measurement', () => {
+  it('excludes responses from before and after the measured interval', async () => {
     const workload = new FakeWorkload();
     const { latencies, spent, failures, interrupted, leader } = await measure(WATCHED, workload, WANTED, NEVER);
     expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.called);
@@ -73,7 +73,7 @@ describe('a measurement', () => {
     expect([workload.failures, workload.checks]).to.deep.equal([0, 1]);
   });
 
-  it('makes room and goes on until all the time is measured', async () => {
+  it('frees capacity and resumes until the full duration has been measured', async () => {
     const workload = new FakeWorkload();
     workload.calls_max = 500;
     const { latencies, spent } = await measure(WATCHED, workload, WANTED, NEVER);
@@ -82,7 +82,7 @@ describe('a measurement', () => {
     expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.called);
   });
 
-  it('ends with what there is when it is interrupted', async () => {
+  it('returns partial results when interrupted', async () => {
     const workload = new FakeWorkload();
     const interruption = new AbortController();
     let looks = 0;
@@ -101,14 +101,14 @@ describe('a measurement', () => {
     expect(interrupted).to.equal(true);
   });
 
-  it('is nothing when it is interrupted before anything counts', async () => {
+  it('fails with CANCELLED if interrupted before the measured interval starts', async () => {
     const interruption = new AbortController();
     interruption.abort();
     const error = await measure(WATCHED, new FakeWorkload(), WANTED, interruption.signal).catch((caught) => caught);
     expect(error).to.have.property('code', 'CANCELLED');
   });
 
-  it('gives up a load of which nothing succeeds, and tells what it failed with', async () => {
+  it('aborts a workload in which every call fails, and reports the error codes', async () => {
     const workload = new FakeWorkload();
     workload.fail = true;
     const { latencies, failures } = await measure(WATCHED, workload, { depth: 64, seconds: 3600 }, NEVER);

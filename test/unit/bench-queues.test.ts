@@ -34,10 +34,10 @@ class Shelf {
   }
 }
 
-describe('the queues of a bench', () => {
+describe('benchmark queues', () => {
   const sizes = ({ queues }: Shelf) => [...queues].map(([name, messages]) => [name, messages.length]);
 
-  it('are the default one, or share the load evenly, whichever client sends it', async () => {
+  it('uses the default queue, or spreads the messages of every client evenly over several queues', async () => {
     const one = new Shelf();
     const standard = new BenchQueues(one.clients(2), 1, 10);
     await standard.fill(6);
@@ -56,7 +56,7 @@ describe('the queues of a bench', () => {
     expect(many.enqueued).to.deep.equal([6, 6]);
   });
 
-  it('are emptied to the last message, and may be filled again', async () => {
+  it('empties every queue completely, and can fill the queues again', async () => {
     const shelf = new Shelf();
     const queues = new BenchQueues(shelf.clients(2), 3, 10);
     for (const count of [10, 500]) {
@@ -66,7 +66,7 @@ describe('the queues of a bench', () => {
     }
   });
 
-  it('take no messages of others', async () => {
+  it('rejects a queue that already contains messages', async () => {
     const shelf = new Shelf();
     shelf.of('q2').push('theirs');
     const error = await new BenchQueues(shelf.clients(1), 3, 10).refuseMessages().catch((caught) => caught);
@@ -74,7 +74,7 @@ describe('the queues of a bench', () => {
     expect(error.message).to.contain('queue q2 holds 1 messages');
   });
 
-  it('miss nothing that was acknowledged, none of them', async () => {
+  it('detects a lost acknowledged message in any queue', async () => {
     const shelf = new Shelf();
     const queues = new BenchQueues(shelf.clients(2), 3, 10);
     await queues.fill(30);
@@ -90,7 +90,7 @@ describe('the queues of a bench', () => {
     );
   });
 
-  it('may lack as many as have failed', async () => {
+  it('tolerates at most as many missing messages as there were failed enqueues', async () => {
     const shelf = new Shelf();
     const queues = new BenchQueues(shelf.clients(1), 2, 10);
     shelf.refuses = 'q1';

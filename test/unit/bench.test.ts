@@ -13,8 +13,8 @@ function histogram(...ms: readonly number[]): Histogram {
   return made;
 }
 
-describe('a histogram of latencies', () => {
-  it('tells every quantile within 1.6 %, never too low', () => {
+describe('the latency histogram', () => {
+  it('reports every quantile within 1.6 %, and never too low', () => {
     const durations = fc.array(fc.double({ min: 0.001, max: 3_600_000, noNaN: true }), {
       minLength: 1,
       maxLength: 200,
@@ -28,18 +28,18 @@ describe('a histogram of latencies', () => {
     );
   });
 
-  it('is exact to the microsecond below 128 of them', () => {
+  it('is exact to the microsecond below 128 microseconds', () => {
     for (let us = 0; us < 128; us++) expect(histogram(us / 1000, 1).quantile(0.5)).to.equal(us / 1000);
   });
 
-  it('counts what is out of range at its ends', () => {
+  it('clamps values that are out of range', () => {
     const odd = histogram(-1, 1e12);
     expect(odd.quantile(0)).to.equal(0);
     expect(odd.max_ms).to.equal((2 ** 32 - 1) / 1000);
     expect(odd.quantile(1)).to.equal(odd.max_ms);
   });
 
-  it('is nothing while it is empty, and again when it is cleared', () => {
+  it('reports zeros when empty and after being cleared', () => {
     const empty = histogram();
     expect([empty.count, empty.quantile(0.5), empty.max_ms]).to.deep.equal([0, 0, 0]);
     const cleared = histogram(5, 6);
@@ -74,8 +74,8 @@ async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise(setImmediate);
 }
 
-describe('a pipeline of calls', () => {
-  it('keeps as many under way as it is deep, no more', async () => {
+describe('the benchmark call pipeline', () => {
+  it('keeps exactly as many calls in flight as its depth', async () => {
     const calls = new Calls();
     const pipeline = new Pipeline({ calls: [calls.call], depth: 3, calls_max: 10 });
     expect(calls.underWay).to.have.length(3);
@@ -88,7 +88,7 @@ describe('a pipeline of calls', () => {
     expect([calls.made, calls.most, pipeline.acknowledged]).to.deep.equal([10, 3, 10]);
   });
 
-  it('gives every client its share, to within one', () => {
+  it('divides the depth evenly among the clients, to within one call', () => {
     const dealt = (depth: number) => {
       const clients = [new Calls(), new Calls(), new Calls()];
       new Pipeline({ calls: clients.map(({ call }) => call), depth, calls_max: 100 });
@@ -99,14 +99,14 @@ describe('a pipeline of calls', () => {
     expect(dealt(1)).to.deep.equal([1, 0, 0]);
   });
 
-  it('keeps to a client what is the share of it', async () => {
+  it('replaces a completed call with a call from the same client', async () => {
     const [first, second] = [new Calls(), new Calls()];
     new Pipeline({ calls: [first.call, second.call], depth: 2, calls_max: 100 });
     for (let i = 0; i < 5; i++) await first.end();
     expect([first.made, second.made]).to.deep.equal([6, 1]);
   });
 
-  it('lets what is under way end when it is stopped', async () => {
+  it('lets calls in flight complete when stopped', async () => {
     const calls = new Calls();
     const pipeline = new Pipeline({ calls: [calls.call], depth: 2, calls_max: 100 });
     pipeline.stop();
@@ -116,7 +116,7 @@ describe('a pipeline of calls', () => {
     expect([calls.made, pipeline.acknowledged]).to.deep.equal([2, 2]);
   });
 
-  it('counts what fails, by code, and goes on', async () => {
+  it('counts failures by error code and continues', async () => {
     const calls = new Calls();
     const pipeline = new Pipeline({ calls: [calls.call], depth: 2, calls_max: 5 });
     await calls.end(new ConcordError('TIMEOUT', 'the first'));
@@ -132,7 +132,7 @@ describe('a pipeline of calls', () => {
     expect([pipeline.acknowledged, pipeline.failed, pipeline.exhausted]).to.deep.equal([2, 3, false]);
   });
 
-  it('ends by itself when nothing but failures comes back', async () => {
+  it('stops automatically if every call fails', async () => {
     let made = 0;
     const call = () => {
       made++;
@@ -145,7 +145,7 @@ describe('a pipeline of calls', () => {
     expect(pipeline.exhausted).to.equal(true);
   });
 
-  it('leaves no failed call in the latencies', async () => {
+  it('excludes failed calls from the latencies', async () => {
     const calls = new Calls();
     const pipeline = new Pipeline({ calls: [calls.call], depth: 1, calls_max: 2 });
     const latencies = new Histogram();
@@ -157,11 +157,11 @@ describe('a pipeline of calls', () => {
     expect(latencies.count).to.equal(1);
   });
 
-  it('has ended at once when there is nothing to do', async () => {
+  it('ends immediately if the call limit is zero', async () => {
     await new Pipeline({ calls: [new Calls().call], depth: 4, calls_max: 0 }).ended;
   });
 
-  it('records from call to answer, and only while it is told to', async () => {
+  it('records the latency from call to response, only while recording is enabled', async () => {
     let now = 0;
     const calls = new Calls();
     const pipeline = new Pipeline({ calls: [calls.call], depth: 1, calls_max: 100 }, () => now);
@@ -184,14 +184,14 @@ describe('a pipeline of calls', () => {
   });
 });
 
-describe('the options of a bench', () => {
-  it('have defaults, kind by kind', () => {
+describe('benchmark options', () => {
+  it('applies the defaults of each benchmark kind', () => {
     for (const kind of BENCHES) expect(benchOptions(kind, DEFAULTS)).to.deep.equal(BENCH_DEFAULTS[kind]);
     const { inFlight, seconds } = benchOptions('queue', { ...DEFAULTS, inFlight: [1, 512], seconds: 3 });
     expect([inFlight, seconds]).to.deep.equal([[1, 512], 3]);
   });
 
-  it('have fewer commands under way than clients, but no more than their sessions may have', () => {
+  it('allows fewer commands in flight than clients, but not more than the sessions permit', () => {
     const wanted = (inFlight: number[], clients: number) => () =>
       benchOptions('queue', { ...DEFAULTS, inFlight, clients });
     expect(wanted([1], 8)).to.not.throw();
@@ -201,7 +201,7 @@ describe('the options of a bench', () => {
       .with.property('code', 'USAGE');
   });
 
-  it('leave the leaders of others alone', () => {
+  it('rejects a failover benchmark on an external cluster', () => {
     expect(() => benchOptions('failover', { ...DEFAULTS, connect: ['a:1'] }))
       .to.throw('--connect')
       .with.property('code', 'USAGE');

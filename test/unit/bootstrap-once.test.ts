@@ -28,7 +28,7 @@ describe('a node with an empty data directory', () => {
     return readTold(['--config', file], '', { variables: {}, addresses: [] });
   }
 
-  it('bootstraps with settings that were written by hand', () => {
+  it('bootstraps with hand-written settings', () => {
     checkBootstrap(settings(PEERS));
   });
 
@@ -55,14 +55,14 @@ describe('a node with an empty data directory', () => {
     checkBootstrap({ ...told, config: { ...told.config, data: join(folder, 'other') } });
   });
 
-  it('stops if a member that joined later knows it with other data', () => {
+  it('stops if a member that joined later has recorded another incarnation for its ID', () => {
     const bootstrap = new Bootstrap(newIdentity('shop', 'n1', 'new'), ['n1', 'n2', 'n3'], 1);
     const peer = { id: 'n4', cluster: 'shop#1', incarnation: 'a', bootstrapped: true, recorded: 'old' };
     expect(bootstrap.meet({ ...peer, cluster: 'other#1' }).verdict).to.equal('refuse');
     expect(bootstrap.meet(peer).verdict).to.equal('stop');
   });
 
-  it('recognizes only a member that knows its id with other data as from its former cluster', () => {
+  it('attributes a peer to its former cluster only if the peer has recorded another incarnation for its ID', () => {
     const own = { node: 'n1', incarnation: 'new', cluster: 'shop#2' };
     const hello = { role: 'peer', to: 'n1', bootstrapped: true, recorded: 'old', cluster: 'shop#1' } as const;
     expect(isFromFormerCluster(hello, own)).to.equal(true);
@@ -71,29 +71,29 @@ describe('a node with an empty data directory', () => {
   });
 });
 
-describe('the id of a node with `rejoin`', () => {
+describe('node ID selection with `rejoin`', () => {
   type Row = ResultOf<'member.list'>[number];
   const row = (id: string, state: Row[3]): Row => [id, '', `of-${id}`, state, 1];
   const place = { id: 'pod-1', data: '/data' };
 
-  it('is the configured one if the cluster has never had it', () => {
+  it('uses the configured ID if the cluster has never had it', () => {
     expect(chooseId(place, [row('pod-10', 'member'), row('pod-10-r2', 'member')])).to.equal('pod-1');
   });
 
-  it('is the next generation after the predecessor was removed', () => {
+  it('uses the next generation suffix after the predecessor was removed', () => {
     expect(chooseId(place, [row('pod-1', 'removed'), row('pod-1-r2', 'leaving')])).to.equal('pod-1-r3');
   });
 
-  it('is refused while the predecessor is a member', () => {
+  it('fails while the predecessor is still a member', () => {
     const members = [row('pod-1', 'removed'), row('pod-1-r2', 'member')];
     expect(() => chooseId(place, members, 'another')).to.throw(/concord remove pod-1-r2 /);
   });
 
-  it('stays the same if an interrupted join has succeeded', () => {
+  it('keeps the ID if an interrupted join has succeeded', () => {
     expect(chooseId(place, [row('pod-1-r2', 'member')], 'of-pod-1-r2')).to.equal('pod-1-r2');
   });
 
-  it('keeps the end of a long id, and has at most 32 characters', () => {
+  it('shortens a long ID to 32 characters and keeps its end', () => {
     const id = `${'p'.repeat(30)}-1`;
     expect(chooseId({ ...place, id }, [row(id, 'removed')])).to.equal(`${'p'.repeat(27)}-1-r2`);
   });

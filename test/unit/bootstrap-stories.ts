@@ -142,7 +142,7 @@ export class Story {
     const { from, to, kind, content } = letter;
     if (letter.lives !== from.lives + to.lives || from.stopped || to.stopped) return;
     const meeting = to.bootstrap.meet(content);
-    this.told.push(`${to.id} hears ${kind} of ${from.id} ${content.cluster}: ${meeting.verdict}`);
+    this.told.push(`${to.id} receives ${kind} from ${from.id} ${content.cluster}: ${meeting.verdict}`);
     if (meeting.verdict === 'stop') to.stopped = true;
     // Whoever is refused as somebody else and is no member stops.
     if (meeting.verdict === 'refuse' && meeting.error.code === 'UNKNOWN_MEMBER' && !from.bootstrap.kept.bootstrapped)
@@ -158,7 +158,7 @@ export class Story {
     if (identity === undefined) return;
     player.disk = identity;
     player.bootstrap.keep(identity);
-    this.told.push(`${player.id} has kept ${identity.cluster} ${identity.bootstrapped ? 'bootstrapped' : ''}`);
+    this.told.push(`${player.id} has persisted ${identity.cluster} ${identity.bootstrapped ? 'bootstrapped' : ''}`);
     this.#judge(player);
     for (const other of this.players) if (other !== player) this.#introduce(player, other);
   }
@@ -167,7 +167,7 @@ export class Story {
   #crash(player: Player, written: boolean): void {
     const [next] = player.writing;
     if (written && next !== undefined) player.disk = next;
-    this.told.push(`${player.id} dies`);
+    this.told.push(`${player.id} crashes`);
     player.start();
     this.#judge(player);
   }
@@ -175,7 +175,7 @@ export class Story {
   #lose(player: Player): void {
     this.#mayLose = false;
     this.lost = player.id;
-    this.told.push(`${player.id} loses its folder`);
+    this.told.push(`${player.id} loses its data directory`);
     player.disk = newIdentity('test', player.id, this.#incarnation());
     player.start();
   }
@@ -199,7 +199,7 @@ export class Story {
       throw new Error(`${player.id} is bootstrapped into ${cluster}, a second cluster:\n${told()}`);
     for (const { id } of this.players)
       if (incarnations[id] !== this.#cluster.incarnations[id])
-        throw new Error(`${player.id} takes ${id} for ${incarnations[id]}:\n${told()}`);
+        throw new Error(`${player.id} records ${id} as incarnation ${incarnations[id]}:\n${told()}`);
   }
 
   #any<T>(things: readonly T[]): T {

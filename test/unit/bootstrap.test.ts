@@ -32,9 +32,9 @@ const agreeing = (id: string, change: Partial<Introduction> = {}): Introduction 
   peer(id, { cluster: complete.cluster, recorded: 'a1', ...change });
 const bootstrapped = acquainted(complete, agreeing('n2'), agreeing('n3')).identity;
 
-describe('the bootstrap of a cluster', () => {
-  describe('of a fresh node', () => {
-    it('knows whom it meets, and keeps that once it has met all', () => {
+describe('cluster bootstrap', () => {
+  describe('a node with an empty data directory', () => {
+    it('records each peer, and persists the peers once it has met all initial members', () => {
       const bootstrap = acquainted(FRESH);
       expect(bootstrap.meet(peer('n2')).verdict).to.equal('welcome');
       expect(bootstrap.identity.members).to.deep.equal({ n2: 'a2' });
@@ -42,7 +42,7 @@ describe('the bootstrap of a cluster', () => {
       expect(isComplete(bootstrap.identity)).to.equal(false);
     });
 
-    it('tells and acts on nothing that is not durable', () => {
+    it('exposes only durable state to its peers', () => {
       const bootstrap = new Bootstrap(FRESH, MEMBERS, 1);
       bootstrap.meet(peer('n2'));
       expect(bootstrap.kept).to.deep.equal(FRESH);
@@ -50,60 +50,60 @@ describe('the bootstrap of a cluster', () => {
       expect(bootstrap.kept.members).to.deep.equal({ n2: 'a2' });
     });
 
-    it('takes the newer incarnation of one who lost its folder before anybody knew all', () => {
+    it('accepts a new incarnation of a peer as long as it does not know all initial members', () => {
       const bootstrap = acquainted(FRESH, peer('n2'), peer('n2', { incarnation: 'b2' }));
       expect(bootstrap.identity.members).to.deep.equal({ n2: 'b2' });
     });
 
-    it('is complete once it knows all, and not bootstrapped by that', () => {
+    it('derives the cluster name once it knows all initial members, but is not bootstrapped yet', () => {
       expect(complete.bootstrapped).to.equal(false);
       expect(complete.cluster).to.match(/^demo#[0-9a-f]{8}$/);
       expect(clusterName(complete.cluster)).to.equal('demo');
     });
 
-    it('is bootstrapped when all others are complete with the same members', () => {
+    it('bootstraps once every peer reports the same full set of members', () => {
       const bootstrap = acquainted(complete, agreeing('n2'));
       expect(bootstrap.identity.bootstrapped, 'n3 may not know n2').to.equal(false);
       expect(bootstrap.meet(agreeing('n3')).verdict).to.equal('remember');
       expect(bootstrap.identity).to.deep.equal({ ...complete, bootstrapped: true });
     });
 
-    it('is bootstrapped when one who is bootstrapped names the same members', () => {
+    it('bootstraps if an already bootstrapped peer reports the same members', () => {
       expect(acquainted(complete, agreeing('n2', { bootstrapped: true })).identity.bootstrapped).to.equal(true);
     });
 
-    it('is not bootstrapped on the word of one who has other members in mind', () => {
+    it('rejects a bootstrapped peer that reports a different set of members', () => {
       const bootstrap = new Bootstrap(complete, MEMBERS, 1);
       const meeting = bootstrap.meet(agreeing('n2', { cluster: 'demo#00000000', bootstrapped: true }));
       expect(complaint(meeting)).to.match(/^refuse WRONG_CLUSTER: .*demo#[0-9a-f]{8}.*demo#00000000/);
       expect(bootstrap.identity).to.equal(complete);
     });
 
-    it('learns from one who is complete already, and is not bootstrapped before it is complete itself', () => {
+    it('records an already bootstrapped peer, but does not bootstrap until it has met all initial members', () => {
       const bootstrap = acquainted(FRESH, agreeing('n2', { bootstrapped: true }));
       expect(bootstrap.identity).to.deep.equal({ ...FRESH, members: { n2: 'a2' } });
       bootstrap.meet(peer('n3'));
       expect(bootstrap.identity).to.deep.equal({ ...complete, bootstrapped: true });
     });
 
-    it('stops when one who is complete remembers another incarnation of it', () => {
+    it('stops if a peer that knows all members has recorded another incarnation for it', () => {
       const meeting = acquainted(FRESH).meet(agreeing('n2', { recorded: 'lost' }));
       expect(complaint(meeting)).to.match(
         /^stop UNKNOWN_MEMBER: n1 connected as incarnation a1 instead of lost: .*lost or replaced/,
       );
     });
 
-    it('forgets whom it met under another list of members, as soon as it is complete', () => {
+    it('drops peers from an earlier member list once it knows all initial members', () => {
       const before = { ...FRESH, members: { n7: 'a7' } };
       const bootstrap = acquainted(before, peer('n2'), peer('n3'));
       expect(bootstrap.identity).to.deep.equal(complete);
     });
 
-    it('is bootstrapped at once when it is alone', () => {
+    it('bootstraps immediately if it is the only member', () => {
       const bootstrap = new Bootstrap(FRESH, ['n1'], 1);
       expect(bootstrap.begin().verdict).to.equal('remember');
       expect(bootstrap.identity.bootstrapped).to.equal(true);
-      expect(bootstrap.kept.bootstrapped, 'durably').to.equal(false);
+      expect(bootstrap.kept.bootstrapped, 'not durable yet').to.equal(false);
     });
   });
 
@@ -111,15 +111,15 @@ describe('the bootstrap of a cluster', () => {
     ['complete', complete],
     ['bootstrapped', bootstrapped],
   ] as const)
-    describe(`of a node that is ${stage}`, () => {
-      it('welcomes the members that it knows, however far they are', () => {
+    describe(`a node that knows all initial members (stage: ${stage})`, () => {
+      it('accepts known members at any stage of their own bootstrap', () => {
         const bootstrap = new Bootstrap(identity, MEMBERS, 1);
         for (const one of [peer('n2'), peer('n2', { recorded: 'a1' }), agreeing('n2')])
           expect(bootstrap.meet(one).verdict).to.equal('welcome');
         expect(bootstrap.identity).to.equal(identity);
       });
 
-      it('refuses a member that comes with another incarnation, fresh or not', () => {
+      it('rejects a member that connects with another incarnation, whether or not that member is bootstrapped', () => {
         for (const change of [{}, { cluster: 'demo#12345678', bootstrapped: true, recorded: 'a1' }]) {
           const bootstrap = new Bootstrap(identity, MEMBERS, 1);
           const meeting = bootstrap.meet(peer('n2', { incarnation: 'b2', ...change }));
@@ -128,38 +128,38 @@ describe('the bootstrap of a cluster', () => {
         }
       });
 
-      it('goes on where it was after a restart', () => {
+      it('resumes from its persisted state after a restart', () => {
         const bootstrap = new Bootstrap(identity, MEMBERS, 1);
         expect(bootstrap.begin().verdict).to.equal('welcome');
         expect(bootstrap.kept).to.equal(identity);
       });
     });
 
-  describe('is not the end: a member', () => {
+  describe('membership changes after bootstrap', () => {
     const n4 = { incarnation: 'a4', address: '127.0.0.1:7104' };
     const now = new Map([
       ['n2', { incarnation: 'a2', address: '127.0.0.1:7102' }],
       ['n4', n4],
     ]);
 
-    it('learns from the cluster who has joined and who has left, and keeps it', () => {
+    it('learns which members have joined and left, and persists the new list', () => {
       const bootstrap = new Bootstrap(bootstrapped, MEMBERS, 1);
       expect(bootstrap.learn(now, 9).verdict).to.equal('remember');
       expect(bootstrap.identity.members).to.deep.equal({ n2: 'a2', n4: 'a4' });
       expect(bootstrap.identity.addresses['n4']).to.equal('127.0.0.1:7104');
-      expect(bootstrap.identity.firstMembers, 'what every log begins with').to.deep.equal(MEMBERS);
-      expect(bootstrap.learn(now, 12).verdict, 'the same again').to.equal('welcome');
+      expect(bootstrap.identity.firstMembers, 'every Raft log starts with the initial members').to.deep.equal(MEMBERS);
+      expect(bootstrap.learn(now, 12).verdict, 'unchanged members').to.equal('welcome');
     });
 
-    it('learns where the others look for it: so it notices at a later start that it has moved', () => {
+    it('persists its own registered address, so that a later start can detect an address change', () => {
       const bootstrap = new Bootstrap(bootstrapped, MEMBERS, 1);
       bootstrap.learn(now, 9);
       expect(bootstrap.learn(now, 12, '127.0.0.1:7101').verdict).to.equal('remember');
       expect(bootstrap.identity.addresses['n1']).to.equal('127.0.0.1:7101');
-      expect(bootstrap.learn(now, 14, '127.0.0.1:7101').verdict, 'the same again').to.equal('welcome');
+      expect(bootstrap.learn(now, 14, '127.0.0.1:7101').verdict, 'unchanged members').to.equal('welcome');
     });
 
-    it('holds on to that while it reads anew what was so before', () => {
+    it('ignores an older member list while it replays the Raft log', () => {
       const bootstrap = new Bootstrap(bootstrapped, MEMBERS, 1);
       bootstrap.learn(now, 9);
       const { identity } = bootstrap;
@@ -169,7 +169,7 @@ describe('the bootstrap of a cluster', () => {
       expect(bootstrap.identity).to.equal(identity);
     });
 
-    it('takes in who has joined, by its incarnation, and nobody who has left', () => {
+    it('accepts a joined member with the recorded incarnation, and rejects a member that has left', () => {
       const bootstrap = new Bootstrap(bootstrapped, MEMBERS, 1);
       bootstrap.learn(now, 9);
       expect(bootstrap.meet(agreeing('n4', { bootstrapped: true })).verdict).to.equal('welcome');
@@ -179,9 +179,9 @@ describe('the bootstrap of a cluster', () => {
     });
   });
 
-  describe('of any node', () => {
+  describe('a node at any stage', () => {
     for (const identity of [FRESH, complete, bootstrapped])
-      it(`refuses strangers and other clusters${identity === FRESH ? '' : `, ${identity.bootstrapped ? 'bootstrapped' : 'complete'}`}`, () => {
+      it(`rejects unknown nodes and other clusters${identity === FRESH ? '' : `, ${identity.bootstrapped ? 'when bootstrapped' : 'when it knows all members'}`}`, () => {
         const bootstrap = new Bootstrap(identity, MEMBERS, 1);
         expect(complaint(bootstrap.meet(peer('n4')))).to.match(/^refuse UNKNOWN_MEMBER: n4 .*n1, n2, n3/);
         expect(complaint(bootstrap.meet(peer('n1'))), 'itself').to.match(/^refuse UNKNOWN_MEMBER/);
@@ -189,17 +189,17 @@ describe('the bootstrap of a cluster', () => {
         expect(bootstrap.identity).to.equal(identity);
       });
 
-    it('refuses a cluster that was made without it', () => {
+    it('rejects a peer whose cluster was formed without it', () => {
       const meeting = acquainted(FRESH).meet(agreeing('n2', { recorded: '' }));
       expect(complaint(meeting)).to.equal('refuse UNKNOWN_MEMBER: n2 belongs to a cluster that does not include n1');
     });
 
-    it('tells apart clusters of one name and one set of node names', () => {
+    it('distinguishes clusters that have the same name and the same node IDs', () => {
       const other = acquainted(FRESH, peer('n2'), peer('n3', { incarnation: 'z' }));
       expect(other.identity.cluster).to.not.equal(complete.cluster);
     });
 
-    it('names the cluster alike on every member', () => {
+    it('derives the same cluster name on every member', () => {
       const n2 = new Bootstrap({ ...FRESH, node: 'n2', incarnation: 'a2' }, ['n3', 'n2', 'n1'], 1);
       n2.meet(peer('n3'));
       n2.meet(peer('n1'));
@@ -207,8 +207,8 @@ describe('the bootstrap of a cluster', () => {
     });
   });
 
-  describe('whatever the order of meetings and crashes', () => {
-    it('ends in one cluster of all', () => {
+  describe('random orders of connections and crashes', () => {
+    it('always forms one cluster that contains all nodes', () => {
       let early = 0;
       for (let seed = 1; seed <= 600; seed++) {
         const story = new Story(seededRandom(seed), false);
@@ -217,10 +217,10 @@ describe('the bootstrap of a cluster', () => {
         story.heal();
         expect(story.bootstrapped, `seed ${seed}\n${story.told.join('\n')}`).to.deep.equal(MEMBERS);
       }
-      expect(early, 'stories with an early and with a late end').to.be.within(60, 540);
+      expect(early, 'runs that had not bootstrapped before the faults stopped').to.be.within(60, 540);
     });
 
-    it('never takes in a node that lost its folder once anybody was bootstrapped, and goes on without it', () => {
+    it('excludes a node that lost its data directory after any node bootstrapped, and continues without it', () => {
       let lostMembers = 0;
       for (let seed = 1; seed <= 900; seed++) {
         const story = new Story(seededRandom(seed), true);
@@ -232,7 +232,7 @@ describe('the bootstrap of a cluster', () => {
         const others = story.players.filter(({ id }) => id !== story.lost).map(({ id }) => id);
         expect(story.bootstrapped, `seed ${seed}\n${story.told.join('\n')}`).to.deep.equal(others);
       }
-      expect(lostMembers, 'stories in which it mattered').to.be.above(45);
+      expect(lostMembers, 'runs in which a member lost its data directory').to.be.above(45);
     });
   });
 });

@@ -14,7 +14,7 @@ import { Replica } from './replica.js';
 const NOW = Date.parse('2026-12-01T00:00:00Z');
 
 describe('the cron search', () => {
-  it('returns the times that Croner does around changes of the UTC offset', () => {
+  it('returns the same times as the Croner library around changes of the UTC offset', () => {
     const transitions = [
       ['Europe/Berlin', '2027-03-28T01:00:00Z'],
       ['Europe/Berlin', '2027-10-31T01:00:00Z'],
@@ -32,7 +32,7 @@ describe('the cron search', () => {
         }
   });
 
-  it('gives up after a few hundred steps if all times are in a skipped hour', () => {
+  it('stops after a few hundred steps if every matching time is in an hour skipped by daylight saving time', () => {
     const zone = TimeZone.named('Europe/Berlin');
     let steps = 0;
     zone.offsetAt = (instant) => {
@@ -48,8 +48,8 @@ describe('the cron search', () => {
   });
 });
 
-describe('the planner', () => {
-  it('yields when its time is used up, and serves all schedules in turn although earlier ones are due again', () => {
+describe('the cron planner', () => {
+  it('yields when its time slice is used up, and plans schedules round-robin even if earlier ones are due again', () => {
     const replica = new Replica(shardMachine('s0'));
     for (const [i, name] of ['a', 'b', 'c'].entries())
       replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '* * * * * *', '', 0, false]);
@@ -88,7 +88,7 @@ describe('the planner', () => {
 describe('glob matching', () => {
   const textOf = (...units: string[]) => fc.array(fc.constantFrom(...units)).map((parts) => parts.join(''));
 
-  it('agrees with a regular expression, also for segments of more than 32 characters', () => {
+  it('agrees with a regular expression, including for segments of more than 32 characters', () => {
     const run = 'a'.repeat(20);
     const isSame = (name: string, pattern: string) =>
       fitsGlob(name, pattern) === new RegExp(`^${pattern.replaceAll('?', '.').replace(/\*+/g, '.*')}$`).test(name);

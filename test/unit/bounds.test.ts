@@ -74,8 +74,8 @@ function nearEdges({ shape, bound }: Field<unknown>): fc.Arbitrary<unknown> {
 
 const verdict = (name: OperationName, argument: unknown) => whyInvalid(OPERATIONS[name].number, encode(argument));
 
-describe('declared bounds', () => {
-  it('cover every number, size and encoded value of every operation', () => {
+describe('declared argument bounds', () => {
+  it('covers every number, size and encoded value of every operation', () => {
     const bare = Object.entries(OPERATIONS).flatMap(([name, { argument }]) =>
       unbounded(argument).map((holds) => `${name}: ${holds}`),
     );
@@ -83,7 +83,7 @@ describe('declared bounds', () => {
     expect(unbounded(tuple(list(orNull(u32), 1)))).to.deep.equal(['u32']);
   });
 
-  it('allow as many failures as a message can count', () => {
+  it('limits `max_deliver` to the number of failures that a message can record', () => {
     expect(QUEUES.limits.max_deliver_max.value).to.equal(FAILURES_MAX);
   });
 
@@ -98,19 +98,19 @@ describe('declared bounds', () => {
     ['file.put', ['a', HASH, 2 ** 33, HASH, null, 0, [], null], 'size must be 0 to', 'TOO_BIG'],
   ];
   for (const [name, argument, message, code = 'INVALID'] of rejected)
-    it(`reject a new ${name} with "${message}", but not a committed one`, () => {
+    it(`rejects a new ${name} with "${message}", but accepts an already committed one`, () => {
       expect(verdict(name, argument)?.message).to.contain(`${name}: ${message}`);
       expect(verdict(name, argument)?.code).to.equal(code);
       expect(() => OPERATIONS[name].argument.check(argument)).to.not.throw();
     });
 
-  it('keep the error codes of malformed arguments', () => {
+  it('keeps the existing error codes for malformed arguments', () => {
     expect(verdict('queue.enqueue', [1])?.code).to.equal('INVALID');
     expect(verdict('queue.finish', [1, 1, Buffer.alloc(65_537)])?.code).to.equal('TOO_BIG');
     expect(verdict('file.find', ['a'.repeat(1025), 0])?.code).to.equal('BAD_PATH');
   });
 
-  it('accept what worked in earlier releases', () => {
+  it('accepts arguments that were valid in earlier releases', () => {
     const accepted: readonly (readonly [OperationName, unknown])[] = [
       ['queue.consume', [U32_MAX, U32_MAX, 0, false]],
       ['queue.listen', [0, U32_MAX, U32_MAX]],
@@ -122,7 +122,7 @@ describe('declared bounds', () => {
     for (const [name, argument] of accepted) expect(verdict(name, argument), name).to.equal(undefined);
   });
 
-  it('accept the flush of the largest write that a cache can acknowledge', () => {
+  it('accepts the flush of the largest write that a cache can acknowledge', () => {
     const [key, value] = ['€'.repeat(255), Buffer.alloc(900_000, 0xc1)];
     const record = [value, 2 ** 52 + 1, U53_MAX, []];
     expect(verdict('line.write', [value, U53_MAX, null])).to.equal(undefined);
@@ -133,7 +133,7 @@ describe('declared bounds', () => {
 });
 
 describe('a committed user.set with a TTL beyond its bound', () => {
-  it('writes a row that can be read back, and the row that release 0.2.0 wrote reads back equal', () => {
+  it('writes a readable row that equals the row written by release 0.2.0', () => {
     const replica = new Replica(coordinationMachine().machine);
     replica.time = 1000;
     const session = replica.ask(0, 0, 'session.open', ['test', 10_000]) as number;

@@ -8,8 +8,8 @@ import { HOST, PEERS } from './keeping-world.js';
 
 const RECORD = { value: Buffer.from('x'), version: 2, until_ms: Number.POSITIVE_INFINITY };
 
-describe('the backup of a cache', () => {
-  it('is told that the log has a value, and so is the one before it, which may keep it still', () => {
+describe('a change of the backup replica of a cache', () => {
+  it('notifies both the current and the previous backup replica once a write is in the Raft log', () => {
     const sent: string[] = [];
     const up = ['n2', 'n3'];
     const sessions = [1, 2, 3].map((id) => ({ id, node: `n${id}` }));

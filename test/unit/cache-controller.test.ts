@@ -29,24 +29,24 @@ function playAll(options: CacheWorldOptions): Map<string, number> {
   return sum;
 }
 
-describe('cache: a key is one register for all who read and write it', () => {
-  it('through any of three caches, in whatever order messages arrive', () => {
+describe('linearizability of cached keys', () => {
+  it('holds for three caches with messages arriving in any order', () => {
     playAll({ caches: 3, keys: 2, failures: false });
   });
 
-  it('when caches die, stand still and lose their sessions', () => {
+  it('holds when caches crash, pause and lose their sessions', () => {
     playAll({ caches: 3, keys: 2, failures: true });
   });
 
-  it('when more of them read it than may have copies', () => {
+  it('holds when a key has more readers than the maximum number of copies', () => {
     playAll({ caches: 4, keys: 2, failures: true, sharers_max: 1 });
   });
 
-  it('for those too that only read, and leave lines to others', () => {
+  it('holds for caches that never take ownership of a cache line', () => {
     playAll({ caches: 3, keys: 2, failures: true, settings: { owns: false } });
   });
 
-  it('when there is room for two lines only; and lines go where the table says, and nowhere else', () => {
+  it('holds with a capacity of two cache lines, using only transitions from the transition table', () => {
     const seen = playAll({ caches: 2, keys: 6, failures: true, settings: { lines_max: 2 } });
     const allowed = new Set<string>();
     for (const [from, events] of Object.entries(TRANSITIONS))
@@ -57,8 +57,8 @@ describe('cache: a key is one register for all who read and write it', () => {
   });
 });
 
-describe('cache: with the memory of another node', () => {
-  it('a write is acknowledged, and outlives its owner or its backup; and every change of the table is met', () => {
+describe('cache writes acknowledged by a backup replica', () => {
+  it('survives the loss of the owner or the backup replica, and exercises every cache line transition', () => {
     const settings = { flush_ms: 50, lines_max: 2 };
     const seen = playAll({ caches: 3, keys: 3, failures: true, backups: true, settings });
     const ofTheTable = CHANGES.filter(([, , cause]) => cause !== 'expire').map((change) => change.join(' '));
@@ -66,12 +66,12 @@ describe('cache: with the memory of another node', () => {
     expect(missing).to.deep.equal([]);
   });
 
-  it('a write outlives them too when many of one key are on their way to a backup, in no order', () => {
+  it('survives failures when many writes of one key reach the backup replica out of order', () => {
     playAll({ caches: 3, keys: 1, failures: true, backups: true, settings: { flush_ms: 2000 } });
   });
 });
 
-describe('cache: one line', () => {
+describe('the cache controller with a single cache line', () => {
   const value = Buffer.from([1]);
   const granted = (state: 'S' | 'E', grant = 1) => ({
     grant,
@@ -96,7 +96,7 @@ describe('cache: one line', () => {
     return controller;
   }
 
-  it('is asked for again when its shard could not answer in time, and its readers wait on', () => {
+  it('requests the cache line again if the shard does not respond in time, while readers keep waiting', () => {
     const controller = new Controller<string>(SETTINGS);
     controller.sure(0);
     controller.read('k', 'reader', 0);
@@ -107,7 +107,7 @@ describe('cache: one line', () => {
     expect(doings(controller.take())).to.deep.equal(['tell']);
   });
 
-  it('is asked for once, however many want to read it', () => {
+  it('requests the cache line only once for several concurrent readers', () => {
     const controller = holding('I');
     for (const request of ['a', 'b', 'c']) controller.read('k', request, 0);
     expect(doings(controller.take())).to.deep.equal(['take']);
@@ -116,7 +116,7 @@ describe('cache: one line', () => {
     expect(controller.hit('k', 1)?.safe.version).to.equal(7);
   });
 
-  it('does not tell what was granted for readers who were turned away to those who came after them', () => {
+  it('does not serve later readers from a grant that was requested for rejected readers', () => {
     const controller = holding('I');
     controller.read('k', 'early', 0);
     controller.unsure();
@@ -127,7 +127,7 @@ describe('cache: one line', () => {
     expect(doings(controller.take())).to.deep.equal([]);
   });
 
-  it('tells the value before a write until the row has the new one', () => {
+  it('serves the previous value until the shard has stored the write', () => {
     const controller = holding('M');
     expect(controller.hit('k', 0)?.safe.version).to.equal(7);
     controller.flushed('k', 1, 8, 0, 0);
@@ -140,7 +140,7 @@ describe('cache: one line', () => {
     });
   });
 
-  it('is given back once its grant has come, when the recall came first', () => {
+  it('relinquishes the cache line after its grant arrives, if the recall arrived first', () => {
     const controller = holding('I');
     controller.write('k', change, 'mine', 0);
     controller.recalled('k', 1, 'I', 0);
@@ -150,7 +150,7 @@ describe('cache: one line', () => {
     expect(controller.stateOf('k')).to.equal('I');
   });
 
-  it('is not told any more when the session may have ended, and is still there when that lives', () => {
+  it('stops serving while the session lease is uncertain, and resumes once it is confirmed', () => {
     const controller = holding('E');
     controller.unsure();
     expect(controller.hit('k', 0)).to.equal(undefined);
@@ -160,14 +160,14 @@ describe('cache: one line', () => {
     expect(doings(controller.take())).to.deep.equal(['tell']);
   });
 
-  it('is not asked for in the next session when its own ends before the request goes out', () => {
+  it('drops an unsent request when its session ends, instead of sending it in the next session', () => {
     const controller = holding('I');
     controller.read('k', 'reader', 0);
     controller.ended(0);
     expect(doings(controller.take())).to.deep.equal(['drop']);
   });
 
-  it('is told for less time than its value has to live, by however much two clocks may differ', () => {
+  it('expires a value early by the maximum clock drift', () => {
     const controller = holding('I');
     controller.read('k', 'first', 1000);
     controller.granted('k', { ...granted('S'), expire_left_ms: 1000 }, 1100);
@@ -175,7 +175,7 @@ describe('cache: one line', () => {
     expect(controller.hit('k', 1910)).to.equal(undefined);
   });
 
-  it('is asked for anew once its value has expired, and may be had alone then', () => {
+  it('requests the cache line again after its value expires, and accepts an exclusive grant', () => {
     const controller = holding('I');
     controller.read('k', 'first', 0);
     controller.granted('k', { ...granted('S'), expire_left_ms: 100 }, 0);
@@ -187,7 +187,7 @@ describe('cache: one line', () => {
     expect(controller.history.transitions.get('S E expire')).to.equal(1);
   });
 
-  it('is given back once its value has expired, and whoever knew that has to ask again', () => {
+  it('invalidates and then relinquishes a cache line whose value has expired', () => {
     const controller = holding('I');
     controller.read('k', 'first', 0);
     controller.granted('k', { ...granted('S'), expire_left_ms: 100 }, 0);
@@ -199,7 +199,7 @@ describe('cache: one line', () => {
     expect([controller.held, controller.deadline()]).to.deep.equal([0, Number.POSITIVE_INFINITY]);
   });
 
-  it('is told no longer than the row has it when others may read it again, however late its grant came', () => {
+  it('does not serve a value past its expiry on the shard after a downgrade to shared, even if the grant arrived late', () => {
     const controller = holding('I');
     controller.read('k', 'first', 0);
     controller.granted('k', { ...granted('E'), expire_left_ms: 1000 }, 500);
@@ -208,7 +208,7 @@ describe('cache: one line', () => {
     expect(controller.hit('k', 1001)).to.equal(undefined);
   });
 
-  it('is told no longer than the row has it when that got the value long before others may read it', () => {
+  it('does not serve a value past its expiry on the shard if it was flushed long before a downgrade to shared', () => {
     const controller = holding('E');
     controller.write('k', { ...change, expire_ms: 1000 }, 'writer', 0);
     controller.flushed('k', 1, 8, 0, 1);
@@ -217,7 +217,7 @@ describe('cache: one line', () => {
     expect(controller.hit('k', 910)).to.equal(undefined);
   });
 
-  it('has its new backup keep at once what was written while the row was told of that one', () => {
+  it('replicates a pending write as soon as the shard has recorded the new backup replica', () => {
     const controller = holding('E');
     controller.nameBackup(5, 0);
     controller.write('k', change, 'flushed', 0);
@@ -234,7 +234,7 @@ describe('cache: one line', () => {
     });
   });
 
-  it('is still to be given back when the cache no longer holds it and the host has not sent it yet', () => {
+  it('keeps an evicted cache line in the list to relinquish until the host has sent it', () => {
     const controller = holding('M');
     controller.nameBackup(5, 0);
     controller.flushed('k', 1, 7, 5, 0);
@@ -247,7 +247,7 @@ describe('cache: one line', () => {
     expect(controller.gives).to.deep.equal([]);
   });
 
-  it('is given back with a few others at a time when there are many', () => {
+  it('relinquishes many cache lines in batches of limited size', () => {
     const controller = holding('S');
     for (const key of ['l', 'm', 'n']) {
       controller.read(key, 'reader', 0);
@@ -261,7 +261,7 @@ describe('cache: one line', () => {
   });
 
   for (const [state, events] of Object.entries(TRANSITIONS) as [LineState, (typeof TRANSITIONS)[LineState]][])
-    it(`does in state ${state} what the table says`, () => {
+    it(`follows the transition table in state ${state}`, () => {
       const acts: Record<LineEvent, (controller: Controller<string>) => void> = {
         read: (controller) => {
           if (controller.hit('k', 0) === undefined) controller.read('k', 'r', 0);
@@ -288,7 +288,7 @@ describe('cache: one line', () => {
     });
 });
 
-describe('cache: room', () => {
+describe('cache eviction', () => {
   /** Which of these reads were hits. */
   function hitsOf(keys: readonly string[], settings: Partial<ControllerSettings>): boolean[] {
     const controller = new Controller<string>({ ...SETTINGS, ...settings });
@@ -305,7 +305,7 @@ describe('cache: room', () => {
     });
   }
 
-  it('goes to what was used last', () => {
+  it('evicts the least recently used cache line', () => {
     expect(hitsOf(['a', 'b', 'a', 'c', 'a', 'b'], { lines_max: 2 })).to.deep.equal([
       false,
       false,
@@ -316,11 +316,11 @@ describe('cache: room', () => {
     ]);
   });
 
-  it('is bounded in bytes too', () => {
+  it('enforces the byte limit', () => {
     expect(hitsOf(['a', 'b', 'a'], { bytes_max: 500 })).to.deep.equal([false, false, false]);
   });
 
-  it('is bounded in bytes too when what is held gets longer values', () => {
+  it('enforces the byte limit when cached values grow', () => {
     const controller = new Controller<string>({ ...SETTINGS, bytes_max: 10_000 });
     controller.sure(0);
     const keys = Array.from({ length: 10 }, (_, i) => `${i}`);
@@ -333,7 +333,7 @@ describe('cache: room', () => {
     expect(controller.bytes).to.be.within(5000, 10_000);
   });
 
-  it('by SIEVE, is kept for what was read twice when others are read once', () => {
+  it('keeps a key that was read twice during a scan with SIEVE, but not with LRU', () => {
     const once = Array.from({ length: 10 }, (_, i) => `once${i}`);
     const keys = ['a', 'a', ...once, 'a'];
     expect(hitsOf(keys, { lines_max: 3, policy: 'sieve' }).at(-1)).to.equal(true);

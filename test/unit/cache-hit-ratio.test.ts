@@ -52,8 +52,8 @@ function hitsOfCache(trace: readonly string[]): number {
   return hits;
 }
 
-describe('the hit ratio of a cache', () => {
-  it('on a Zipf trace is that of an LRU of its size', () => {
+describe('the cache hit ratio', () => {
+  it('equals that of an LRU of the same size on a Zipf trace', () => {
     for (const seed of [1, 2, 3]) {
       const trace = zipf(seed);
       const hits = hitsOfCache(trace);

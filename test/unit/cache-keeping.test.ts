@@ -7,7 +7,7 @@ import { recordBytes } from '../../protocol/client/cache/wire.js';
 import { SimulatedTime } from '../simulation/time.js';
 import { HOST, PEERS } from './keeping-world.js';
 
-describe('cache: what two nodes have in memory', () => {
+describe('backup replication of cache writes', () => {
   const SELF = 2;
   let open: { id: number; node: string }[];
   let sure: boolean;
@@ -64,7 +64,7 @@ describe('cache: what two nodes have in memory', () => {
     keeping.receive('n1', { kind: 'record', owner: 1, backup: SELF, flushed, key: 'k', record });
   };
 
-  it('is written down when its owner is gone, once: who refuses that does so again', () => {
+  it('flushes the records of a disconnected owner once per disconnect, without retrying a rejected flush', () => {
     hear(0, 1);
     keeping.membersChanged();
     expect(saved).to.deep.equal([]);
@@ -77,10 +77,10 @@ describe('cache: what two nodes have in memory', () => {
       up = members;
       keeping.membersChanged();
     }
-    expect(saved, 'it was back meanwhile').to.deep.equal([1, 1]);
+    expect(saved, 'the owner reconnected and disconnected again').to.deep.equal([1, 1]);
   });
 
-  it('lets its node end once that is done, and all members say that they can do without it', () => {
+  it('allows shutdown only after its flush has finished and no member needs the node', () => {
     hear(0, 1);
     up = ['n3'];
     keeping.membersChanged();
@@ -92,12 +92,12 @@ describe('cache: what two nodes have in memory', () => {
     expect(keeping.mayStop()).to.equal(true);
   });
 
-  it('does not wait for a member of the release before, which knows no such question', () => {
+  it('does not delay shutdown for members on the previous release, which do not know the shutdown request', () => {
     older = ['n1', 'n3'];
     expect([keeping.mayStop(), told]).to.deep.equal([true, []]);
   });
 
-  it('is forgotten once the log has it, also while the session of the backup is in doubt', () => {
+  it('discards a record once it is in the Raft log, even while the session lease of the backup replica is uncertain', () => {
     hear(0, 1);
     expect(keeping.backups.bytes).to.be.above(100);
     sure = false;
@@ -105,7 +105,7 @@ describe('cache: what two nodes have in memory', () => {
     expect([keeping.backups.bytes, told]).to.deep.equal([0, ['kept']]);
   });
 
-  it('is brought to a shard once, in however many parts that tells of the lines of an owner that is gone', () => {
+  it('sends one recovery per shard and lost owner, even if the shard reports the cache lines in several messages', () => {
     for (const key of ['a', 'b', 'c']) keeping.answer('s0', [[1, key]]);
     keeping.answer('s1', [[1, 'd']]);
     const once = [
@@ -115,10 +115,10 @@ describe('cache: what two nodes have in memory', () => {
     expect(answers).to.deep.equal(once);
     ended();
     keeping.answer('s1', [[1, 'd']]);
-    expect(answers, 'it asks again').to.deep.equal([...once, ['s1', 1]]);
+    expect(answers, 'the shard repeats its request').to.deep.equal([...once, ['s1', 1]]);
   });
 
-  it('is kept by a node whose cache has opened two sessions, whichever of them ends', () => {
+  it('keeps a backup replica whose cache has two sessions when either session ends', () => {
     open.push({ id: 3, node: 'n1' }, { id: 4, node: 'n1' });
     keeping.look();
     expect(keeping.node).to.equal('n1');

@@ -13,8 +13,8 @@ function node(keys: readonly string[]) {
     orderOf('lines', argument).answer({ list: () => rows.values() } as never, '') as Row[];
 }
 
-describe('the lines of all caches', () => {
-  it('are told with every node that has one, or not at all', async () => {
+describe('the `lines` command with truncated responses', () => {
+  it('lists a key either with every node that caches it, or not at all', async () => {
     const keys = Array.from({ length: 1200 }, (_, nth) => `k${1000 + nth}`);
     const nodes: Record<string, ReturnType<typeof node>> = {
       n1: node(keys),

@@ -5,7 +5,7 @@ import { readChange, readGrant, recordOf } from '../../protocol/client/cache/wir
 import { decode, encode } from '../../protocol/codec.js';
 import { HELD } from '../../protocol/services/cache.js';
 
-describe('cache: values that come', () => {
+describe('decoding of cache values', () => {
   const value = Buffer.from('Balikpapan');
 
   /** As a socket has read it, with much else. */
@@ -18,9 +18,9 @@ describe('cache: values that come', () => {
   for (const [name, read] of Object.entries({
     'with a grant': () => readGrant(decode(sent([1, HELD.E, [value, 1, 0, []], 0]))),
     'with a write': () => readChange(sent([value, 0, null])),
-    'for a backup': () => recordOf(sent([value, 1, 0]), 0),
+    'as a backup replica': () => recordOf(sent([value, 1, 0]), 0),
   }))
-    it(`${name} can be kept for long, and what came with them is not`, () => {
+    it(`copies a value received ${name}, so that it does not retain the socket buffer`, () => {
       const kept = read()?.value;
       expect(kept).to.deep.equal(value);
       expect(kept?.buffer.byteLength).to.equal(value.length);

@@ -111,15 +111,15 @@ export class CacheWorld {
     for (const player of this.players) if (!player.sure) this.#renew(player);
     this.#settle();
     for (const { id, waiting } of this.players)
-      expect([...waiting], `requests that never end at ${id}`).to.deep.equal([]);
+      expect([...waiting], `requests that never complete on ${id}`).to.deep.equal([]);
     for (const key of this.#keys) {
       const { version } = this.directory.row(key);
-      expect(version, `version of ${key} in its row`).to.be.at.least(this.#floor.get(key) ?? 0);
+      expect(version, `version of ${key} stored on the shard`).to.be.at.least(this.#floor.get(key) ?? 0);
     }
     for (const player of this.players) this.#act(player, () => player.controller.evictAll(this.#clock(player)));
     this.#settle();
     for (const { id, controller } of this.players)
-      expect([controller.held, controller.bytes], `lines that ${id} keeps, and their bytes`).to.deep.equal([0, 0]);
+      expect([controller.held, controller.bytes], `cache lines and bytes still held by ${id}`).to.deep.equal([0, 0]);
     for (const key of this.#keys)
       expect([...this.directory.row(key).holders.keys()], `holders of ${key}`).to.deep.equal([]);
   }
@@ -222,7 +222,7 @@ export class CacheWorld {
     // A recall is told again and again until the line is back, and may come once more after that.
     if (what.kind !== 'recall' || this.#random() < 0.8) down.splice(at, 1);
     const now = this.#clock(player);
-    this.trace.push(`${player.id} hears ${what.kind} ${what.key} ${JSON.stringify(what)}`);
+    this.trace.push(`${player.id} receives ${what.kind} ${what.key} ${JSON.stringify(what)}`);
     this.#act(player, () => {
       if (what.kind === 'grant') controller.granted(what.key, what.grant, now);
       else if (what.kind === 'recall') controller.recalled(what.key, what.grant, what.to, now);
@@ -275,7 +275,7 @@ export class CacheWorld {
     if (orphan !== undefined && successor !== undefined) {
       const record = successor.backups.seal(orphan.owner).get(orphan.key) ?? null;
       const sent = record && { value: record.value, version: record.version, expire_left_ms: 0 };
-      this.trace.push(`${successor.id} answers for session ${orphan.owner} with ${orphan.key} ${record?.version}`);
+      this.trace.push(`${successor.id} recovers for session ${orphan.owner}: ${orphan.key} ${record?.version}`);
       this.directory.recover(successor.session, orphan.owner, orphan.key, sent);
       return;
     }
@@ -301,7 +301,7 @@ export class CacheWorld {
     this.failures++;
     player.sure = false;
     if (dice < 0.4) {
-      this.trace.push(`${player.id} dies`);
+      this.trace.push(`${player.id} crashes`);
       this.#over.add(player.session);
       player.controller = this.#controller();
       player.waiting.clear();
@@ -312,20 +312,20 @@ export class CacheWorld {
     }
     player.controller.unsure();
     player.cutOff = this.#random() < 0.7;
-    this.trace.push(`${player.id} is not sure`);
+    this.trace.push(`${player.id} has no valid lease`);
     if (dice < 0.7) this.#over.add(player.session);
   }
 
   /** It sends those who wait to another cache. */
   #turnAway(player: Player): void {
-    this.trace.push(`${player.id} turns all away who wait`);
+    this.trace.push(`${player.id} rejects all waiting requests`);
     for (const request of player.controller.abandon()) player.waiting.delete(request);
   }
 
   /** It hears whether its session lives. */
   #renew(player: Player): void {
     if (this.#isOver(player.session)) {
-      this.trace.push(`${player.id} hears that its session is over`);
+      this.trace.push(`${player.id} learns that its session has ended`);
       this.#act(player, () => player.controller.ended(this.#clock(player)));
       this.#restart(player);
     } else {
@@ -407,9 +407,9 @@ export class CacheWorld {
   #answered(player: Player, request: Request, { value, version }: LineRecord): void {
     const { key, floor } = request;
     const text = value === null ? 'nothing' : `${value}`;
-    this.trace.push(`${player.id} tells ${key} ${text}, version ${version}`);
-    expect(player.waiting.delete(request), 'a request is answered once').to.equal(true);
-    expect(version, `${player.id} tells a stale version of ${key}`).to.be.at.least(floor);
+    this.trace.push(`${player.id} returns ${key} ${text}, version ${version}`);
+    expect(player.waiting.delete(request), 'a request gets exactly one response').to.equal(true);
+    expect(version, `${player.id} returned a stale version of ${key}`).to.be.at.least(floor);
     const known = this.#values.get(`${key} ${version}`);
     if (known !== undefined) expect(text, `version ${version} of ${key}`).to.equal(known);
     this.#values.set(`${key} ${version}`, text);

@@ -18,7 +18,7 @@ const EXPIRED = { from: -9, days: -1 };
 const FUTURE = { from: 1 };
 const DAY_MS = 86_400_000;
 
-describe('the validation of certificate files', () => {
+describe('certificate file validation', () => {
   const root = new Authority('Root');
   const good = root.certify(NAME);
   let folder: string;
@@ -57,14 +57,20 @@ describe('the validation of certificate files', () => {
       () => ({ ...issued, ca: issuing.ca + root.copy(EXPIRED) }),
       /"CN=Root" expired/,
     ],
-    'an issuer for servers only': [() => below({ purposes: 'serverAuth' }), /extended key usage of the issuer/],
-    'an issuer for servers only that is alone in ca': [
+    'an issuer that is restricted to server authentication': [
+      () => below({ purposes: 'serverAuth' }),
+      /extended key usage of the issuer/,
+    ],
+    'a server-only issuer that is the only certificate in `ca`': [
       () => ({ ...issued, ca: issuing.copy({ issuer: root, purposes: 'serverAuth' }) }),
       /extended key usage of the issuer/,
     ],
-    'an issuer that may not sign certificates': [() => below({ usage: 'digitalSignature' }), /keyCertSign/],
-    'a name that the issuer may not certify': [() => below({ permitted: 'corp.example' }), /name constraints/],
-    'a key that may not sign': [() => root.certify(NAME, { usage: 'keyEncipherment' }), /digitalSignature/],
+    'an issuer that is not permitted to sign certificates': [() => below({ usage: 'digitalSignature' }), /keyCertSign/],
+    'a name outside the name constraints of the issuer': [
+      () => below({ permitted: 'corp.example' }),
+      /name constraints/,
+    ],
+    'a key that is not permitted to sign': [() => root.certify(NAME, { usage: 'keyEncipherment' }), /digitalSignature/],
     'a weak key': [
       () => root.certify(NAME, { keys: generateKeyPairSync('rsa', { modulusLength: 512 }) }),
       /key in the chain is too weak/,
@@ -78,25 +84,28 @@ describe('the validation of certificate files', () => {
     'an encrypted SEC1 key': [() => ({ ...good, key: encrypted('sec1') }), /key is encrypted/],
     'a chain in the wrong order': [() => ({ ...issued, cert: issuing.ca + issued.cert }), /wrong order/],
     'a missing intermediate': [() => ({ ...issued, ca: root.ca }), /"CN=Issuing".*missing intermediate/],
-    'joined blocks in ca': [() => ({ ...good, ca: issuing.ca.trim() + root.ca }), /without a newline/],
+    'PEM blocks in `ca` that are joined without a newline': [
+      () => ({ ...good, ca: issuing.ca.trim() + root.ca }),
+      /without a newline/,
+    ],
     'a truncated ca': [() => ({ ...good, ca: root.ca + issuing.ca.slice(0, 200) }), /ca is truncated/],
     'a DER file': [() => ({ ...good, cert: new X509Certificate(good.cert).raw }), /cert is in DER format/],
     'a PKCS#12 file': [() => ({ ...good, key: Buffer.from('308204000201033082', 'hex') }), /key is a PKCS#12 file/],
     'swapped files': [() => ({ ...good, cert: good.key }), /paths are not swapped/],
   };
   for (const [what, [files, cause]] of Object.entries(refused))
-    it(`refuses ${what}, and names the cause`, async () => {
+    it(`rejects ${what}, and names the cause`, async () => {
       expect(await verdict(files())).to.match(cause);
     });
 
-  it('accepts files with a byte order mark, CRLF or UTF-16, and joined blocks in cert', async () => {
+  it('accepts files with a byte order mark, CRLF or UTF-16, and PEM blocks in `cert` without a newline between them', async () => {
     const windows = (text: string) => `\uFEFF${text.replaceAll('\n', '\r\n')}`;
     const cert = windows(issued.cert.trim() + issuing.ca);
     const key = Buffer.from(windows(issued.key), 'utf16le');
     expect(await verdict({ cert, key, ca: Buffer.from(windows(root.ca), 'utf16le').swap16() })).to.equal('accepted');
   });
 
-  it('ignores expired and short-lived copies of an authority in any order, also for the expiry date', async () => {
+  it('ignores expired and short-lived copies of a CA certificate in any order, including for the expiry date', async () => {
     const copies = [EXPIRED, { days: 2 }, {}].flatMap((dates) => [
       root.copy(dates),
       issuing.copy({ ...dates, issuer: root }),
@@ -107,7 +116,7 @@ describe('the validation of certificate files', () => {
     }
   });
 
-  describe('at a reload', () => {
+  describe('certificate reload', () => {
     const start = () => {
       const events: string[] = [];
       const keeper = new CertificateKeeper(write(good), new TlsNetwork(credentialsOf(good)), {
@@ -117,7 +126,7 @@ describe('the validation of certificate files', () => {
       return { keeper, events };
     };
 
-    it('keeps the working certificate, and reports the cause once', async () => {
+    it('keeps the working certificate if the new files are invalid, and reports the cause once', async () => {
       const { keeper, events } = start();
       write(root.certify(NAME, EXPIRED));
       await Promise.all([keeper.look(), keeper.look()]);
@@ -128,7 +137,7 @@ describe('the validation of certificate files', () => {
       expect(keeper.refusal).to.equal(null);
     });
 
-    it('loads a certificate by itself once it is valid @long', async () => {
+    it('loads a not-yet-valid certificate automatically once it becomes valid @long', async () => {
       const { keeper, events } = start();
       const early = root.certify(NAME, { from: 3000 / DAY_MS });
       write(early);
@@ -137,7 +146,7 @@ describe('the validation of certificate files', () => {
       await until('the certificate is in use', () => keeper.files.cert === early.cert);
     });
 
-    it('names the users whom a certificate of another authority locks out', () => {
+    it('names the users that a certificate from another CA would lock out', () => {
       const [older, newer] = [credentialsOf(good), credentialsOf(new Authority('Other').certify(NAME))];
       const user = (...authorities: (Buffer | null)[]) => ({
         rights: [],

@@ -79,8 +79,8 @@ function mostlyRemoved(): StoreWorld {
   return world;
 }
 
-describe('chunks on the disk of a node', () => {
-  it('are there after a power cut at any moment once they were said to be, and whole or not at all if not', () => {
+describe('the chunk store', () => {
+  it('keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk', () => {
     const step = fc.oneof(
       { weight: 6, arbitrary: fc.record({ write: fc.nat(30), length: fc.constantFrom(1, 1000, 300_000) }) },
       { weight: 6, arbitrary: fc.record({ pass: fc.integer({ min: 1, max: 12 }) }) },
@@ -140,7 +140,7 @@ describe('chunks on the disk of a node', () => {
     );
   });
 
-  it('that grow take the room of what is added, and stay in few pieces', () => {
+  it('uses space only for the appended bytes of a growing chunk, and keeps it in few fragments', () => {
     const world = new StoreWorld();
     const used = () =>
       world.files().reduce((bytes, file) => bytes + world.disk.contents(`${FOLDER}/${file}`).length, 0);
@@ -170,7 +170,7 @@ describe('chunks on the disk of a node', () => {
     expect(read).to.deep.equal([true, 2]);
   });
 
-  it('that come together share a file, and its sync', () => {
+  it('writes concurrent chunks to one pack with a shared sync', () => {
     const world = new StoreWorld();
     world.time.settle();
     let written = 0;
@@ -179,7 +179,7 @@ describe('chunks on the disk of a node', () => {
     expect([written, world.files()]).to.deep.equal([64, ['1']]);
   });
 
-  it('go with their file when nobody needs one of them, and move out of one of which most is not needed', () => {
+  it('deletes a pack with no needed chunks, and compacts a pack that is mostly garbage', () => {
     const world = new StoreWorld();
     for (let i = 0; i < 10; i++) world.write(i);
     world.time.settle();
@@ -193,7 +193,7 @@ describe('chunks on the disk of a node', () => {
     expect(world.files()).to.deep.equal([]);
   });
 
-  it('are put together when they came one by one, each of them a few times only', () => {
+  it('merges small packs, and rewrites each chunk only a few times', () => {
     const world = new StoreWorld();
     for (let i = 0; i < 300; i++) {
       world.write(i, 100);
@@ -210,7 +210,7 @@ describe('chunks on the disk of a node', () => {
     for (const i of [0, 150, 299]) expect(world.read(i, 100)).to.deep.equal(chunk(i, 100).data);
   });
 
-  it('that are neighbours are read together when they move', () => {
+  it('reads adjacent chunks together during compaction', () => {
     const world = mostlyRemoved();
     // Those from 0 to 9 and from 20 to 29 take a read each: all further ones fail.
     world.disk.faults.fail({ operation: 'read', path: FOLDER, code: 'EIO', skip: 2, times: 100 });
@@ -221,13 +221,13 @@ describe('chunks on the disk of a node', () => {
     for (const i of [0, 9, 20, 29]) expect(world.read(i)).to.deep.equal(chunk(i).data);
   });
 
-  it('are read no more than 256 KiB at once, and from one file', () => {
+  it('limits a combined read to 256 KiB and to one pack', () => {
     const length = 100 << 10;
     const places = [1, 1, 1, 2].map((number, i) => ({ pack: { number }, offset: i * length, length }) as Place);
     expect(stretchesOf(places).map((stretch) => stretch.places.length)).to.deep.equal([2, 1, 1]);
   });
 
-  it('move although a neighbour has rotted, or cannot be read', () => {
+  it('moves a chunk during compaction even if an adjacent chunk is corrupt or unreadable', () => {
     const stayed = (harm: (world: StoreWorld) => void) => {
       const world = mostlyRemoved();
       harm(world);
@@ -243,7 +243,7 @@ describe('chunks on the disk of a node', () => {
     expect(stayed(fail)).to.deep.equal([0]);
   });
 
-  it('are known as rotten when they are read, and can be written anew', () => {
+  it('detects a corrupt chunk on read, and allows it to be rewritten', () => {
     const world = new StoreWorld();
     for (const i of [1, 2]) world.write(i);
     world.time.settle();
@@ -255,7 +255,7 @@ describe('chunks on the disk of a node', () => {
     expect(world.read(1)).to.deep.equal(chunk(1).data);
   });
 
-  it('are refused while the disk is full or nearly so, and leave nothing behind', () => {
+  it('rejects writes while the disk is full or nearly full, and leaves no partial pack', () => {
     const world = new StoreWorld();
     world.write(1);
     world.time.settle();
@@ -274,7 +274,7 @@ describe('chunks on the disk of a node', () => {
     expect([told.at(-1), world.read(2)]).to.deep.equal(['', chunk(2).data]);
   });
 
-  it('make room on a disk that is nearly full when most of them are removed', () => {
+  it('compacts a mostly removed pack even if the disk is nearly full', () => {
     const world = new StoreWorld();
     for (let i = 0; i < 10; i++) world.write(i);
     world.time.settle();
@@ -285,7 +285,7 @@ describe('chunks on the disk of a node', () => {
     expect([world.files(), world.read(0)]).to.deep.equal([['2'], chunk(0).data]);
   });
 
-  it('outlive a start at which the disk cannot be read', () => {
+  it('keeps all chunks after disk errors during startup', () => {
     const operations = ['list', 'open', 'read', 'sync'] as const;
     for (const operation of operations)
       for (let skip = 0; skip < 12; skip++) {
@@ -309,7 +309,7 @@ describe('chunks on the disk of a node', () => {
       }
   });
 
-  it('of a file whose list of them has rotted are not there, and the file is put aside', () => {
+  it('quarantines a pack with a corrupt index, and reports its chunks as missing', () => {
     const world = new StoreWorld();
     for (let i = 1; i <= 5; i++) {
       world.write(i);
@@ -321,7 +321,7 @@ describe('chunks on the disk of a node', () => {
     expect(world.files()).to.deep.equal(['1.damaged', '2', '3', '4', '5']);
   });
 
-  it('stay as they are once they are closed, also while small files are being put together', () => {
+  it('changes no file after it is closed, even if a compaction was in progress', () => {
     for (let steps = 0; steps < 60; steps++) {
       const world = new StoreWorld();
       for (let i = 0; i < 40; i++) world.write(i);

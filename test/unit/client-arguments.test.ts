@@ -6,7 +6,7 @@ import { type CallOptions, type Cluster, type ConcordError, connect, type Lock }
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: arguments', () => {
+describe('client argument validation', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -26,7 +26,7 @@ describe('client: arguments', () => {
     await world.result(cluster.close());
   });
 
-  it('take null for what is not given', async () => {
+  it('treats null as an omitted option', async () => {
     const nothing = any({ signal: null, timeout_ms: null, node: null, onReceipt: null, wait_ms: null });
     expect(await world.result(cluster.queue().enqueue(1, nothing))).to.equal(1);
     expect(await world.result(cluster.queue().dequeue(nothing))).to.deep.equal({ id: 1, body: 1 });
@@ -47,7 +47,7 @@ describe('client: arguments', () => {
     'options must be an object': 'soon',
   };
   for (const [words, options] of Object.entries(wrongOptions))
-    it(`are refused before anything is sent: ${words}`, async () => {
+    it(`rejects an invalid option before sending anything: ${words}`, async () => {
       for (const call of [
         () => cluster.queue().enqueue(1, any(options)),
         () => cluster.queue().size(any(options)),
@@ -62,7 +62,7 @@ describe('client: arguments', () => {
       expect(fake.nodes.flatMap(({ received }) => received)).to.deep.equal([]);
     });
 
-  it('name queues, locks and semaphores by text', async () => {
+  it('rejects a queue, lock or semaphore name that is not a valid string', async () => {
     for (const wrong of [7, {}, null, 'x'.repeat(256), 'half \ud83d']) {
       const name = any(wrong);
       for (const call of [
@@ -79,7 +79,7 @@ describe('client: arguments', () => {
     expect(await failure(cluster.lock('').acquire())).to.include({ code: 'INVALID' });
   });
 
-  it('give addresses as host:port, and are told so without a wait', async () => {
+  it('rejects malformed addresses and connect options immediately', async () => {
     for (const wrong of ['http://n1:7101', 'n1', 'n1:7101/', ' n1:7101', 7101]) {
       const error = await connect({ nodes: [any(wrong)], env: world }).catch((refused: ConcordError) => refused);
       expect(error).to.include({ code: 'INVALID' });
@@ -96,14 +96,14 @@ describe('client: arguments', () => {
     }
   });
 
-  it('are functions where something is called back', async () => {
+  it('rejects a callback that is not a function', async () => {
     expect(() => cluster.observe(any(undefined))).to.throw('the listener must be a function');
     expect(() => cluster.onLockNews(any({}))).to.throw('the listener must be a function');
     expect(await failure(cluster.withLock('k', any(undefined)))).to.include({ code: 'INVALID' });
     expect(fake.groups.c.locks.held('k')).to.equal(0);
   });
 
-  it('may wait for fractions of a millisecond', async () => {
+  it('accepts durations with fractions of a millisecond, but not negative durations', async () => {
     expect(await world.result(cluster.queue().dequeue({ wait_ms: 0.5 }))).to.equal(undefined);
     const thirds = { wait_ms: 1000 / 3, hold_ms: 10_000 / 3, delay_ms: 100 / 3 };
     await world.result((await world.result(cluster.lock('k').acquire(thirds))).release());
@@ -112,7 +112,7 @@ describe('client: arguments', () => {
       .and.have.property('message', '`hold_ms` must be a number of milliseconds from 0 to 4294967295, got -1');
   });
 
-  it('are bytes in any Uint8Array, and plain objects of any realm', async () => {
+  it('accepts any Uint8Array as bytes, and plain objects from any realm', async () => {
     const values = [new Uint8Array([1, 2]), { inside: [new Uint8Array([3])] }, runInNewContext('({ a: [{ b: 1 }] })')];
     for (const value of values) await world.result(cluster.queue().enqueue(value));
     expect(enqueued()).to.deep.equal([Buffer.from([1, 2]), { inside: [Buffer.from([3])] }, { a: [{ b: 1 }] }]);
@@ -120,13 +120,13 @@ describe('client: arguments', () => {
     expect(enqueued()[3]).to.equal(7);
   });
 
-  it('are TOO_BIG together, each of which is not', async () => {
+  it('fails with TOO_BIG if messages exceed the request limit together but not individually', async () => {
     const error = await failure(cluster.queue().produceMany([1, 2].map(() => 'x'.repeat(600_000))));
     expect(error).to.include({ code: 'TOO_BIG', definite: true });
     expect(error.message).to.match(/^queue\.produce: the request has 12\d{5} bytes; the maximum is 1000000$/);
   });
 
-  it('are TOO_BIG when they are', async () => {
+  it('fails with TOO_BIG for a value that exceeds the size limit', async () => {
     const big = [Buffer.alloc(1_000_001), 'x'.repeat(2_000_000), Array.from({ length: 70_000 }, () => 1)];
     for (const value of big) {
       expect(await failure(cluster.queue().enqueue(value))).to.include({ code: 'TOO_BIG', definite: true });
@@ -135,7 +135,7 @@ describe('client: arguments', () => {
     expect(await failure(cluster.admin('log', Buffer.alloc(1 << 20)))).to.include({ code: 'TOO_BIG' });
   });
 
-  it('of what nodes would close the connection for never leave', async () => {
+  it('rejects locally the arguments that would make a node close the connection', async () => {
     expect(await failure(cluster.admin('x'.repeat(33), null))).to.include({ code: 'INVALID' });
     expect(() => cluster.observe(() => {}, { interval_ms: 2 ** 32 })).to.throw(
       '`interval_ms` must be a number of at most',
@@ -143,14 +143,14 @@ describe('client: arguments', () => {
     expect(() => cluster.observe(() => {}, { interval_ms: Number.NaN })).to.throw('interval_ms');
   });
 
-  it('are sent as they were when they were given', async () => {
+  it('sends an argument as it was at the time of the call, even if it is mutated later', async () => {
     const argument: Record<string, unknown> = { group: 's0' };
     const call = cluster.admin('transfer', argument);
     argument['group'] = () => {};
     await world.result(call);
   });
 
-  describe('that go wrong later', () => {
+  describe('errors during lock calls', () => {
     const throwing: CallOptions = {
       onReceipt() {
         throw new RangeError('mine');
@@ -162,14 +162,14 @@ describe('client: arguments', () => {
       lock = await world.result(cluster.lock('mode').acquire());
     });
 
-    it('leave no lock without a handle: what onReceipt throws is the end of the call, and the lock is free', async () => {
+    it('rejects with the error that `onReceipt` throws, and releases the acquired lock', async () => {
       expect(await failure(cluster.lock('k').acquire(throwing))).to.be.instanceOf(RangeError);
       expect(await failure(cluster.semaphore('k').acquire(1, throwing))).to.be.an('error');
       await world.pass(100);
       expect(fake.groups.c.locks.held('k')).to.equal(0);
     });
 
-    it('leave a lock in the mode that it has when its conversion is refused', async () => {
+    it('keeps the mode of a lock if its conversion has invalid options', async () => {
       for (const wrong of [{ timeout_ms: -1 }, { signal: any(new AbortController()) }, { wait_ms: -1 }]) {
         expect(await failure(lock.convert('s', wrong))).to.include({ code: 'INVALID' });
         expect(lock.mode).to.equal('x');
@@ -177,7 +177,7 @@ describe('client: arguments', () => {
     });
   });
 
-  it('may be one signal for any number of calls, without a warning of a leak', async () => {
+  it('shares one abort signal among many calls without a listener leak warning', async () => {
     const warnings: Error[] = [];
     const hear = (warning: Error) => warnings.push(warning);
     process.on('warning', hear);

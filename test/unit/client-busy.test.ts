@@ -7,7 +7,7 @@ import { FakeWorld } from './fake-world.js';
 
 const TIMEOUT_MS = 200;
 
-describe('client: a busy program', () => {
+describe('a client whose event loop is blocked past the timeout', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -30,33 +30,33 @@ describe('client: a busy program', () => {
     await world.result(cluster.close());
   });
 
-  it('gets the answer to a command that arrived meanwhile', async () => {
+  it('returns a command response that arrived while it was blocked', async () => {
     const call = cluster.queue().enqueue('second');
     await world.pass(1);
     await busy(2 * TIMEOUT_MS);
     expect(await world.result(call)).to.equal(2);
   });
 
-  it('gets the answer to a read and to an admin word that arrived meanwhile', async () => {
+  it('returns read and admin responses that arrived while it was blocked', async () => {
     const calls = Promise.all([cluster.queue().size(), cluster.admin('status', null)]);
     await world.pass(1);
     await busy(2 * TIMEOUT_MS);
     expect((await world.result(calls))[0]).to.equal(1);
   });
 
-  it('gets the answer to a command that could not even be sent before', async () => {
+  it('sends and completes a command that it had not sent before it was blocked', async () => {
     const call = cluster.queue().enqueue('second');
     await busy(2 * TIMEOUT_MS);
     expect(await world.result(call)).to.equal(2);
   });
 
-  it('is connected, though all the time for that has passed', async () => {
+  it('connects even though the connect timeout passed while it was blocked', async () => {
     const connected = connect({ nodes: fake.addresses, env: world, timeout_ms: TIMEOUT_MS });
     await busy(6000);
     await world.result((await world.result(connected)).close());
   });
 
-  it('hears soon that there is no answer', async () => {
+  it('fails with TIMEOUT about a second after resuming if no response arrives', async () => {
     fake.stuck = true;
     const call = cluster.queue().enqueue('second');
     const ended = call.catch((error: ConcordError) => error);

@@ -4,7 +4,7 @@ import { type Cluster, type ConcordError, connect } from '../../protocol/client/
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: a write to a cache', () => {
+describe('a client cache write to a node that dies', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -28,14 +28,14 @@ describe('client: a write to a cache', () => {
       .cache()
       .set('k', 1, { timeout_ms: 60_000 })
       .then(
-        () => expect.fail('nobody has answered'),
+        () => expect.fail('the write succeeded without a response'),
         (error: ConcordError) => ({ error, ms: world.scheduler.now() - began_ms }),
       );
     await world.until(() => writesAt('n1') === 1);
     return () => world.result(settled);
   }
 
-  it('is settled as soon as nobody listens where the node was, and is never sent to another', async () => {
+  it('fails as soon as the node refuses connections, and is never sent to another node', async () => {
     const settled = await unanswered();
     fake.node('n1').kill();
     const { error, ms } = await settled();
@@ -45,7 +45,7 @@ describe('client: a write to a cache', () => {
     expect([writesAt('n2'), writesAt('n3')]).to.deep.equal([0, 0]);
   });
 
-  it('is settled when another process answers in its place', async () => {
+  it('fails as soon as a restarted process responds at the address of the node', async () => {
     const settled = await unanswered();
     const node = fake.node('n1');
     node.kill();
@@ -58,7 +58,7 @@ describe('client: a write to a cache', () => {
     expect(writesAt('n1')).to.equal(1);
   });
 
-  it('is asked about again while the same process may still answer', async () => {
+  it('is retried after a reconnect while the same process may still respond', async () => {
     const settled = await unanswered();
     const node = fake.node('n1');
     node.kill();
@@ -68,7 +68,7 @@ describe('client: a write to a cache', () => {
     expect((await settled()).error).to.include({ code: 'TIMEOUT', definite: false });
   });
 
-  it('is done by another node at once when it had not left this process: its node died while the program computed', async () => {
+  it('goes to another node immediately if its node died before the write was sent', async () => {
     for (const node of fake.nodes) node.intercept = (message) => message.kind === 'cache_write';
     world.compute();
     fake.node('n1').kill();

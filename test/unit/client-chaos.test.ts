@@ -138,8 +138,9 @@ async function run(seed: number, { nodes, placement, queues }: Scene): Promise<v
   for (const { queue, value, id, error } of ends) {
     const group = fake.group(clusters[0]?.groupOf(queue) ?? '');
     if (id !== undefined)
-      expect(group.queue(queue).enqueued[id - 1], 'the result is the one of this command').to.equal(value);
-    if (error?.definite) expect(enqueued(), `${value}: ${error.code} says never`).not.to.include(value);
+      expect(group.queue(queue).enqueued[id - 1], 'the returned ID belongs to this command').to.equal(value);
+    if (error?.definite)
+      expect(enqueued(), `${value} ran despite the definite error ${error.code}`).not.to.include(value);
   }
   for (const { clientId } of clusters) for (const shard of fake.shards) checkOrder(shard, clientId);
   // Whatever was given up, the lanes go on.
@@ -150,7 +151,8 @@ async function run(seed: number, { nodes, placement, queues }: Scene): Promise<v
   await world.pass(10_000);
   const before = enqueued().length;
   for (const { value, error } of ends) {
-    if (error?.definite) expect(enqueued(), `${value}: ${error.code} says never, later too`).not.to.include(value);
+    if (error?.definite)
+      expect(enqueued(), `${value} ran later despite the definite error ${error.code}`).not.to.include(value);
   }
   await world.result(Promise.all(clusters.map((cluster) => cluster.close())));
   expect(enqueued().length).to.equal(before);
@@ -159,7 +161,7 @@ async function run(seed: number, { nodes, placement, queues }: Scene): Promise<v
 function checkOrder({ enqueued }: FakeGroup, clientId: string): void {
   const mine = enqueued.map(String).filter((value) => value.startsWith(clientId));
   const order = mine.map((value) => Number(value.slice(2)));
-  expect(order, 'the order of the calls').to.deep.equal([...order].sort((a, b) => a - b));
+  expect(order, 'commands run in call order').to.deep.equal([...order].sort((a, b) => a - b));
 }
 
 /** Dequeues, most of them waiting, until `stop` is true. Returns the bodies that arrived and how many calls ended in doubt. */
@@ -223,7 +225,7 @@ async function runConsumers(seed: number): Promise<void> {
   expect(new Set(bodies).size, 'nothing is delivered twice').to.equal(bodies.length);
   expect(enqueued).to.include.members(bodies);
   const missing = enqueued.length - fake.groups.s0.queue('').messages.length - bodies.length;
-  expect(missing, 'what is missing went to calls that ended in doubt').to.be.within(0, doubts);
+  expect(missing, 'only calls with an indefinite error can lose a message').to.be.within(0, doubts);
   for (const { value, error } of ends) if (error?.definite) expect(enqueued).not.to.include(value);
   await world.pass(5000);
   const kept = [...lanes.values()].reduce((sum, lane) => sum + lane.outcomes.size, 0);
@@ -237,13 +239,15 @@ function pause(world: FakeWorld, ms: number): Promise<void> {
   });
 }
 
-describe('client: chaos', () => {
+describe('the client under random faults', () => {
   for (let seed = 1; seed <= 12; seed++) {
-    it(`keeps exactly once, the order, and its word (seed ${seed})`, () => run(seed, ONE_SHARD));
-    it(`keeps them where shards move from node to node (seed ${seed})`, () => run(seed, SHARDS));
-    it(`delivers to those who wait, and ends sessions, without a loss (seed ${seed})`, () => runConsumers(seed));
+    it(`runs commands exactly once and in order, and never after a definite error (seed ${seed})`, () =>
+      run(seed, ONE_SHARD));
+    it(`runs commands exactly once and in order while shards move between nodes (seed ${seed})`, () =>
+      run(seed, SHARDS));
+    it(`loses no message to waiting consumers while their sessions expire (seed ${seed})`, () => runConsumers(seed));
   }
   for (const seed of [75, 84])
-    it(`does not give a number away whose command was sent again while its answer came (seed ${seed})`, () =>
+    it(`does not reuse the sequence number of a command that was resent while its response was arriving (seed ${seed})`, () =>
       run(seed, SHARDS));
 });

@@ -4,7 +4,7 @@ import { type Cluster, connect } from '../../protocol/client/index.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: a dequeue', () => {
+describe('client dequeue', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -22,7 +22,7 @@ describe('client: a dequeue', () => {
   const lent = () => [...fake.groups.s0.lanes.values()].reduce((sum, lane) => sum + lane.lent.size, 0);
   const ran = (name: string) => fake.groups.s0.ran.filter(([one]) => one === name).length;
 
-  it('that is given up when it has taken a message leaves it in the queue', async () => {
+  it('returns the message to the queue if the call is cancelled after the shard has reserved it', async () => {
     const stop = new AbortController();
     const call = cluster
       .queue()
@@ -36,7 +36,7 @@ describe('client: a dequeue', () => {
     expect(lent()).to.equal(0);
   });
 
-  it('that is given up gives its message back at once, without waiting for its answer', async () => {
+  it('requeues the message of a cancelled call immediately, without waiting for the response', async () => {
     fake.commit_ms = 100;
     const stop = new AbortController();
     const calls = [0, 1].map(() => cluster.queue().dequeue({ signal: stop.signal }));
@@ -48,10 +48,10 @@ describe('client: a dequeue', () => {
     await world.result(next);
     await world.pass(10);
     expect([left(), lent()]).to.deep.equal([2, 0]);
-    expect(ran('queue.enqueue'), 'what came behind it is not sent again').to.equal(2);
+    expect(ran('queue.enqueue'), 'the following command is not resent').to.equal(2);
   });
 
-  it('that is given up while it waits leaves what comes then in the queue', async () => {
+  it('leaves a newly arrived message in the queue if a waiting call is cancelled', async () => {
     await world.result(cluster.queue().dequeue());
     const stop = new AbortController();
     const call = cluster
@@ -71,7 +71,7 @@ describe('client: a dequeue', () => {
     await world.result(other.close());
   });
 
-  it('is confirmed by whatever is sent next, at no cost', async () => {
+  it('confirms a delivery with the next command, without an extra request', async () => {
     for (let i = 0; i < 3; i++) {
       await world.result(cluster.queue().dequeue());
       await world.result(cluster.queue().enqueue(i));
@@ -79,7 +79,7 @@ describe('client: a dequeue', () => {
     expect([lent(), ran('lane.confirm')]).to.deep.equal([0, 0]);
   });
 
-  it('that ends in what onReceipt throws leaves its message in the queue, whether it waited or not', async () => {
+  it('leaves the message in the queue if `onReceipt` throws, with or without waiting', async () => {
     const throwing = {
       onReceipt() {
         throw new RangeError('mine');
@@ -95,7 +95,7 @@ describe('client: a dequeue', () => {
     expect((await world.result(cluster.queue().dequeue()))?.body).to.equal('job');
   });
 
-  it('is confirmed by itself when nothing follows', async () => {
+  it('sends a separate confirmation if no other command follows', async () => {
     await world.result(cluster.queue().dequeue());
     expect(lent()).to.equal(1);
     await world.until(() => lent() === 0);
@@ -103,14 +103,14 @@ describe('client: a dequeue', () => {
     expect(ran('lane.confirm'), 'once').to.equal(1);
   });
 
-  it('is confirmed before its client closes, so that the message does not come back', async () => {
+  it('confirms a delivery before the client closes, so that the message is not redelivered', async () => {
     const message = await world.result(cluster.queue().dequeue());
     expect(message?.body).to.equal('job');
     await world.result(cluster.close());
     expect([lent(), left()]).to.deep.equal([0, 0]);
   });
 
-  it('takes its message for good from a cluster that does not know how to lend', async () => {
+  it('falls back to `queue.dequeue` if the cluster does not support `queue.take`', async () => {
     const { s0 } = fake.groups;
     const apply = s0.apply.bind(s0);
     // Number 19 was given to nothing before.
@@ -118,10 +118,10 @@ describe('client: a dequeue', () => {
     expect((await world.result(cluster.queue().dequeue()))?.body).to.equal('job');
     expect(await world.result(cluster.queue().dequeue())).to.equal(undefined);
     expect(ran('queue.dequeue')).to.equal(2);
-    expect(ran(''), 'it is asked once').to.equal(1);
+    expect(ran(''), 'the unsupported operation is tried only once').to.equal(1);
     s0.apply = apply;
     await world.pass(10_000);
     await world.result(cluster.queue().dequeue());
-    expect(ran('queue.take'), 'and again later: by then it may have been updated').to.equal(1);
+    expect(ran('queue.take'), 'the operation is retried later, in case the cluster was upgraded').to.equal(1);
   });
 });

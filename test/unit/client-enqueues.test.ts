@@ -5,7 +5,7 @@ import { type Cluster, type ConcordError, connect } from '../../protocol/client/
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: enqueues in one step', () => {
+describe('client batching of enqueues in the same tick', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -24,14 +24,14 @@ describe('client: enqueues in one step', () => {
   /** The commands that ran, without those of the library itself. */
   const ran = () => fake.groups.s0.ran.map(([name]) => name).filter((name) => name.startsWith('queue.'));
 
-  it('go in one command, and get their ids in the order of the calls', async () => {
+  it('sends one command, and returns the IDs in call order', async () => {
     expect(await world.result(enqueueAll('a', 'b', 'c'))).to.deep.equal([1, 2, 3]);
     expect(await world.result(enqueue('d'))).to.equal(4);
     expect(fake.groups.s0.enqueued).to.deep.equal(['a', 'b', 'c', 'd']);
     expect(ran()).to.deep.equal(['queue.produce', 'queue.enqueue']);
   });
 
-  it('keep their place among all other commands', async () => {
+  it('preserves the order relative to other commands', async () => {
     const jobs = cluster.queue('jobs');
     const calls = [enqueue(1), enqueue(2), jobs.enqueue(3), enqueue(4), cluster.queue().dequeue(), enqueue(5)];
     await world.result(Promise.all(calls));
@@ -40,14 +40,14 @@ describe('client: enqueues in one step', () => {
     expect(ran()).to.deep.equal(['queue.produce', ...other]);
   });
 
-  it('are as many commands as their number and bytes ask for', async () => {
+  it('splits a batch at the count and byte limits', async () => {
     const large = 'x'.repeat(40_000);
     await world.result(enqueueAll(...new Array(2500).fill(0), large, large, 'x'.repeat(100_000)));
     expect(fake.groups.s0.enqueued).to.have.length(2503);
     expect(ran()).to.deep.equal([...new Array(3).fill('queue.produce'), 'queue.enqueue', 'queue.enqueue']);
   });
 
-  it('are tried one by one where not all of them have room, or nodes do not know better', async () => {
+  it('falls back to single enqueues if the whole batch does not fit or the nodes do not support batches', async () => {
     for (const code of ['QUEUE_FULL', 'UNKNOWN_COMMAND']) {
       fake.groups.s0.work.refusal = code;
       fake.groups.s0.ran.length = 0;
@@ -63,7 +63,7 @@ describe('client: enqueues in one step', () => {
     }
   });
 
-  it('are not retried behind a later command to the queue if older nodes reject the whole batch', async () => {
+  it('does not retry enqueues after a later command to the queue if older nodes reject the whole batch', async () => {
     fake.groups.s0.work.refusal = 'QUEUE_FULL';
     const batch = ['a', 'b'].map((value) => world.failure<ConcordError>(enqueue(value)));
     await world.result(cluster.queue().enqueue('c', {}));
@@ -71,7 +71,7 @@ describe('client: enqueues in one step', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal(['c']);
   });
 
-  it('fail each with an error of its own, which tells whether it may have happened', async () => {
+  it('fails each enqueue with its own error, which shows whether it may have taken effect', async () => {
     await world.result(enqueue('first'));
     fake.stuck = true;
     const calls = [1, 2].map((value) => world.failure<ConcordError>(enqueue(value)));
@@ -84,7 +84,7 @@ describe('client: enqueues in one step', () => {
     expect(one).not.to.equal(two);
   });
 
-  it('are answered before the client closes', async () => {
+  it('completes pending enqueues before the client closes', async () => {
     const calls = enqueueAll('a', 'b');
     await world.result(cluster.close());
     expect(await calls).to.deep.equal([1, 2]);

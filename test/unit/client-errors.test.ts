@@ -8,7 +8,7 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: errors', () => {
+describe('client errors', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -30,7 +30,7 @@ describe('client: errors', () => {
     await world.result(cluster.close());
   });
 
-  it('answers DEADLINE, NO_LEADER or UNREACHABLE, definite, for a command that was never put on a wire', async () => {
+  it('fails with a definite DEADLINE, NO_LEADER or UNREACHABLE if the command was never sent', async () => {
     await start();
     await world.result(enqueue(0));
     fake.elect('s0', '');
@@ -47,7 +47,7 @@ describe('client: errors', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0]);
   });
 
-  it('answers definite when every attempt was refused without being proposed', async () => {
+  it('fails with a definite error if every attempt was rejected without being proposed', async () => {
     await start();
     await world.result(enqueue(0));
     const leader = fake.node('n1');
@@ -61,7 +61,7 @@ describe('client: errors', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 2]);
   });
 
-  it('names what a call without an answer was about, and says what becomes of it', async () => {
+  it('names the resource and the possible effect in the message of a call that got no response', async () => {
     await start();
     await world.result(enqueue(0));
     await world.result(cluster.withLock('any', () => {}));
@@ -96,14 +96,14 @@ describe('client: errors', () => {
     for (const node of fake.nodes) node.intercept = () => false;
   });
 
-  it('names the node that has not answered, where only that one was asked', async () => {
+  it('names the unresponsive node if the call was sent to one specific node', async () => {
     await start();
     fake.node('n3').intercept = () => true;
     const asked = cluster.cache().get('city', { node: 'n3', timeout_ms: 100 });
     expect((await failure(asked)).message).to.equal('key city: no response from n3 within 100 ms');
   });
 
-  it('answers TIMEOUT, indefinite, for a command that may have run, whether it did or not', async () => {
+  it('fails with an indefinite TIMEOUT if the command may have run, whether or not it did', async () => {
     await start();
     await world.result(enqueue(0));
     fake.node('n1').mute = true;
@@ -114,7 +114,7 @@ describe('client: errors', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 'ran']);
   });
 
-  it('closes the number of an abandoned command, so that the lane never stalls', async () => {
+  it('voids the sequence number of a timed-out command, so that later commands are not blocked', async () => {
     await start();
     await world.result(enqueue(0));
     // The leader loses what it gets and the connection with it, so nothing has run when the deadline passes.
@@ -130,7 +130,7 @@ describe('client: errors', () => {
     expect(fake.groups.s0.ran.map(([name]) => name)).to.deep.equal(['queue.enqueue', 'lane.void', 'queue.enqueue']);
   });
 
-  it('passes a refusal that is the caller’s to know on, definite, and goes on with the next command', async () => {
+  it('returns a non-retryable rejection as a definite error, and continues with the next command', async () => {
     await start();
     await world.result(enqueue(0));
     const leader = fake.node('n1');
@@ -163,7 +163,7 @@ describe('client: errors', () => {
       await world.result(enqueue('next'));
     });
 
-  it('finds out what became of an earlier attempt before it passes a refusal on', async () => {
+  it('resolves the outcome of an earlier attempt before it reports the rejection of a retry', async () => {
     for (const ran of [true, false]) {
       world = new FakeWorld(11);
       fake = new FakeCluster(world);
@@ -190,7 +190,7 @@ describe('client: errors', () => {
     }
   });
 
-  it('gives a call up when its signal is raised: definite before it is sent, indefinite after', async () => {
+  it('cancels a call when its signal aborts, with a definite error before sending and an indefinite error afterwards', async () => {
     await start();
     await world.result(enqueue(0));
     const early = new AbortController();
@@ -211,7 +211,7 @@ describe('client: errors', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 2, 3]);
   });
 
-  it('leaves a question alone that is given up in the moment of its answer', async () => {
+  it('returns the result of a read that is aborted just as its response arrives', async () => {
     // In the step in which it has come, before anybody could hear of it.
     let arrived = () => {};
     const network: Network = {
@@ -232,7 +232,7 @@ describe('client: errors', () => {
     expect(await world.result(size)).to.equal(0);
   });
 
-  it('answers at once what can never be sent', async () => {
+  it('rejects immediately a call that can never be sent', async () => {
     await start();
     const at = world.scheduler.now();
     expect(await failure(cluster.queue().enqueue(undefined))).to.include({ code: 'INVALID', definite: true });
@@ -251,8 +251,8 @@ describe('client: errors', () => {
     expect(world.scheduler.now()).to.equal(at);
   });
 
-  describe('that does not follow', () => {
-    it('answers NOT_LEADER with the leader, and NO_LEADER, as they come', async () => {
+  describe('with `follow: false`', () => {
+    it('returns NOT_LEADER with the address of the leader, and NO_LEADER, without retrying', async () => {
       await start({ follow: false });
       await world.result(enqueue(0));
       const refused = await failure(cluster.queue().enqueue(1, { node: 'n2' }));
@@ -270,7 +270,7 @@ describe('client: errors', () => {
       expect(fake.groups.s0.ran.map(([name]) => name)).not.to.include('lane.void');
     });
 
-    it('answers UNREACHABLE at once', async () => {
+    it('fails with UNREACHABLE immediately if all nodes are down', async () => {
       await start({ follow: false });
       await world.result(enqueue(0));
       for (const node of fake.nodes) node.kill();
@@ -280,7 +280,7 @@ describe('client: errors', () => {
       expect(world.scheduler.now()).to.equal(before);
     });
 
-    it('answers NO_LEADER when no session can be opened', async () => {
+    it('fails with NO_LEADER if no session can be opened', async () => {
       fake.elect('c', '');
       await start({ follow: false });
       expect(await failure(enqueue(1))).to.include({ code: 'NO_LEADER', definite: true });

@@ -5,7 +5,7 @@ import { type Cluster, type ConcordError, connect } from '../../protocol/client/
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: fenced calls', () => {
+describe('client calls with a fence', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -25,7 +25,7 @@ describe('client: fenced calls', () => {
   const queue = () => cluster.queue();
   const readsReceived = () => fake.nodes.flatMap(({ received }) => received).filter(({ kind }) => kind === 'read');
 
-  it('carry their fence, and others none', async () => {
+  it('sends the fence only with the calls that specify it', async () => {
     await world.result(queue().enqueue(1, { fence: 'deploy:5' }));
     await world.result(queue().enqueue(2));
     await world.result(queue().dequeue({ fence: 'a:b:6' }));
@@ -33,13 +33,13 @@ describe('client: fenced calls', () => {
     expect(fake.groups.s0.fences).to.deep.equal(['deploy:5', '', 'a:b:6', 'deploy:7']);
   });
 
-  it('end in FENCED, definite, once a newer token was seen', async () => {
+  it('fails with a definite FENCED error once the shard has seen a newer token', async () => {
     await world.result(queue().enqueue(1, { fence: 'deploy:9' }));
     expect(await failure(queue().enqueue(2, { fence: 'deploy:5' }))).to.include({ code: 'FENCED', definite: true });
     expect(fake.groups.s0.enqueued).to.deep.equal([1]);
   });
 
-  it('that read go through the log as commands, and their tokens are seen', async () => {
+  it('sends a fenced read through the Raft log as a command, so that the shard records its token', async () => {
     await world.result(queue().enqueue(1));
     expect(await world.result(queue().size({ fence: 'deploy:9' }))).to.equal(1);
     const receipt = await world.result(cluster.read('queue.size', [], { fence: 'deploy:9', node: 'n3' }));
@@ -47,11 +47,11 @@ describe('client: fenced calls', () => {
     expect(readsReceived()).to.have.length(0);
     expect(fake.groups.s0.ran.map(([name]) => name)).to.deep.equal(['queue.enqueue', 'queue.size', 'queue.size']);
     expect(await failure(queue().size({ fence: 'deploy:5' }))).to.include({ code: 'FENCED' });
-    expect(await world.result(queue().size()), 'unfenced it is a read').to.equal(1);
+    expect(await world.result(queue().size()), 'without a fence, the call is a plain read').to.equal(1);
     expect(readsReceived()).to.have.length(1);
   });
 
-  it('keep their order with the commands around them', async () => {
+  it('keeps fenced reads in order with the surrounding commands', async () => {
     const options = { fence: 'deploy:5' };
     const sizes = await world.result(
       Promise.all([
@@ -65,7 +65,7 @@ describe('client: fenced calls', () => {
     expect([sizes[0], sizes[2], sizes[4]]).to.deep.equal([0, 1, 0]);
   });
 
-  it('keep their fence when they are sent again', async () => {
+  it('keeps the fence when a call is resent after a leader change', async () => {
     await world.result(queue().enqueue('first'));
     fake.node('n1').mute = true;
     const calls = Promise.all([queue().enqueue('x', { fence: 'deploy:5' }), queue().size({ fence: 'deploy:5' })]);
@@ -80,7 +80,7 @@ describe('client: fenced calls', () => {
     expect(fake.groups.s0.fences).to.deep.equal(['', 'deploy:5', 'deploy:5']);
   });
 
-  it('keep their fence when what was lost never ran', async () => {
+  it('keeps the fence on a retry if the first attempt was lost before it ran', async () => {
     await world.result(queue().enqueue('first'));
     fake.stuck = true;
     fake.fate = 'lose';
@@ -92,7 +92,7 @@ describe('client: fenced calls', () => {
     expect(fake.groups.s0.fences).to.deep.equal(['', 'deploy:5']);
   });
 
-  it('that are given up close their number without it', async () => {
+  it('voids the sequence number of a timed-out call without sending its fence', async () => {
     await world.result(queue().enqueue('first', { fence: 'deploy:9' }));
     fake.stuck = true;
     fake.fate = 'lose';
@@ -106,7 +106,7 @@ describe('client: fenced calls', () => {
     expect(fake.groups.s0.fences).to.deep.equal(['deploy:9', '', '']);
   });
 
-  it('are refused INVALID before anything is sent when the fence is none', async () => {
+  it('rejects a malformed fence with INVALID before sending anything', async () => {
     await world.result(queue().enqueue('first'));
     const before = fake.nodes.map(({ received }) => received.length);
     for (const fence of ['', 'deploy', 'deploy:', ':5', 'deploy:x', 'deploy:0']) {
@@ -122,13 +122,13 @@ describe('client: fenced calls', () => {
     expect(fake.nodes.map(({ received }) => received.length)).to.deep.equal(before);
   });
 
-  it('of admin words are refused: they ask nodes, and no group checks anything', async () => {
+  it('rejects a fence on an admin request, because no Raft group would check it', async () => {
     const error = await failure(cluster.admin('status', null, { fence: 'deploy:5' }));
     expect(error).to.include({ code: 'INVALID', definite: true });
     expect(error.message).to.include('status');
   });
 
-  it('are of the form that their names say, fenced or not', async () => {
+  it('rejects a read sent as a command and a command sent as a read, even with a fence', async () => {
     const fenced = { fence: 'deploy:5' };
     expect(await failure(cluster.command('queue.size', [], fenced))).to.include({ code: 'INVALID' });
     expect(await failure(cluster.read('queue.dequeue', [0], fenced))).to.include({ code: 'INVALID' });

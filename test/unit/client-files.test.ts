@@ -35,7 +35,7 @@ async function* pieces(data: Buffer, wait: () => Promise<void> = async () => {})
   }
 }
 
-describe('client: files', () => {
+describe('client file storage', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let files: FakeFiles;
@@ -65,7 +65,7 @@ describe('client: files', () => {
   };
 
   for (const size of [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 5 * CHUNK + 77])
-    it(`gives back the ${size} bytes that it was given`, async () => {
+    it(`round-trips a file of ${size} bytes`, async () => {
       const data = noise(size);
       const stored = await put('a/b', pieces(data));
       expect(stored).to.deep.equal({
@@ -75,7 +75,7 @@ describe('client: files', () => {
       expect((await read('a/b')).equals(data)).to.equal(true);
     });
 
-  it('has eight chunks on their way at most, and tells how far it is', async () => {
+  it('keeps at most eight chunks in flight, and reports progress', async () => {
     const told: FileProgress[] = [];
     const data = noise(12 * CHUNK);
     await put('long', data, { onProgress: (progress: FileProgress) => told.push(progress) });
@@ -84,7 +84,7 @@ describe('client: files', () => {
     expect(new Set(told.map(({ total }) => total))).to.deep.equal(new Set([data.length]));
   });
 
-  it('goes on through another node when one is lost, and sends nothing again that somebody has', async () => {
+  it('continues an upload through another node if one fails, and does not resend stored chunks', async () => {
     const data = noise(14 * CHUNK);
     const stored = cluster.files.put('long', data);
     await world.until(() => files.written.length > 8);
@@ -102,7 +102,7 @@ describe('client: files', () => {
     expect(files.written.length - before).to.equal(1);
   });
 
-  it('goes on elsewhere when a node stands still', async () => {
+  it('continues an upload through another node if a node is paused', async () => {
     const stored = cluster.files.put('long', noise(12 * CHUNK));
     await world.until(() => files.written.length > 8);
     fake.elect('c', 'n2');
@@ -112,7 +112,7 @@ describe('client: files', () => {
     expect(world.scheduler.now() - since).to.be.below(15_000);
   });
 
-  it('goes to another node when one has no room', async () => {
+  it('uploads to another node if a node is out of space', async () => {
     files.refuses.set('n1', 'NO_SPACE');
     await put('a', noise(12 * CHUNK));
     expect(new Set(files.written.map(([node]) => node))).to.deep.equal(new Set(['n2']));
@@ -122,14 +122,14 @@ describe('client: files', () => {
     expect(await failure(cluster.files.put('a', noise(50_000)))).to.include({ code: 'NO_SPACE', definite: true });
   });
 
-  it('keeps a chunk until two nodes have it: one may be cut off, and lost', async () => {
+  it('keeps a chunk until two nodes have it, because a single node can be partitioned and lost', async () => {
     files.cutOff.add('n1');
     const data = noise(50_000);
     await put('a', data);
     expect([...files.disk('n2').keys()]).to.deep.equal([hex(data)]);
   });
 
-  it('waits while too few nodes can take chunks', async () => {
+  it('waits while too few nodes can store chunks', async () => {
     for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
     const stored = cluster.files.put('a', noise(50_000));
     await world.pass(3000);
@@ -137,7 +137,7 @@ describe('client: files', () => {
     expect(await world.result(stored)).to.include({ version: 1 });
   });
 
-  it('sends no bytes for a version that is gone', async () => {
+  it('fails with CONFLICT before sending any data if `ifVersion` is outdated', async () => {
     await put('a', noise(10), { ifVersion: 0 });
     const late = await failure(cluster.files.put('a', noise(20), { ifVersion: 0 }));
     expect(late).to.include({ code: 'CONFLICT' });
@@ -146,12 +146,12 @@ describe('client: files', () => {
     expect(await put('a', noise(20), { ifVersion: 1 })).to.include({ version: 2 });
   });
 
-  it('spreads the chunks again when they were staged too long ago', async () => {
+  it('replicates the chunks again if their staging has expired', async () => {
     files.restages = 2;
     expect(await put('a', noise(10))).to.include({ version: 1 });
   });
 
-  it('is given up at once, also while its source is silent', async () => {
+  it('cancels an upload immediately, even while its source is idle', async () => {
     const abort = new AbortController();
     const silent = async function* () {
       yield noise(10);
@@ -164,7 +164,7 @@ describe('client: files', () => {
     expect(files.rows.size).to.equal(0);
   });
 
-  it('is given up at once, also while it waits to try again', async () => {
+  it('cancels an upload immediately, even during retry backoff', async () => {
     for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
     for (let ms = 2000; ms < 3000; ms += 200) {
       const abort = new AbortController();
@@ -177,7 +177,7 @@ describe('client: files', () => {
     }
   });
 
-  it('has put nothing when the client is closed before the end', async () => {
+  it('stores nothing if the client is closed during the upload', async () => {
     const stored = cluster.files.put('a', noise(12 * CHUNK));
     const failed = failure(stored);
     await world.until(() => files.written.length > 2);
@@ -187,7 +187,7 @@ describe('client: files', () => {
   });
 
   for (const what of ['put', 'append', 'get'] as const)
-    it(`ends ${what} with the client, also while it waits to try again`, async () => {
+    it(`fails ${what} with CLOSED when the client closes, even during retry backoff`, async () => {
       await put('a', noise(100));
       for (const disk of files.disks.values()) disk.clear();
       for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
@@ -197,7 +197,7 @@ describe('client: files', () => {
       expect(await failed).to.include({ code: 'CLOSED', definite: true });
     });
 
-  it('ends at whatever moment the client is closed', async () => {
+  it('settles an upload regardless of when the client is closed', async () => {
     for (let ms = 0; ms < 20; ms += 0.5) {
       const client = await world.result(connect({ nodes: fake.addresses, env: world }));
       const ended = client.files.put('a', noise(20_000, ms)).catch(({ code }) => code);
@@ -208,7 +208,7 @@ describe('client: files', () => {
     }
   });
 
-  it('sends nothing of a file that it finds when the client is closed already', async () => {
+  it('sends nothing if the client closes before the local file has been opened', async () => {
     await world.result(cluster.files.stat('a'));
     const ended = cluster.files.put('a', { file: import.meta.filename }).catch((error) => error);
     await world.result(cluster.close());
@@ -217,7 +217,7 @@ describe('client: files', () => {
     expect(files.written).to.have.length(0);
   });
 
-  it('waits for whoever writes to a named pipe, and holds up nobody else meanwhile', async () => {
+  it('waits for the writer of a named pipe without blocking other uploads', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-pipes-'));
     const abort = new AbortController();
     try {
@@ -239,7 +239,7 @@ describe('client: files', () => {
     }
   });
 
-  it('puts what a source gives that fills one buffer again and again', async () => {
+  it('stores the correct data from a source that reuses one buffer', async () => {
     const data = noise(2 * CHUNK + 100);
     const reading = async function* () {
       const buffer = Buffer.alloc(10_000);
@@ -251,7 +251,7 @@ describe('client: files', () => {
     expect((await read('a')).equals(Buffer.concat([data, data]))).to.equal(true);
   });
 
-  it('gives back what was said of a file when it was put, with the file and without', async () => {
+  it('returns the content type and metadata from both `stat` and `get`, and rejects invalid values', async () => {
     const said = { contentType: 'image/png', metadata: { owner: 'ada', for: 'the page' } };
     await put('a', noise(10), said);
     expect(await world.result(cluster.files.stat('a'))).to.deep.include(said);
@@ -277,19 +277,19 @@ describe('client: files', () => {
     [{ metadata: {} }, { contentType: 'text/plain', metadata: {} }],
     [{ contentType: '' }, { contentType: '', metadata: { a: '1' } }],
   ] as const)
-    it(`keeps the other part of the description if a put with ifVersion gives ${JSON.stringify(given)}`, async () => {
+    it(`keeps the omitted content type or metadata if a put with \`ifVersion\` sets only ${JSON.stringify(given)}`, async () => {
       const { version } = await put('a', noise(10), { contentType: 'text/plain', metadata: { a: '1' } });
       await put('a', noise(10), { ...given, ifVersion: version });
       expect(await world.result(cluster.files.stat('a'))).to.deep.include(expected);
     });
 
-  it('keeps no part of the description if a put has no ifVersion', async () => {
+  it('resets the omitted content type or metadata if a put has no `ifVersion`', async () => {
     await put('a', noise(10), { contentType: 'text/plain' });
     await put('a', noise(10), { metadata: { a: '1' } });
     expect(await world.result(cluster.files.stat('a'))).to.deep.include({ contentType: '', metadata: { a: '1' } });
   });
 
-  it('puts bytes as they were when it was called', async () => {
+  it('stores a buffer as it was at the time of the call, even if it is mutated later', async () => {
     const bytes = noise(2 * CHUNK + 100);
     const sha256 = hex(bytes);
     const line = Buffer.from('a line');
@@ -301,7 +301,7 @@ describe('client: files', () => {
     expect(String(await read('log'))).to.equal('a line');
   });
 
-  describe('of a file of this machine that changes meanwhile', () => {
+  describe('a local file that changes during the upload', () => {
     let file: string;
     beforeEach(() => {
       file = join(mkdtempSync(join(tmpdir(), 'concord-changing-')), 'dump');
@@ -312,11 +312,11 @@ describe('client: files', () => {
     const changes: Readonly<Record<string, () => void>> = {
       shrinks: () => truncateSync(file, 30 * CHUNK),
       grows: () => appendFileSync(file, 'more'),
-      'is written anew': () => writeFileSync(file, Buffer.alloc(40 * CHUNK, 'b')),
+      'is rewritten': () => writeFileSync(file, Buffer.alloc(40 * CHUNK, 'b')),
     };
     for (const [name, change] of Object.entries(changes))
       for (const word of ['put', 'append'] as const)
-        it(`stores nothing by ${word} when it ${name}`, async () => {
+        it(`stores nothing in ${word} if the file ${name}`, async () => {
           await put('a', Buffer.from('good'));
           let isChanged = false;
           const onProgress = () => {
@@ -330,7 +330,7 @@ describe('client: files', () => {
         });
   });
 
-  it('fails as its source does', async () => {
+  it('fails with the error of its source stream', async () => {
     const broken = async function* () {
       yield noise(CHUNK + 1);
       throw new Error('the tape is torn');
@@ -339,7 +339,7 @@ describe('client: files', () => {
     expect(files.rows.size).to.equal(0);
   });
 
-  it('fails as its source does also when that has failed before anybody reads', async () => {
+  it('fails with the error of a source stream that failed before reading began', async () => {
     const stream = new Readable({ read() {} });
     const stored = cluster.files.put('a', stream);
     stream.destroy(new Error('the tape is torn'));
@@ -348,7 +348,7 @@ describe('client: files', () => {
     expect((await failure(stored)).message).to.equal('the tape is torn');
   });
 
-  describe('append to nodes that can do that', () => {
+  describe('append on nodes that support server-side appends', () => {
     beforeEach(async () => {
       files.append();
       await world.result(cluster.close());
@@ -357,7 +357,7 @@ describe('client: files', () => {
 
     const append = (text: string, options = {}) => cluster.files.append('log', Buffer.from(text), options);
 
-    it('sends what is new, and nothing else', async () => {
+    it('sends only the new bytes', async () => {
       await put('log', noise(100_000));
       const sent = files.written.length;
       const told: FileProgress[] = [];
@@ -368,7 +368,7 @@ describe('client: files', () => {
       expect(told).to.deep.equal([{ bytes: 4, total: 4 }]);
     });
 
-    it('comes one after the other, in the order of the calls', async () => {
+    it('applies concurrent appends in call order', async () => {
       const lines = Array.from({ length: 30 }, (_, i) => `${i}\n`);
       await world.result(Promise.all(lines.map((line) => append(line))));
       expect(String(await read('log'))).to.equal(lines.join(''));
@@ -376,7 +376,7 @@ describe('client: files', () => {
       expect(files.appended).to.deep.equal(lines);
     });
 
-    it('goes behind what somebody else has added meanwhile', async () => {
+    it('keeps the data that another client appended concurrently', async () => {
       const other = await world.result(connect({ nodes: fake.addresses, env: world }));
       const both = [append('a'), other.files.append('log', Buffer.from('b'))];
       await world.result(Promise.all(both));
@@ -384,7 +384,7 @@ describe('client: files', () => {
       expect([...String(await read('log'))].sort()).to.deep.equal(['a', 'b']);
     });
 
-    it('is given up at once while it waits for its turn', async () => {
+    it('cancels a queued append immediately', async () => {
       const abort = new AbortController();
       const first = append('1');
       const second = failure(append('2', { signal: abort.signal }));
@@ -395,7 +395,7 @@ describe('client: files', () => {
       expect(String(await read('log'))).to.equal('13');
     });
 
-    it('sends the end of a long file too, where only all of it tells its hash', async () => {
+    it('returns the hash of the whole file after an append to a file of several chunks', async () => {
       const data = noise(CHUNK + 10);
       await put('log', data);
       const stored = await world.result(append('line'));
@@ -403,14 +403,17 @@ describe('client: files', () => {
     });
   });
 
-  describe('append', () => {
-    it('adds to the end, and sends what is new and the last chunk only', async () => {
+  describe('append on nodes without server-side appends', () => {
+    it('sends only the new bytes, the last chunk and the index', async () => {
       const whole = noise(3 * CHUNK + 100);
       const parts = [whole.subarray(0, 10), whole.subarray(10, 2 * CHUNK + 5), whole.subarray(2 * CHUNK + 5)];
       for (const part of parts) {
         const told: FileProgress[] = [];
         await world.result(cluster.files.append('log', part, { onProgress: (progress) => told.push(progress) }));
-        expect(told.at(-1), 'of what is new').to.deep.equal({ bytes: part.length, total: part.length });
+        expect(told.at(-1), 'progress counts only the new bytes').to.deep.equal({
+          bytes: part.length,
+          total: part.length,
+        });
       }
       expect((await read('log')).equals(whole)).to.equal(true);
       const before = files.written.length;
@@ -420,14 +423,14 @@ describe('client: files', () => {
       expect(files.written.length - before).to.equal(2);
     });
 
-    it('goes on behind a file that was put in one go', async () => {
+    it('appends to a file that was stored with a single put', async () => {
       const data = noise(2 * CHUNK);
       await put('a', data);
       const stored = await world.result(cluster.files.append('a', noise(5, 3)));
       expect(stored.sha256).to.equal(hex(Buffer.concat([data, noise(5, 3)])));
     });
 
-    it('keeps what several programs append at the same time', async () => {
+    it('keeps all data from concurrent appends', async () => {
       const lines = Array.from({ length: 12 }, (_, i) => `line ${i}\n`);
       const slow = (line: string) => pieces(Buffer.from(line), () => Promise.resolve());
       await world.result(Promise.all(lines.map((line) => cluster.files.append('log', slow(line)))));
@@ -437,7 +440,7 @@ describe('client: files', () => {
   });
 
   describe('get', () => {
-    it('keeps to its version while others write', async () => {
+    it('keeps reading the same version while the file is overwritten', async () => {
       const old = noise(8 * CHUNK);
       await put('a', old);
       const stream = cluster.files.get('a');
@@ -449,7 +452,7 @@ describe('client: files', () => {
       expect(await read('a')).to.have.length(3);
     });
 
-    it('has the nodes keep what is still to be read, for as long as that takes', async () => {
+    it('protects unread chunks from garbage collection for as long as the stream is open', async () => {
       await put('a', noise(12 * CHUNK));
       const last = sha256(noise(12 * CHUNK).subarray(-CHUNK));
       const stream = cluster.files.get('a');
@@ -463,7 +466,7 @@ describe('client: files', () => {
       expect(files.touched.size).to.equal(0);
     });
 
-    it('asks for few chunks at a time, however many files are read', async () => {
+    it('limits concurrent chunk requests to 32, regardless of the number of downloads', async () => {
       const data = noise(6 * CHUNK);
       await put('a', data);
       const all = Array.from({ length: 40 }, () => buffer(cluster.files.get('a')));
@@ -471,21 +474,21 @@ describe('client: files', () => {
       expect(files.asked_max).to.equal(32);
     });
 
-    it('reads from the node that is named', async () => {
+    it('reads from the node named in the options', async () => {
       await put('a', noise(CHUNK + 1));
       const stream = cluster.files.get('a', { node: 'n3' });
       await world.result(buffer(stream));
       expect(stream.node).to.equal('n3');
     });
 
-    it('fails when there is no such file, or no copy of it', async () => {
+    it('fails if the file does not exist or no node has a copy', async () => {
       expect(await failure(buffer(cluster.files.get('a')))).to.include({ code: 'NO_SUCH_FILE' });
       await put('a', noise(100));
       for (const disk of files.disks.values()) disk.clear();
       expect(await failure(buffer(cluster.files.get('a')))).to.include({ code: 'NO_COPY' });
     });
 
-    it('goes on at another node when one is lost', async () => {
+    it('continues from another node if one fails', async () => {
       const data = noise(12 * CHUNK);
       await put('a', data);
       const stream = cluster.files.get('a');
@@ -496,7 +499,7 @@ describe('client: files', () => {
       expect(stream.node).not.to.equal('n1');
     });
 
-    it('waits no longer for a named node that is lost than for any answer', async () => {
+    it('fails within the call timeout if the named node fails', async () => {
       await put('a', noise(12 * CHUNK));
       const stream = cluster.files.get('a', { node: 'n3', timeout_ms: 2000 });
       const all = buffer(stream);
@@ -515,7 +518,7 @@ describe('client: files', () => {
     ['CANCELLED', 'a', { signal: AbortSignal.abort() }],
   ];
   for (const [code, path, options] of endings)
-    it(`lets go of a source that it does not read to its end: ${code}`, async () => {
+    it(`closes the source stream if the upload fails with ${code}`, async () => {
       // Neither ever says that it has no more: a connection behind it would stay open, and the program with it.
       const stream = new Readable({ read() {} });
       expect(await failure(cluster.files.put(path, stream, options))).to.include({ code });
@@ -530,7 +533,7 @@ describe('client: files', () => {
       expect(isCancelled).to.equal(true);
     });
 
-  it('lets go of a web stream that is silent when the call is given up', async () => {
+  it('cancels an idle web stream when the upload is aborted', async () => {
     let isCancelled = false;
     const web = new ReadableStream<Uint8Array>({
       start: (controller) => controller.enqueue(noise(10)),
@@ -546,7 +549,7 @@ describe('client: files', () => {
     expect(isCancelled).to.equal(true);
   });
 
-  it('says so when a file of this machine is there and cannot be opened', async () => {
+  it('fails with LOCAL_FILE if a local file exists but cannot be opened', async () => {
     const socket = join(tmpdir(), `concord-${process.pid}.socket`);
     const server = createServer().listen(socket);
     // Nothing of it takes simulated time.
@@ -557,7 +560,7 @@ describe('client: files', () => {
     server.close();
   });
 
-  it('takes null for no options', async () => {
+  it('accepts null in place of options', async () => {
     const none = null as never;
     await put('a', noise(10), none);
     await world.result(cluster.files.append('a', noise(5), none));
@@ -565,7 +568,7 @@ describe('client: files', () => {
     expect((await world.result(cluster.files.stat('a', none)))?.size).to.equal(15);
   });
 
-  it('says what is wrong before anything is sent', async () => {
+  it('rejects invalid arguments with a specific message before sending anything', async () => {
     const wrong: readonly (readonly [FileSource | string, object, string, string])[] = [
       ['text', {}, 'INVALID', 'Buffer.from(text)'],
       [{ file: '/no/such/file' }, {}, 'LOCAL_FILE', 'cannot read local file'],

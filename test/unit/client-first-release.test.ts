@@ -8,7 +8,7 @@ import { FakeWorld } from './fake-world.js';
 
 const KNOWN = new Set<Message['kind']>(['command', 'read', 'keepalive', 'admin', 'subscribe', 'ping']);
 
-describe('client: nodes of the first release', () => {
+describe('the client with nodes of the first release', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -32,7 +32,7 @@ describe('client: nodes of the first release', () => {
     await world.result(cluster.close());
   });
 
-  it('says at once that they have no cache, and keeps its connections', async () => {
+  it('fails cache calls immediately with UNKNOWN_COMMAND, and keeps its connections', async () => {
     const calls = {
       get: () => cluster.cache().get('city'),
       set: () => cluster.cache().set('city', 'Oslo'),
@@ -48,7 +48,7 @@ describe('client: nodes of the first release', () => {
     expect(cluster.members.every(({ connected }) => connected)).to.equal(true);
   });
 
-  it('traces a call there too: what a node did is one piece, for it knows no word `trace`', async () => {
+  it('traces a call as a single span if the node does not support the `trace` admin request', async () => {
     for (const node of fake.nodes)
       node.intercept = (message, connection) => {
         if (message.kind !== 'admin') return false;

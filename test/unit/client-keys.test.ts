@@ -12,7 +12,7 @@ import { answer, Replica } from './replica.js';
 
 const SHARDS = 3;
 
-describe('client: keys by what they begin with', () => {
+describe('client listing of keys by prefix', () => {
   function store() {
     const shards = new Map(Array.from({ length: SHARDS }, (_, i) => [`s${i}`, new Replica(shardMachine(`s${i}`))]));
     const lanes = new Map<string, number>();
@@ -59,7 +59,7 @@ describe('client: keys by what they begin with', () => {
     };
   }
 
-  it('come in order, however many there are and wherever they are', async () => {
+  it('returns matching keys from all shards in sorted order, across pages', async () => {
     const { write, listed, asked } = store();
     const keys = Array.from({ length: 4000 }, (_, i) => `img:${String(i).padStart(4, '0')}`);
     for (const key of [...keys, 'doc:1', 'img', 'imh']) write(key);
@@ -70,7 +70,7 @@ describe('client: keys by what they begin with', () => {
     expect(asked).to.deep.equal([]);
   });
 
-  it('exclude an expired key that no entry has removed yet', () => {
+  it('excludes an expired key that no log entry has removed yet', () => {
     const shard = new Replica(shardMachine('s0'));
     shard.run(1, 1, 'line.write', [encode(1), 50, null], { name: 'a' });
     shard.machine.applyEntry(tickEntry(), { index: 1000, term: 1, time: 0, version: 4 });
@@ -79,7 +79,7 @@ describe('client: keys by what they begin with', () => {
     expect([listedAt(49), listedAt(50)]).to.deep.equal([[['a', true]], [['a', false]]]);
   });
 
-  it('are those that have a value in the cache that has them alone, which may be newer', async () => {
+  it('checks the owning cache for an exclusively held key, because the cache may have a newer value', async () => {
     const { write, take, listed, asked } = store();
     for (const key of ['a1', 'a2']) write(key);
     for (const key of ['a2', 'a3', 'a4']) take(key);

@@ -8,7 +8,7 @@ import { FakeWorld } from './fake-world.js';
 
 const numbers = (count: number, first = 0): number[] => Array.from({ length: count }, (_, i) => first + i);
 
-describe('client: lanes', () => {
+describe('client command ordering and retries', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -32,21 +32,21 @@ describe('client: lanes', () => {
     await world.result(cluster.close());
   });
 
-  it('runs commands in the order of the calls, many on the way at once', async () => {
+  it('runs commands in call order with many in flight', async () => {
     await start();
     const ids = await world.result(enqueueAll(numbers(200)));
     expect(ids).to.deep.equal(numbers(200, 1));
     expect(fake.groups.s0.enqueued).to.deep.equal(numbers(200));
   });
 
-  it('tells where a result came from', async () => {
+  it('returns the node, Raft group, term and index of a response', async () => {
     await start();
     const receipt = await world.result(cluster.command('queue.dequeue', [0]));
     expect(receipt).to.include({ value: null, node: 'n1', group: 's0', term: 1, index: 1 });
     expect(receipt.ms).to.be.above(0);
   });
 
-  it('never has more than a window of commands without a confirmed reply, and calls beyond it wait their turn', async () => {
+  it('keeps at most 1024 unconfirmed commands in flight, and queues further calls', async () => {
     await start();
     await world.result(enqueue('first'));
     fake.stuck = true;
@@ -60,7 +60,7 @@ describe('client: lanes', () => {
     expect(fake.groups.s0.enqueued.slice(1)).to.deep.equal(numbers(3000));
   });
 
-  it('refuses calls beyond what it lets wait, and keeps the promises of the others', async () => {
+  it('rejects calls with OVERLOADED when the send queue is full, and completes the queued calls', async () => {
     await start();
     await world.result(enqueue('first'));
     fake.stuck = true;
@@ -73,7 +73,7 @@ describe('client: lanes', () => {
     expect(fake.groups.s0.enqueued).to.have.length(1 + calls.length);
   });
 
-  it('moves to the new leader when the old one is deposed in the middle of a pipeline', async () => {
+  it('switches to the new leader if the leader changes while commands are in flight', async () => {
     await start();
     for (const fate of ['carry', 'lose'] as const) {
       fake.fate = fate;
@@ -86,7 +86,7 @@ describe('client: lanes', () => {
     }
   });
 
-  it('follows the redirect of a node that does not lead', async () => {
+  it('follows the redirect from a node that is not the leader', async () => {
     await start();
     await world.result(enqueue(0));
     // n2 leads, but only n1 knows it: the client learns of it from the refusal alone.
@@ -98,7 +98,7 @@ describe('client: lanes', () => {
     expect(cluster.leaderOf('s0')).to.equal('n2');
   });
 
-  it('sends everything again, once and in order, over a connection that was lost and made again', async () => {
+  it('resends all pending commands after a reconnect, and runs each once and in order', async () => {
     await start();
     await world.result(enqueue(0));
     fake.node('n1').mute = true;
@@ -110,7 +110,7 @@ describe('client: lanes', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal(numbers(51));
   });
 
-  it('leaves a leader that is stopped and silent as soon as another node names a new one', async () => {
+  it('leaves a paused leader as soon as another node reports a new leader', async () => {
     await start();
     await world.result(enqueue(0));
     fake.node('n1').stop();
@@ -126,7 +126,7 @@ describe('client: lanes', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3]);
   });
 
-  it('drops the connection to a leader that says nothing for some seconds', async () => {
+  it('closes the connection to a leader that is unresponsive for several seconds', async () => {
     await start();
     await world.result(enqueue(0));
     fake.node('n1').stop();
@@ -137,7 +137,7 @@ describe('client: lanes', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 1]);
   });
 
-  it('does not blame a node for the time in which this process stood still', async () => {
+  it('does not count a pause of its own process towards the idle timeout of a node', async () => {
     await start();
     await world.result(enqueue(0));
     const leader = fake.node('n1');
@@ -155,7 +155,7 @@ describe('client: lanes', () => {
     expect(connections.every((connection) => leader.connections.has(connection))).to.equal(true);
   });
 
-  it('waits out a time without a leader, and goes on the moment that one is named', async () => {
+  it('waits while there is no leader, and resumes as soon as one is reported', async () => {
     await start();
     await world.result(enqueue(0));
     fake.elect('s0', '');
@@ -169,7 +169,7 @@ describe('client: lanes', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2]);
   });
 
-  it('finds a leader that no push has named by asking round', async () => {
+  it('polls the nodes to find a leader that no status push has reported', async () => {
     await start();
     await world.result(enqueue(0));
     fake.elect('s0', '');
@@ -181,7 +181,7 @@ describe('client: lanes', () => {
     expect(cluster.leaderOf('s0')).to.equal('n3');
   });
 
-  it('sends the rest again, in order, when one command is asked to wait and those behind it meet a gap', async () => {
+  it('resends later commands in order if a retryable rejection leaves a gap in the sequence numbers', async () => {
     await start();
     await world.result(enqueue(0));
     const leader = fake.node('n1');
@@ -199,7 +199,7 @@ describe('client: lanes', () => {
     }
   });
 
-  it('takes a leader that cannot tell what became of a command at its word, and asks again', async () => {
+  it('retries a command if the leader returns an indefinite error', async () => {
     await start();
     const leader = fake.node('n1');
     let lost = 3;
@@ -212,7 +212,7 @@ describe('client: lanes', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3]);
   });
 
-  it('ignores what an earlier attempt is answered late', async () => {
+  it('ignores a late response to an earlier attempt', async () => {
     await start();
     await world.result(enqueue(0));
     const held: (() => void)[] = [];
@@ -231,7 +231,7 @@ describe('client: lanes', () => {
     expect(commandsAt('n2')).to.have.length(before + 1);
   });
 
-  it('sends everything again when the same leader comes back in a later term', async () => {
+  it('resends all pending commands if the same leader is re-elected in a later term', async () => {
     await start();
     await world.result(enqueue(0));
     fake.fate = 'lose';
@@ -246,7 +246,7 @@ describe('client: lanes', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3, 4, 5]);
   });
 
-  it('puts a named node first, and goes on to the leader', async () => {
+  it('sends a command to the named node first, and then follows the redirect to the leader', async () => {
     await start();
     await world.result(enqueue(0));
     const before = commandsAt('n3').length;

@@ -10,7 +10,7 @@ const SHARDS = 12;
 /** More than a connection may have waiting. */
 const COUNT = Math.ceil((1.2 * LIMITS.outgoing_bytes_max) / BODY.length);
 
-describe('client: more under way than fits its link', () => {
+describe('client backpressure on a full connection', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -23,7 +23,7 @@ describe('client: more under way than fits its link', () => {
 
   afterEach(() => world.result(cluster.close()));
 
-  it('sends all of it once, over the same connection, and lets every shard have its turn', async () => {
+  it('sends every command once over the same connection, without starving any shard', async () => {
     const [connection] = fake.node('n1').connections;
     const calls = Array.from({ length: COUNT }, (_, i) => cluster.queue(`q${i % 40}`).enqueue(BODY));
     await world.result(Promise.all(calls));

@@ -10,7 +10,7 @@ const BALANCER = 'balancer:7100';
 /** In place of a caller's handlers: its call is never answered. */
 const UNHEARD: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
-describe('client: links', () => {
+describe('client connections to nodes', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -22,7 +22,7 @@ describe('client: links', () => {
     await world.result(cluster.close());
   });
 
-  describe('through a load balancer, the only address that can be reached', () => {
+  describe('through a load balancer that is the only reachable address', () => {
     /** Nodes that it hands connections to, in turn. */
     let behind: string[];
 
@@ -43,7 +43,7 @@ describe('client: links', () => {
       cluster = await world.result(connect({ nodes: [BALANCER], env: world }));
     });
 
-    it('reach every node, and again after each loss', async () => {
+    it('connects to every node, and reconnects after every disconnect', async () => {
       await world.until(() => up().length === 3);
       for (let round = 0; round < 5; round++) {
         for (const { connections } of fake.nodes) for (const connection of connections) connection.destroy();
@@ -52,7 +52,7 @@ describe('client: links', () => {
       }
     });
 
-    it('outlive the node that was met there first', async () => {
+    it('keeps working after the first node that it reached is removed', async () => {
       behind = ['n2', 'n3'];
       const gone = fake.node('n1');
       for (const node of fake.nodes) Object.assign(node, { map: 9, tells: ['n2', 'n3'] });
@@ -61,7 +61,7 @@ describe('client: links', () => {
       expect(await world.result(cluster.queue().enqueue(1, { timeout_ms: 60_000 }))).to.equal(1);
     });
 
-    it('outlive all nodes that were known', async () => {
+    it('keeps working after all known connections are lost and only one node remains reachable', async () => {
       await world.until(() => up().length === 3);
       for (const node of fake.nodes) for (const connection of node.connections) connection.destroy();
       behind = ['n3'];
@@ -70,7 +70,7 @@ describe('client: links', () => {
     });
   });
 
-  describe('to a cluster that was bootstrapped anew under the same name', () => {
+  describe('to a cluster that was bootstrapped again under the same name', () => {
     beforeEach(async () => {
       world = new FakeWorld(41);
       fake = new FakeCluster(world);
@@ -78,7 +78,7 @@ describe('client: links', () => {
       await world.result(cluster.queue().enqueue('old'));
     });
 
-    it('end: what is asked of the old one is not done by the new one', async () => {
+    it('rejects the new cluster with WRONG_CLUSTER, and sends it no command', async () => {
       fake.name = 'fake#2';
       for (const node of fake.nodes) node.cut();
       await world.pass(100);
@@ -89,7 +89,7 @@ describe('client: links', () => {
       expect(fake.groups.s0.enqueued).to.deep.equal(['old']);
     });
 
-    it('are not made while it has no members yet', async () => {
+    it('does not connect while the cluster has not finished bootstrapping', async () => {
       fake.name = 'fake';
       for (const node of fake.nodes) node.cut();
       await world.pass(5000);
@@ -99,7 +99,7 @@ describe('client: links', () => {
     });
   });
 
-  it('give a call to a member far away its time, however often that member is elected', async () => {
+  it('restarts a slow connection attempt only once, however often its member is elected', async () => {
     world = new FakeWorld(53);
     fake = new FakeCluster(world);
     const { connect: call } = world.network;
@@ -120,7 +120,7 @@ describe('client: links', () => {
     expect(callsAfter).to.deep.equal([1, 2, 2, 2]);
   });
 
-  it('keep the connection to a member that is elected, and also a call that goes round by another', async () => {
+  it('keeps an open connection and a proxied connection attempt when their member is elected', async () => {
     world = new FakeWorld(59);
     fake = new FakeCluster(world);
     cluster = await world.result(connect({ nodes: fake.addresses, env: world }));
@@ -141,7 +141,7 @@ describe('client: links', () => {
     expect(called).to.deep.equal([n3, n1]);
   });
 
-  it('learn the full name of a cluster that got its members after they were made', async () => {
+  it('learns the full name of a cluster that bootstraps after the client has connected', async () => {
     world = new FakeWorld(43);
     fake = new FakeCluster(world);
     fake.name = 'fake';
@@ -153,7 +153,7 @@ describe('client: links', () => {
     fake.elect('s0', 'n2');
     await world.result(cluster.queue().enqueue('first'));
     await world.pass(5000);
-    expect(down, 'nodes that are up are not told to be down').to.deep.equal([]);
+    expect(down, 'running nodes are not reported as down').to.deep.equal([]);
     fake.name = 'fake#2';
     for (const node of fake.nodes) node.cut();
     await failure(cluster.queue().enqueue('late'));
@@ -161,7 +161,7 @@ describe('client: links', () => {
     expect(down.sort()).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
-  it('do not learn that name from a node of a namesake that has taken the address of a member', async () => {
+  it('does not take the full name from another cluster of the same name that reuses a member address', async () => {
     world = new FakeWorld(47);
     fake = new FakeCluster(world);
     fake.name = 'fake';

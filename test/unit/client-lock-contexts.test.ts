@@ -5,11 +5,11 @@ import type { Lock } from '../../protocol/client/index.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
 import { lockClients } from './lock-clients.js';
 
-describe('client: locks', () => {
+describe('client locks of one owner', () => {
   const clients = lockClients();
 
-  describe('a context', () => {
-    it('acquires again what it holds, and holds it until the last of these is released', async () => {
+  describe('lock contexts', () => {
+    it('re-acquires a lock that it holds, and keeps the lock until the last handle is released', async () => {
       const { world, service, cluster } = clients();
       const context = cluster.lockContext();
       const [first] = await world.result(context.acquire('k'));
@@ -24,7 +24,7 @@ describe('client: locks', () => {
       expect(context.held).to.deep.equal([]);
     });
 
-    it('acquires several locks at once, each in its mode, in the order asked', async () => {
+    it('acquires several locks together, each in its own mode, and returns them in request order', async () => {
       const { world, cluster } = clients();
       const context = cluster.lockContext();
       const locks = await world.result(context.acquire(['b', ['a', 's'], 'c'], { mode: 'u' }));
@@ -41,7 +41,7 @@ describe('client: locks', () => {
       expect(await failure(cluster.lockContext().acquire('k', { wait_ms: 0 }))).to.include({ code: 'WOULD_BLOCK' });
     });
 
-    it('tells its age after a deadlock, through every attempt until all of it is released', async () => {
+    it('sends its original age with every retry after a deadlock, until it has released all locks', async () => {
       const { world, service, cluster, failure } = clients();
       const context = cluster.lockContext();
       const [a] = await world.result(context.acquire('a'));
@@ -58,7 +58,7 @@ describe('client: locks', () => {
     });
   });
 
-  describe('convert', () => {
+  describe('lock conversion', () => {
     let lock: Lock;
 
     beforeEach(async () => {
@@ -66,7 +66,7 @@ describe('client: locks', () => {
       lock = await world.result(cluster.lock('k').acquire({ mode: 's' }));
     });
 
-    it('changes the mode, and the token on the way to x and back', async () => {
+    it('changes the mode, and issues a new token when entering or leaving exclusive mode', async () => {
       const { world } = clients();
       const { token } = lock;
       await world.result(lock.convert('u'));
@@ -80,7 +80,7 @@ describe('client: locks', () => {
       expect(lock.fence).to.equal(`k:${lock.token}`);
     });
 
-    it('up that was given up does not hold: it is taken back when it was granted on the way', async () => {
+    it('reverts a cancelled upgrade that the cluster had already granted', async () => {
       const { world, fake, service, failure } = clients();
       fake.node('n1').mute = true;
       const gone = new AbortController();
@@ -95,7 +95,7 @@ describe('client: locks', () => {
       expect(lock).to.include({ mode: 's', state: 'held', token: service.rows.get('k')?.token });
     });
 
-    it('down counts from the call on, and is done though its caller is told that no answer came', async () => {
+    it('applies a downgrade immediately, and completes it even after the call times out', async () => {
       const { world, fake, service, failure } = clients();
       await world.result(lock.convert('x'));
       fake.node('n1').mute = true;
@@ -107,7 +107,7 @@ describe('client: locks', () => {
       expect(lock).to.include({ mode: 's', token: service.rows.get('k')?.token });
     });
 
-    it('tells that the lock was lost when the cluster says so', async () => {
+    it('fails with LOCK_LOST if the cluster no longer has the lock', async () => {
       const { service, failure } = clients();
       service.rows.clear();
       expect(await failure(lock.convert('x'))).to.include({ code: 'LOCK_LOST' });

@@ -17,7 +17,7 @@ const TTL_MS = 10_000;
 /** How long a holder may rely on a keepalive: TTL less the drift of clocks. */
 const SURE_MS = (TTL_MS * 0.95) / 1.05;
 
-describe('client: locks that are lost', () => {
+describe('client lock loss', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let service: FakeLockService;
@@ -43,7 +43,7 @@ describe('client: locks that are lost', () => {
     await world.result(cluster.close());
   });
 
-  it('are told so at the latest when the lease can have ended elsewhere', async () => {
+  it('reports the loss no later than the earliest time at which the lease can expire', async () => {
     let told_ms = 0;
     lock.signal.addEventListener('abort', () => {
       told_ms = world.scheduler.now();
@@ -58,7 +58,7 @@ describe('client: locks that are lost', () => {
     expect(() => lock.signal.throwIfAborted()).to.throw('lock k is lost');
   });
 
-  it('fail every later call without a word to a server', async () => {
+  it('fails every later call on a lost lock without contacting a node', async () => {
     fake.elect('c', '');
     await world.until(() => lock.state === 'lost');
     const before = world.scheduler.now();
@@ -68,14 +68,14 @@ describe('client: locks that are lost', () => {
     expect(world.scheduler.now()).to.equal(before);
   });
 
-  it('leave queue commands alone while the session is suspended', async () => {
+  it('still runs queue commands while the session is suspended', async () => {
     fake.elect('c', '');
     await world.until(() => lock.state === 'lost');
     expect(await world.result(cluster.queue().enqueue('still'))).to.equal(1);
     expect(cluster.session.state).to.equal('suspended');
   });
 
-  describe('by a process that slept through its lease', () => {
+  describe('after the process was paused for longer than its lease', () => {
     beforeEach(() => {
       world.sleep();
     });
@@ -85,13 +85,13 @@ describe('client: locks that are lost', () => {
       world.wake();
     };
 
-    it('are lost before it can do anything with them, whether any timer has run or not', async () => {
+    it('marks the lock as lost on first access, even before any timer has run', async () => {
       await wakeLate();
       expect(lock.state).to.equal('lost');
       expect(lock.signal.aborted).to.equal(true);
     });
 
-    it('have a signal that knows, also where it was taken out long before', async () => {
+    it('aborts the lock signal on first access, even if the signal was obtained before the pause', async () => {
       const { signal } = lock;
       let heard = false;
       signal.addEventListener('abort', () => {
@@ -103,12 +103,12 @@ describe('client: locks that are lost', () => {
       expect(heard).to.equal(true);
     });
 
-    it('are refused to a release as the first call', async () => {
+    it('fails with LOCK_LOST if the first call after the pause is a release', async () => {
       await wakeLate();
       expect(await failure(lock.release())).to.include(lost);
     });
 
-    it('tell who waits for the event with the first timer', async () => {
+    it('notifies abort listeners as soon as the first timer runs', async () => {
       let heard = false;
       lock.signal.addEventListener('abort', () => {
         heard = true;
@@ -119,13 +119,13 @@ describe('client: locks that are lost', () => {
       expect(world.scheduler.now()).to.equal(before);
     });
 
-    it('are released before a new lock is asked for as the first call, when the session lives after all', async () => {
+    it('releases the lost lock before acquiring a new lock, if the session has survived', async () => {
       await wakeLate();
       await world.result(cluster.lock('next').acquire());
       expect(ran()).to.deep.equal(['lock.acquire k', 'lock.release k', 'lock.acquire next']);
     });
 
-    it('are not lost by a shorter sleep', async () => {
+    it('keeps the lock if the pause turns out to be shorter than the lease', async () => {
       await world.pass(TTL_MS / 2);
       world.wake();
       expect(lock.state).to.equal('held');
@@ -134,8 +134,8 @@ describe('client: locks that are lost', () => {
     });
   });
 
-  describe('when the session is in contact again before it ended', () => {
-    it('are released, each as often as it was acquired, before anything that was asked for since', async () => {
+  describe('when contact is restored before the session expires', () => {
+    it('releases each lost lock once per acquisition, before any later request', async () => {
       const context = cluster.lockContext();
       await world.result(context.acquire(['a', 'b']));
       await world.result(context.acquire('a'));
@@ -155,7 +155,7 @@ describe('client: locks that are lost', () => {
       expect([service.held('a'), service.held('b'), service.held('k')]).to.deep.equal([1, 0, 1]);
     });
 
-    it('stay lost', async () => {
+    it('keeps a lost lock in the lost state', async () => {
       fake.elect('c', '');
       await world.until(() => lock.state === 'lost');
       fake.elect('c', 'n2');
@@ -165,7 +165,7 @@ describe('client: locks that are lost', () => {
     });
   });
 
-  describe('a grant that arrives while the session is in danger', () => {
+  describe('a grant that arrives while the session is suspended', () => {
     let call: Promise<Lock>;
     let gone: AbortController;
 
@@ -183,7 +183,7 @@ describe('client: locks that are lost', () => {
       };
     };
 
-    it('is handed out once it is sure that the session lives', async () => {
+    it('returns the lock once the session lease is confirmed', async () => {
       let held: Lock | undefined;
       const mend = await endanger();
       call.then(
@@ -200,14 +200,14 @@ describe('client: locks that are lost', () => {
       expect(cluster.session.state).to.equal('open');
     });
 
-    it('is given back when that takes longer than the caller has time', async () => {
+    it('releases the lock if the call times out before the session lease is confirmed', async () => {
       const mend = await endanger(1000);
       expect(await failure(call)).to.include({ code: 'LOCK_LOST' });
       await world.until(() => service.held('n') === 0);
       mend();
     });
 
-    it('is given back when the caller gives up', async () => {
+    it('releases the lock if the caller cancels the call', async () => {
       const mend = await endanger();
       gone.abort();
       expect(await failure(call)).to.include({ code: 'CANCELLED' });
@@ -217,7 +217,7 @@ describe('client: locks that are lost', () => {
   });
 
   describe('when the session has ended', () => {
-    it('are lost as soon as that is heard, and the next command opens another session', async () => {
+    it('marks locks as lost as soon as it learns of the expiry, and opens a new session for the next command', async () => {
       const { id } = cluster.session;
       fake.expire(id);
       await world.until(() => lock.state === 'lost', TTL_MS / 3 + 100);
@@ -228,7 +228,7 @@ describe('client: locks that are lost', () => {
       expect(ran().filter((one) => one.startsWith('lock.release'))).to.deep.equal([]);
     });
 
-    it('fail requests that wait, as the session', async () => {
+    it('fails waiting lock requests with SESSION_EXPIRED', async () => {
       const other = await join();
       await world.result(other.lock('w').acquire());
       const call = failure(cluster.lock('w').acquire());
@@ -239,7 +239,7 @@ describe('client: locks that are lost', () => {
       await world.result(other.close());
     });
 
-    it('are released by it: a release that is under way ends well', async () => {
+    it('completes a release in flight successfully', async () => {
       fake.stuck = true;
       const call = lock.release();
       await world.pass(10);
@@ -251,7 +251,7 @@ describe('client: locks that are lost', () => {
     });
   });
 
-  it('are lost when the client is closed', async () => {
+  it('marks locks as lost when the client is closed', async () => {
     const { signal } = lock;
     const waiting = failure(cluster.lock('k').acquire());
     const closed = cluster.close();
@@ -263,7 +263,7 @@ describe('client: locks that are lost', () => {
     expect(await failure(lock.release())).to.include(lost);
   });
 
-  it('reject withLock after its end, with what it failed with beside', async () => {
+  it('rejects `withLock` with LOCK_LOST after the callback ends, with the callback error as the cause', async () => {
     fake.elect('c', '');
     const mine = new Error('mine');
     let ended = false;
@@ -286,7 +286,7 @@ describe('client: locks that are lost', () => {
     expect(ended).to.equal(true);
   });
 
-  it('are told to listeners once each, however often they were acquired', async () => {
+  it('notifies listeners once per lost lock, even if it was acquired several times', async () => {
     const news: LockNews[] = [];
     cluster.onLockNews((one) => news.push(one));
     const context = cluster.lockContext();

@@ -183,9 +183,9 @@ class Run {
   }
 }
 
-describe('client: locks on the real state machine', () => {
+describe('client locks on the real state machine', () => {
   for (let seed = 1; seed <= 12; seed++)
-    it(`exclude each other, and nothing is held in the end: seed ${seed}`, async () => {
+    it(`enforces mutual exclusion under faults, and leaves no lock held (seed ${seed})`, async () => {
       const run = new Run(seed);
       const { world, fake, c } = run;
       for (let i = 0; i < 2; i++) run.clients.push(await world.result(connect({ nodes: fake.addresses, env: world })));
@@ -201,7 +201,7 @@ describe('client: locks on the real state machine', () => {
       await world.result(Promise.all(run.clients.map((client) => client.close())));
     });
 
-  it('never overlap for two withLock of one process', async () => {
+  it('never overlaps two `withLock` callbacks of one process', async () => {
     const run = new Run(99);
     const cluster = await run.world.result(connect({ nodes: run.fake.addresses, env: run.world }));
     const withLock = () =>

@@ -6,7 +6,7 @@ import { FakeCluster } from './fake-cluster.js';
 import type { FakeLockService } from './fake-lock-service.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: news of locks', () => {
+describe('client lock events', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let service: FakeLockService;
@@ -31,7 +31,7 @@ describe('client: news of locks', () => {
   });
 
   for (const kind of ['held_too_long', 'revoked'] as const)
-    it(`make the handle lost: ${kind}`, async () => {
+    it(`marks the lock as lost on a ${kind} event`, async () => {
       const lock = await acquire('k');
       const { token } = lock;
       await world.pass(100);
@@ -42,7 +42,7 @@ describe('client: news of locks', () => {
       expect(cluster.session.state).to.equal('open');
     });
 
-  it('leave the handle alone when the lock is only asked for', async () => {
+  it('keeps the lock held if another owner only requests it', async () => {
     const lock = await acquire('k');
     await world.pass(100);
     service.befall('asked', 'k', 4000);
@@ -51,7 +51,7 @@ describe('client: news of locks', () => {
     expect(lock.state).to.equal('held');
   });
 
-  it('concern one of several holds', async () => {
+  it('marks only the affected lock as lost if several are held', async () => {
     const locks = [await acquire('a'), await acquire('b'), await acquire('c')];
     await world.pass(100);
     service.befall('revoked', 'b');
@@ -59,7 +59,7 @@ describe('client: news of locks', () => {
     expect(locks.map(({ state }) => state)).to.deep.equal(['held', 'lost', 'held']);
   });
 
-  it('are waited for by one command while anything is held, and by none when nothing is', async () => {
+  it('long-polls with one command while any lock is held, and stops polling when none is', async () => {
     await world.result(cluster.queue().size());
     expect(asked()).to.equal(0);
     const locks = [await acquire('a'), await acquire('b')];
@@ -76,7 +76,7 @@ describe('client: news of locks', () => {
     await world.until(() => again.state === 'lost');
   });
 
-  it('come once each, though the way is lost and the leader changes', async () => {
+  it('delivers each event once despite a lost connection and a leader change', async () => {
     await acquire('a');
     await acquire('b');
     await world.pass(100);
@@ -91,10 +91,10 @@ describe('client: news of locks', () => {
     await world.until(() => news.length === 3);
     await world.pass(2 * 60_000);
     expect(news.map(({ ms }) => ms)).to.deep.equal([1, 2, 3]);
-    expect(asked(), 'what was heard is confirmed, and not told again').to.be.below(8);
+    expect(asked(), 'received events are confirmed and not resent').to.be.below(8);
   });
 
-  it('come in the next session too', async () => {
+  it('keeps delivering events in the next session', async () => {
     await acquire('k');
     service.befall('asked', 'k', 1);
     await world.until(() => news.length === 1);
@@ -106,7 +106,7 @@ describe('client: news of locks', () => {
     expect(news.map(({ kind }) => kind)).to.deep.equal(['asked', 'lost', 'asked']);
   });
 
-  it('are asked for anew after a refusal', async () => {
+  it('polls again after a rejected poll', async () => {
     await acquire('warm');
     const apply = service.apply.bind(service);
     let refusals = 2;
@@ -121,7 +121,7 @@ describe('client: news of locks', () => {
     await world.until(() => news.length === 2, 10_000);
   });
 
-  describe('of a hold that ended, while its owner has acquired the lock anew', () => {
+  describe('a revoked hold whose owner has re-acquired the lock before the event arrives', () => {
     /** Keeps news back: what was acquired in mode `before` is taken away, and acquired again in `after`. */
     async function anew(before: 's' | 'x', after: 's' | 'x') {
       const context = cluster.lockContext();
@@ -143,14 +143,14 @@ describe('client: news of locks', () => {
       return { first, second, told };
     }
 
-    it('are not needed to know that it ended when nothing else explains the new token', async () => {
+    it('detects the loss without the event if only a loss can explain the new token', async () => {
       const { first, second, told } = await anew('x', 's');
       expect([first?.state, second?.state]).to.deep.equal(['lost', 'held']);
       await told();
       expect(second?.state).to.equal('held');
     });
 
-    it('tell apart the two where it might have been strengthened', async () => {
+    it('uses the event to identify the lost hold if the new token could come from an upgrade', async () => {
       const { first, second, told } = await anew('s', 'x');
       await told();
       expect([first?.state, second?.state]).to.deep.equal(['lost', 'held']);
@@ -158,7 +158,7 @@ describe('client: news of locks', () => {
     });
   });
 
-  it('of a hold of many clear away what its owner may have been granted since under the same token', async () => {
+  it('sends a release after a shared hold is lost, in case its owner was granted the same token again', async () => {
     const [lock] = await world.result(cluster.lockContext().acquire('k', { mode: 's' }));
     await world.pass(100);
     service.befall('held_too_long', 'k');
@@ -166,7 +166,7 @@ describe('client: news of locks', () => {
     await world.until(() => service.ran.at(-1)?.[0] === 'lock.release');
   });
 
-  it('of the end of a hold that come before the word that it was granted make the request fail', async () => {
+  it('fails a lock request if the event that ends the hold arrives before the grant response', async () => {
     const context = cluster.lockContext();
     await world.result(context.acquire('other'));
     await world.pass(100);
@@ -189,7 +189,7 @@ describe('client: news of locks', () => {
     expect(context.held.map(({ name }) => name)).to.deep.equal(['other']);
   });
 
-  it('go to all who listen, until they stop', async () => {
+  it('delivers events to every listener until it unsubscribes', async () => {
     await acquire('k');
     const more: LockNews[] = [];
     const stop = cluster.onLockNews((one) => more.push(one));

@@ -4,11 +4,11 @@ import { beforeEach, describe, it } from 'mocha';
 import type { Lock } from '../../protocol/client/index.js';
 import { lockClients } from './lock-clients.js';
 
-describe('client: locks', () => {
+describe('client locks', () => {
   const clients = lockClients();
 
-  describe('acquire', () => {
-    it('gives a lock with its token, its mode and the fence that goes with calls', async () => {
+  describe('lock acquisition', () => {
+    it('returns a lock with its token, mode and fence', async () => {
       const { world, service, cluster } = clients();
       const lock = await world.result(cluster.lock('k').acquire());
       expect(lock).to.include({ name: 'k', mode: 'x', state: 'held', fence: `k:${lock.token}` });
@@ -16,7 +16,7 @@ describe('client: locks', () => {
       expect(lock.signal.aborted).to.equal(false);
     });
 
-    it('has an owner of its own each time: two in one process exclude each other', async () => {
+    it('uses a new owner for each call, so that two calls in one process exclude each other', async () => {
       const { world, service, cluster, failure } = clients();
       await world.result(cluster.lock('k').acquire());
       expect(await failure(cluster.lock('k').acquire({ wait_ms: 0 }))).to.include({ code: 'WOULD_BLOCK' });
@@ -24,7 +24,7 @@ describe('client: locks', () => {
       expect(new Set(owners).size).to.equal(owners.length);
     });
 
-    it('waits for as long as it is told besides the time for the call, and then ends in LOCK_TIMEOUT', async () => {
+    it('waits for `wait_ms` in addition to the call timeout, and then fails with LOCK_TIMEOUT', async () => {
       const { world, cluster, other, failure } = clients();
       const lock = await world.result(cluster.lock('k').acquire());
       const before = world.scheduler.now();
@@ -38,7 +38,7 @@ describe('client: locks', () => {
       expect((await world.result(next)).token).to.be.above(lock.token);
     });
 
-    it('refuses what no cluster would take', async () => {
+    it('rejects invalid options without sending a request', async () => {
       const { service, cluster, other, failure } = clients();
       const wrong = [{ mode: 'y' as 'x' }, { wait_ms: -1 }, { hold_ms: 2 ** 32 }, { note: 'x'.repeat(256) }];
       for (const options of wrong)
@@ -49,14 +49,14 @@ describe('client: locks', () => {
     });
   });
 
-  describe('a request that is given up', () => {
+  describe('a cancelled or timed-out lock request', () => {
     let gone: AbortController;
 
     beforeEach(() => {
       gone = new AbortController();
     });
 
-    it('does not hold the lock, though it was granted on the way', async () => {
+    it('releases a lock that was granted before the cancellation', async () => {
       const { world, fake, service, cluster, other, failure } = clients();
       await world.result(cluster.lock('warm').acquire());
       fake.node('n1').mute = true;
@@ -70,7 +70,7 @@ describe('client: locks', () => {
       expect(await world.result(other.lock('k').acquire({ wait_ms: 0 }))).to.include({ state: 'held' });
     });
 
-    it('does not hold the lock, though its time ran out before word of the grant came', async () => {
+    it('releases a lock whose grant response did not arrive before the timeout', async () => {
       const { world, fake, service, cluster, failure } = clients();
       await world.result(cluster.lock('warm').acquire());
       fake.node('n1').mute = true;
@@ -81,7 +81,7 @@ describe('client: locks', () => {
       await world.until(() => service.held('k') === 0);
     });
 
-    it('leaves the line while it waits', async () => {
+    it('leaves the wait queue if it is still waiting', async () => {
       const { world, service, cluster, other, failure } = clients();
       const lock = await world.result(other.lock('k').acquire());
       const call = failure(cluster.lock('k').acquire({ signal: gone.signal }));
@@ -94,7 +94,7 @@ describe('client: locks', () => {
       expect(service.held('k')).to.equal(0);
     });
 
-    it('gives back what it was granted in the moment of giving up, of several locks each', async () => {
+    it('releases all locks of a multi-lock request that was granted just as it was cancelled', async () => {
       const { world, service, cluster, other, failure } = clients();
       const lock = await world.result(other.lock('b').acquire());
       const call = failure(cluster.lockContext().acquire(['a', 'b', 'c'], { signal: gone.signal }));
@@ -108,7 +108,7 @@ describe('client: locks', () => {
       await world.until(() => ['a', 'b', 'c'].every((name) => service.held(name) === 0));
     });
 
-    it('by one of two that share an owner leaves the other its hold', async () => {
+    it('keeps the earlier hold of the same owner', async () => {
       const { world, fake, service, cluster, failure } = clients();
       const context = cluster.lockContext();
       const [lock] = await world.result(context.acquire('k'));
@@ -125,7 +125,7 @@ describe('client: locks', () => {
     });
   });
 
-  describe('release', () => {
+  describe('lock release', () => {
     let lock: Lock;
 
     beforeEach(async () => {
@@ -133,7 +133,7 @@ describe('client: locks', () => {
       lock = await world.result(cluster.lock('k').acquire());
     });
 
-    it('gives the lock to the next in line', async () => {
+    it('grants the lock to the next waiter', async () => {
       const { world, service, other } = clients();
       const next = other.lock('k').acquire();
       await world.until(() => service.waiting === 1);
@@ -143,14 +143,14 @@ describe('client: locks', () => {
       expect(lock.signal.aborted, 'a released lock is not lost').to.equal(false);
     });
 
-    it('happens once, however often it is called', async () => {
+    it('sends only one release for repeated calls', async () => {
       const { world, releases } = clients();
       const all = [lock.release(), lock.release(), lock[Symbol.asyncDispose]()];
       await world.result(Promise.all(all));
       expect(releases()).to.equal(1);
     });
 
-    it('is done by `await using`, also when it was done before', async () => {
+    it('releases at the end of an `await using` scope, and tolerates an earlier release', async () => {
       const { world, service, cluster, releases } = clients();
       const { token } = lock;
       await world.result(lock.release());
@@ -166,7 +166,7 @@ describe('client: locks', () => {
       expect(releases()).to.equal(3);
     });
 
-    it('is done in the end though the caller was told that its time ran out', async () => {
+    it('completes the release in the background after the call times out', async () => {
       const { world, fake, service, failure } = clients();
       fake.elect('c', '');
       await world.pass(20);
@@ -177,7 +177,7 @@ describe('client: locks', () => {
       await world.until(() => service.held('k') === 0);
     });
 
-    it('is done though the caller gave it up, before or after', async () => {
+    it('releases the lock even if the signal is aborted before or during the call', async () => {
       const { world, service, cluster, failure } = clients();
       const gone = new AbortController();
       const call = failure(lock.release({ signal: gone.signal }));
@@ -189,7 +189,7 @@ describe('client: locks', () => {
       expect(service.held('k')).to.equal(0);
     });
 
-    it('is done though the leader could not begin it in time, and once though the way was lost', async () => {
+    it('retries after DEADLINE rejections, and releases only once despite a lost connection', async () => {
       const { world, fake, service, releases } = clients();
       await world.pass(20);
       const leader = fake.node('n1');
@@ -210,7 +210,7 @@ describe('client: locks', () => {
       expect(releases()).to.equal(1);
     });
 
-    it('leaves the lock held when it is refused, so that it can be tried again', async () => {
+    it('keeps the lock held if the release is rejected, so that the caller can retry', async () => {
       const { world, fake, service, failure } = clients();
       fake.groups.c.seen.set('guard', 9);
       expect(await failure(lock.release({ fence: 'guard:8' }))).to.include({ code: 'FENCED' });
@@ -219,7 +219,7 @@ describe('client: locks', () => {
       expect(service.held('k')).to.equal(0);
     });
 
-    it('tells that the lock was lost when the cluster says so', async () => {
+    it('fails with LOCK_LOST if the cluster no longer has the lock', async () => {
       const { service, failure } = clients();
       service.rows.clear();
       expect(await failure(lock.release())).to.include({ code: 'LOCK_LOST', definite: true });

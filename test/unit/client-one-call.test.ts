@@ -5,7 +5,7 @@ import { type Cluster, type ConcordError, connect } from '../../protocol/client/
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: one call among others', () => {
+describe('individual client calls', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -22,7 +22,7 @@ describe('client: one call among others', () => {
     await world.result(cluster.close());
   });
 
-  it('holds up no others when it names a node that is silent, and is done by the leader', async () => {
+  it('falls back to the leader without blocking later calls if the named node is unresponsive', async () => {
     fake.node('n3').stop();
     const before = world.scheduler.now();
     const calls = [cluster.queue().enqueue('named', { node: 'n3' }), cluster.queue().enqueue('behind')];
@@ -31,7 +31,7 @@ describe('client: one call among others', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal(['first', 'named', 'behind']);
   });
 
-  it('shows its caller in the stack of its error, however late that is made', async () => {
+  it('includes the caller in the stack trace of an error that is created asynchronously', async () => {
     for (const node of fake.nodes) node.stop();
     const program: Record<string, () => Promise<unknown>> = {
       enqueue: () => cluster.queue().enqueue(1, { timeout_ms: 50 }),

@@ -20,7 +20,7 @@ async function warningsOf(run: () => unknown): Promise<string[]> {
   return warnings;
 }
 
-describe('option names', () => {
+describe('option name validation', () => {
   const keys = { delay_ms: true, priority: true, rate: true, ifVersion: true, ...CALL_KEYS } as const;
   const names = () => new OptionNames('call', keys, { jobId: 'dedup()' });
 
@@ -39,13 +39,13 @@ describe('option names', () => {
     job_id: 'dedup()',
   };
   for (const [key, meant] of Object.entries(misspelt))
-    it(`reject ${key} and name ${meant}`, () => {
+    it(`rejects the misspelt option ${key} and suggests ${meant}`, () => {
       expect(() => names().check({ [key]: 1 }))
         .to.throw(`call has no option "${key}": use ${meant}`)
         .that.includes({ code: 'INVALID', definite: true });
     });
 
-  it('warn once about an unrelated key, however often it is passed', async () => {
+  it('warns once about an unrelated key, however often it is passed', async () => {
     const call = names();
     const warnings = await warningsOf(() => {
       for (let i = 0; i < 3; i++) call.check({ tenant: 7, date: 1, code: 2, priority: 1 });
@@ -54,20 +54,20 @@ describe('option names', () => {
     expect(warnings[0]).to.contain('call ignores the unknown options "tenant", "date", "code". It accepts: delay_ms,');
   });
 
-  it('only warn about an option of another call, even if it resembles one of this call', async () => {
+  it('only warns about an option of another call, even if it resembles an option of this call', async () => {
     const warnings = await warningsOf(() => names().check({ note: 'for locks', signals: false }));
     expect(warnings.join()).to.contain('"note", "signals"');
   });
 
-  it('only warn about a misspelt option if the right one is set too', async () => {
+  it('only warns about a misspelt option if the correct option is also set', async () => {
     expect(await warningsOf(() => names().check({ delay: 5, delay_ms: 5 }))).to.have.length(1);
   });
 
-  it('ignore a key without a value', async () => {
+  it('ignores a key whose value is undefined or null', async () => {
     expect(await warningsOf(() => names().check({ delay: undefined, tenant: null }))).to.deep.equal([]);
   });
 
-  it('stop warning after 100 different keys, and still reject misspellings', async () => {
+  it('stops warning after 100 different keys, but still rejects misspellings', async () => {
     const call = names();
     const warnings = await warningsOf(() => {
       for (let i = 0; i < 1000; i++) call.check({ [`field${i}`]: 1 });
@@ -77,7 +77,7 @@ describe('option names', () => {
   });
 });
 
-describe('client: unknown options', () => {
+describe('unknown options in client calls', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -192,7 +192,8 @@ describe('client: unknown options', () => {
     ['acquire', calls.acquire, { ttl: 1000 }, 'hold_ms'],
   ];
   for (const [name, call, options, advice] of foreign)
-    it(`rejects ${name}(${JSON.stringify(options)}) and names ${advice}`, () => expectRejection(call, options, advice));
+    it(`rejects ${name}(${JSON.stringify(options)}) and suggests ${advice}`, () =>
+      expectRejection(call, options, advice));
 
   it('runs a call that has an unrelated key, with one warning', async () => {
     const warnings = await warningsOf(async () => {
@@ -208,7 +209,7 @@ describe('client: unknown options', () => {
     expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: no options']);
   });
 
-  it('rejects a job with a name, as BullMQ takes it, instead of dropping its data', async () => {
+  it('rejects a BullMQ-style call with a job name instead of dropping the job data', async () => {
     const produce = jobs().produce as (...values: unknown[]) => Promise<unknown>;
     const error = await world.failure<ConcordError>(produce('mail', { priority: 1 }, { delay: 5000 }));
     expect(error.message).to.contain('takes (body, options)');

@@ -18,8 +18,8 @@ function countTimers({ scheduler }: FakeWorld): () => number {
   return () => timers;
 }
 
-describe('client: alarms', () => {
-  it('ring in the order of their times, whatever is set, moved and taken back meanwhile', async () => {
+describe('the client timer queue', () => {
+  it('fires timers in deadline order after any sequence of set, reschedule and clear', async () => {
     const step = fc.record({ alarm: fc.nat(19), delay_ms: fc.nat(500), clear: fc.boolean() });
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
@@ -52,7 +52,7 @@ describe('client: alarms', () => {
     );
   });
 
-  it('ring no earlier than set, one timer serving all', async () => {
+  it('never fires early, and uses one scheduler timer for many timers', async () => {
     const world = new FakeWorld();
     const timers = countTimers(world);
     const alarms = new Alarms(world.scheduler);
@@ -71,7 +71,7 @@ describe('client: alarms', () => {
     expect(rung).to.equal(1000);
   });
 
-  it('ring no more once stopped', async () => {
+  it('fires no timer after it is stopped', async () => {
     const world = new FakeWorld();
     const alarms = new Alarms(world.scheduler);
     let rung = 0;
@@ -83,7 +83,7 @@ describe('client: alarms', () => {
     expect(rung).to.equal(0);
   });
 
-  it('cost one timer when many set themselves again together', async () => {
+  it('sets only one scheduler timer when several timers reschedule themselves together', async () => {
     const world = new FakeWorld();
     const alarms = new Alarms(world.scheduler);
     for (const delay_ms of [900, 800, 700]) {
@@ -95,7 +95,7 @@ describe('client: alarms', () => {
     expect(timers()).to.equal(1);
   });
 
-  it('may be set again while they ring', async () => {
+  it('allows a timer to be rescheduled from its own callback', async () => {
     const world = new FakeWorld();
     const alarms = new Alarms(world.scheduler);
     let rung = 0;
@@ -108,8 +108,8 @@ describe('client: alarms', () => {
   });
 });
 
-describe('client: leaders', () => {
-  it('follows the highest term, whoever tells', () => {
+describe('client leader tracking', () => {
+  it('follows the highest term, regardless of which node reports it', () => {
     const leaders = new Leaders();
     expect(leaders.learn('s0', 5, 'n1', 'n1')).to.equal(true);
     expect(leaders.learn('s0', 4, 'n2', 'n2')).to.equal(false);
@@ -119,7 +119,7 @@ describe('client: leaders', () => {
     expect(leaders.of('c')).to.equal('');
   });
 
-  it('believes only the leader itself that it leads no more', () => {
+  it('accepts a report that there is no leader only from the leader itself', () => {
     const leaders = new Leaders();
     leaders.learn('s0', 5, 'n1', 'n1');
     expect(leaders.learn('s0', 6, '', 'n2')).to.equal(false);
@@ -128,7 +128,7 @@ describe('client: leaders', () => {
     expect(leaders.of('s0')).to.equal('');
   });
 
-  it('takes a hint for the refuser’s own part only', () => {
+  it('follows a redirect hint only from the node that it considers the leader', () => {
     const leaders = new Leaders();
     leaders.learn('s0', 5, 'n1', 'n1');
     leaders.refused('s0', 'n2', 'n3');
@@ -139,7 +139,7 @@ describe('client: leaders', () => {
     expect(leaders.of('s0')).to.equal('');
   });
 
-  it('counts an epoch for another leader and for the same one in a later term, not again for what a hint told one call', () => {
+  it('starts a new epoch for a new leader or a new term, but not when a report confirms a redirect hint', () => {
     const leaders = new Leaders();
     leaders.learn('s0', 5, 'n1', 'n1');
     const first = leaders.epoch('s0');
@@ -153,8 +153,8 @@ describe('client: leaders', () => {
   });
 });
 
-describe('client: backoff', () => {
-  it('doubles up to its last span, jittered, and starts anew after a success', () => {
+describe('client retry backoff', () => {
+  it('doubles up to the maximum with jitter, and restarts after a reset', () => {
     const backoff = new Backoff(new FakeWorld(3).random, 50, 2000);
     for (const span of [50, 100, 200, 400, 800, 1600, 2000, 2000]) expect(backoff.next()).to.be.within(span / 2, span);
     backoff.reset();

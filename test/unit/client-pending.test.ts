@@ -5,7 +5,7 @@ import { type Cluster, type ConcordError, connect } from '../../protocol/client/
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: pending commands', () => {
+describe('client commands that wait on the server', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -26,7 +26,7 @@ describe('client: pending commands', () => {
     await world.result(Promise.all([cluster.close(), other.close()]));
   });
 
-  it('resolves with the outcome that is pushed, and confirms it', async () => {
+  it('resolves with the pushed outcome, and confirms it', async () => {
     const call = dequeue(10_000);
     await world.until(unsettledIs(1));
     await world.pass(100);
@@ -35,25 +35,25 @@ describe('client: pending commands', () => {
     await world.until(unsettledIs(0));
   });
 
-  it('resolves with nothing when the wait is over', async () => {
+  it('resolves with undefined when the wait time expires', async () => {
     expect(await world.result(dequeue(300))).to.equal(undefined);
     await world.until(unsettledIs(0));
   });
 
-  it('lets commands behind a waiting one run', async () => {
+  it('runs later commands while an earlier command is waiting', async () => {
     const call = dequeue(10_000);
     expect(await world.result(cluster.queue().enqueue('mine'))).to.equal(1);
     expect(await world.result(call)).to.deep.equal({ id: 1, body: 'mine' });
   });
 
-  it('allows the wait besides the time for the call', async () => {
+  it('adds the wait time to the call timeout', async () => {
     const call = cluster.queue().dequeue({ wait_ms: 8000, timeout_ms: 500 });
     await world.pass(7000);
     await world.result(other.queue().enqueue('late'));
     expect(await world.result(call)).to.deep.equal({ id: 1, body: 'late' });
   });
 
-  it('gets an outcome that was lost with the connection by sending the command again', async () => {
+  it('resends the command to recover an outcome that was lost with the connection', async () => {
     await world.result(other.queue().dequeue());
     const call = dequeue(10_000);
     await world.until(unsettledIs(1));
@@ -68,7 +68,7 @@ describe('client: pending commands', () => {
     await world.until(unsettledIs(0));
   });
 
-  it('goes on waiting under a new leader', async () => {
+  it('keeps waiting after a leader change', async () => {
     const call = dequeue(20_000);
     await world.until(unsettledIs(1));
     await world.pass(20);
@@ -81,7 +81,7 @@ describe('client: pending commands', () => {
     await world.until(unsettledIs(0));
   });
 
-  it('goes on waiting under a new leader that a refused read was the first to hear of', async () => {
+  it('keeps waiting after a leader change that it first learned of from a redirected read', async () => {
     const call = dequeue(20_000);
     await world.until(unsettledIs(1));
     await world.pass(20);
@@ -99,7 +99,7 @@ describe('client: pending commands', () => {
     expect(await world.result(call)).to.deep.equal({ id: 1, body: 'hello' });
   });
 
-  it('takes an outcome that comes before the word that it is pending', async () => {
+  it('accepts an outcome that arrives before the "pending" response', async () => {
     const leader = fake.node('n1');
     const send = leader.reply.bind(leader);
     leader.reply = (connection, correlation, envelope, outcome) => {
@@ -111,7 +111,7 @@ describe('client: pending commands', () => {
     expect(await world.result(cluster.queue().enqueue(1))).to.equal(1);
   });
 
-  it('confirms an outcome that is repeated', async () => {
+  it('confirms a duplicate outcome again', async () => {
     await world.result(dequeue(100));
     await world.until(unsettledIs(0));
     const { s0 } = fake.groups;
@@ -121,7 +121,7 @@ describe('client: pending commands', () => {
     await world.until(unsettledIs(0));
   });
 
-  it('takes no outcome of another session for its own', async () => {
+  it('ignores an outcome that belongs to another session', async () => {
     const call = dequeue(10_000);
     await world.until(unsettledIs(1));
     await world.pass(20);
@@ -144,7 +144,7 @@ describe('client: pending commands', () => {
     expect(await world.result(call)).to.deep.equal({ id: 1, body: 'mine' });
   });
 
-  it('gathers what is to be confirmed while the lane stands still', async () => {
+  it('batches confirmations while no command can commit', async () => {
     const calls = Promise.all([100, 200, 300, 400, 500].map((wait_ms) => dequeue(wait_ms)));
     await world.until(unsettledIs(5));
     await world.pass(20);
@@ -157,7 +157,7 @@ describe('client: pending commands', () => {
     expect(fake.groups.s0.ran.filter(([name]) => name === 'lane.confirm').length).to.be.below(3);
   });
 
-  it('confirms nothing of a session that has ended in the next one', async () => {
+  it('does not send the confirmations of an ended session in the next session', async () => {
     await world.result(dequeue(50));
     fake.stuck = true;
     await world.until(() => fake.proposals.length === 1);
@@ -179,7 +179,7 @@ describe('client: pending commands', () => {
     expect(fake.groups.s0.ran.filter(([name]) => name === 'lane.confirm').length).to.be.below(5);
   });
 
-  it('gives the wait up when the call is given up, so that no message goes to nobody', async () => {
+  it('cancels the wait on the server when the call is aborted, so that no message is lost', async () => {
     const gone = new AbortController();
     const call = world.failure<ConcordError>(cluster.queue().dequeue({ wait_ms: 60_000, signal: gone.signal }));
     await world.until(unsettledIs(1));
@@ -192,7 +192,7 @@ describe('client: pending commands', () => {
     expect(await world.result(cluster.queue().dequeue())).to.deep.equal({ id: 1, body: 'kept' });
   });
 
-  it('gives the wait up also when the call was given up before the word that it is pending', async () => {
+  it('cancels the wait on the server even if the call is aborted before the "pending" response', async () => {
     const gone = new AbortController();
     await world.result(cluster.queue().size());
     await world.result(cluster.queue().dequeue());

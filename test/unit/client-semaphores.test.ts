@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { lockClients } from './lock-clients.js';
 
-describe('client: semaphores', () => {
+describe('client semaphores', () => {
   const clients = lockClients();
 
   beforeEach(() => {
@@ -13,7 +13,7 @@ describe('client: semaphores', () => {
 
   const taken = () => [...(clients().service.permits.get('s')?.held.values() ?? [])].reduce((sum, one) => sum + one, 0);
 
-  it('give permits up to their limit, and others when these are back', async () => {
+  it('grants permits up to the limit, and serves a waiter once permits are released', async () => {
     const { world, service, cluster, failure } = clients();
     const two = await world.result(cluster.semaphore('s').acquire(2));
     expect(two).to.include({ name: 's', permits: 2, state: 'held' });
@@ -30,7 +30,7 @@ describe('client: semaphores', () => {
     expect(taken()).to.equal(0);
   });
 
-  it('are held by an owner of its own each time', async () => {
+  it('uses a new owner for each acquisition, so that permits are released independently', async () => {
     const { world, cluster } = clients();
     const acquire = () => world.result(cluster.semaphore('s').acquire());
     const [one, two] = [await acquire(), await acquire()];
@@ -39,7 +39,7 @@ describe('client: semaphores', () => {
     expect(two.state).to.equal('held');
   });
 
-  it('get back what was granted to somebody who had given up', async () => {
+  it('releases permits that were granted to a cancelled request', async () => {
     const { world, fake, cluster, failure } = clients();
     await world.result(cluster.lock('warm').acquire());
     fake.node('n1').mute = true;
@@ -53,7 +53,7 @@ describe('client: semaphores', () => {
     await world.until(() => taken() === 0);
   });
 
-  it('tell whoever holds permits when the session has ended', async () => {
+  it('marks permits as lost when the session ends', async () => {
     const { world, fake, cluster, failure } = clients();
     const permits = await world.result(cluster.semaphore('s').acquire());
     fake.expire(cluster.session.id);

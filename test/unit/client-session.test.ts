@@ -5,7 +5,7 @@ import { type Cluster, type ConcordError, type ConnectOptions, connect } from '.
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: sessions', () => {
+describe('the client session', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -28,7 +28,7 @@ describe('client: sessions', () => {
     await world.result(cluster.close());
   });
 
-  it('is opened by the first command, under the name of the client', async () => {
+  it('opens on the first command, under the client ID', async () => {
     await start();
     expect(cluster.session).to.deep.equal({ id: 0, state: 'none' });
     const call = enqueue(1);
@@ -38,14 +38,14 @@ describe('client: sessions', () => {
     expect([...fake.groups.c.sessions]).to.deep.equal([[1, 'tester']]);
   });
 
-  it('has ended once its client is closed', async () => {
+  it('ends when the client is closed', async () => {
     await start();
     await world.result(enqueue(1));
     await world.result(cluster.close());
     expect(cluster.session.state).to.equal('ended');
   });
 
-  it('is opened once for many commands at once, and again when the first answer is lost', async () => {
+  it('opens once for concurrent commands, and opens again if the first response is lost', async () => {
     await start();
     fake.node('n1').mute = true;
     const calls = Promise.all([1, 2, 3].map(enqueue));
@@ -59,7 +59,7 @@ describe('client: sessions', () => {
   });
 
   for (const code of ['NOT_LEADER', 'STOPPING', 'OVERLOADED'] as const)
-    it(`is opened at last by a command that has the time, whatever passing reason there was before: ${code}`, async () => {
+    it(`retries opening after transient ${code} errors until the command times out`, async () => {
       await start();
       const until = world.scheduler.now() + 12_000;
       for (const node of fake.nodes)
@@ -72,7 +72,7 @@ describe('client: sessions', () => {
       expect(await world.result(call)).to.equal(1);
     });
 
-  it('is kept alive three times a TTL through the leader of c, wherever that goes', async () => {
+  it('sends three keepalives per TTL to the leader of the coordination group, across leader changes', async () => {
     await start({ ttl_ms: 9000 });
     await world.result(enqueue(1));
     await world.pass(30_000);
@@ -85,7 +85,7 @@ describe('client: sessions', () => {
     expect(cluster.session.state).to.equal('open');
   });
 
-  it('is suspended when no keepalive was answered for a TTL less the drift of clocks, and open again with the next', async () => {
+  it('is suspended if no keepalive succeeds within the TTL minus clock drift, and resumes after the next one', async () => {
     await start({ ttl_ms: 10_000 });
     await world.result(enqueue(1));
     await world.pass(10_000);
@@ -103,7 +103,7 @@ describe('client: sessions', () => {
     await world.until(() => cluster.session.state === 'open', 10_000 / 3 + 10);
   });
 
-  it('counts from when a keepalive was sent, not from when it was answered', async () => {
+  it('measures its lease from when a keepalive was sent, not from when the response arrived', async () => {
     await start({ ttl_ms: 10_000 });
     await world.result(enqueue(1));
     world.latency_ms = 1000;
@@ -121,7 +121,7 @@ describe('client: sessions', () => {
     expect(world.scheduler.now() - last_ms).to.be.closeTo((10_000 * 0.95) / 1.05, 1);
   });
 
-  it('ends when the cluster says so: a keepalive finds out, and the next command opens another', async () => {
+  it('ends when a keepalive reports its expiry, and is replaced on the next command', async () => {
     await start();
     await world.result(enqueue(1));
     fake.expire(1);
@@ -133,7 +133,7 @@ describe('client: sessions', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([1, 2]);
   });
 
-  describe('that ended unnoticed', () => {
+  describe('after it expired without the client noticing', () => {
     /** The program computes for twice a TTL, and the cluster ends its session meanwhile. */
     async function compute(): Promise<void> {
       world.sleep();
@@ -148,7 +148,7 @@ describe('client: sessions', () => {
       await world.result(enqueue('first'));
     });
 
-    it('is followed by another one for all that is asked next', async () => {
+    it('opens a new session for all subsequent calls', async () => {
       await compute();
       const calls = [enqueue('a'), enqueue('b'), cluster.lock('k').acquire(), cluster.queue().dequeue(), enqueue('c')];
       await world.result(Promise.all(calls));
@@ -156,12 +156,12 @@ describe('client: sessions', () => {
       expect(fake.groups.c.sessions.size).to.equal(1);
     });
 
-    it('is followed by another one for a command that found it out, as after an operator ended it', async () => {
+    it('retries the command that discovers the expiry in a new session', async () => {
       fake.expire(1);
       expect(await world.result(enqueue('next'))).to.equal(2);
     });
 
-    it('is told to what was under way, and to nothing else', async () => {
+    it('fails only the calls that were in flight with SESSION_EXPIRED', async () => {
       const open = cluster.queue('other').dequeue({ wait_ms: 60_000 });
       const ended = open.catch((error: ConcordError) => error);
       await world.pass(100);
@@ -170,7 +170,7 @@ describe('client: sessions', () => {
       expect(await world.result(ended)).to.include({ code: 'SESSION_EXPIRED', definite: false });
     });
 
-    it('is told by the locks that it held, and to nothing else', async () => {
+    it('marks the locks of the old session as lost, without failing new commands', async () => {
       const lock = await world.result(cluster.lock('k').acquire());
       await compute();
       expect(await world.result(enqueue('next'))).to.equal(2);
@@ -178,7 +178,7 @@ describe('client: sessions', () => {
       expect(await world.failure(lock.release())).to.include({ code: 'LOCK_LOST' });
     });
 
-    it('holds nothing up where the leader of c is silent', async () => {
+    it('does not block commands while the leader of the coordination group ignores keepalives', async () => {
       fake.elect('s0', 'n2');
       fake.node('n1').intercept = ({ kind }) => kind === 'keepalive';
       await world.until(() => cluster.session.state === 'suspended');
@@ -189,7 +189,7 @@ describe('client: sessions', () => {
     });
   });
 
-  it('fails commands with it: definite those that never ran, indefinite those that may have', async () => {
+  it('fails commands on expiry, with a definite error if they were never sent and an indefinite error otherwise', async () => {
     await start();
     await world.result(enqueue(0));
     fake.stuck = true;
@@ -206,7 +206,7 @@ describe('client: sessions', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0]);
   });
 
-  it('fails a pending command with it, indefinite', async () => {
+  it('fails a waiting command with an indefinite error when it expires', async () => {
     await start();
     const call = world.failure<ConcordError>(cluster.queue().dequeue({ wait_ms: 60_000 }));
     await world.until(() => fake.groups.s0.ran.length === 1);
@@ -215,7 +215,7 @@ describe('client: sessions', () => {
     expect(await call).to.include({ code: 'SESSION_EXPIRED', definite: false });
   });
 
-  it('is waited for while c has no leader, until the deadline of the command', async () => {
+  it('waits to open while the coordination group has no leader, until the command times out', async () => {
     await start();
     fake.elect('c', '');
     await world.pass(20);
@@ -229,7 +229,7 @@ describe('client: sessions', () => {
     expect(await world.result(call)).to.equal(1);
   });
 
-  it('is opened elsewhere at once when the leader of c is silent and another is named', async () => {
+  it('opens immediately on a new leader if the old leader of the coordination group is unresponsive', async () => {
     await start();
     await world.until(() => cluster.members.every(({ connected }) => connected));
     fake.node('n1').stop();
@@ -241,7 +241,7 @@ describe('client: sessions', () => {
     expect(world.scheduler.now() - before).to.be.below(50);
   });
 
-  it('stops trying when nobody wants it any more', async () => {
+  it('stops trying to open once no command is waiting for it', async () => {
     await start();
     fake.elect('c', '');
     await world.failure(cluster.queue().enqueue(1, { timeout_ms: 100 }));

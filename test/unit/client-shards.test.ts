@@ -8,7 +8,7 @@ import { FakeWorld } from './fake-world.js';
 const NAMES = Array.from({ length: 16 }, (_, i) => `q${i}`);
 const numbers = (count: number, first = 0): number[] => Array.from({ length: count }, (_, i) => first + i);
 
-describe('client: shards', () => {
+describe('client shard routing', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -37,7 +37,7 @@ describe('client: shards', () => {
     await world.result(cluster.close());
   });
 
-  it('keep each queue in the one of its name, and its commands in their order', async () => {
+  it('routes each queue to the shard for its name, and keeps its commands in order', async () => {
     await start();
     const calls = numbers(320).map((i) => cluster.queue(NAMES[i % NAMES.length]).enqueue(i));
     await world.result(Promise.all(calls));
@@ -53,7 +53,7 @@ describe('client: shards', () => {
     });
   });
 
-  it('are counted before a client is connected: else it would ask the wrong one', async () => {
+  it('does not finish connecting until it knows the number of shards', async () => {
     fake.counted = false;
     const connecting = connect({ nodes: fake.addresses, env: world });
     let connected = false;
@@ -68,23 +68,26 @@ describe('client: shards', () => {
     expect(await enqueueAll('q3', [1])).to.deep.equal([1]);
   });
 
-  it('are the same for all names with the same part in braces', async () => {
+  it('maps all names with the same hash tag in braces to the same shard', async () => {
     await start();
     expect(new Set(NAMES.map((name) => cluster.groupOf(`${name}{7}`))).size).to.equal(1);
     expect(cluster.groupOf('jobs{7}')).to.equal(cluster.groupOf('7'));
-    expect(new Set(NAMES.map((name) => cluster.groupOf(`${name}{}{7}`))).size, 'nothing in them').to.be.greaterThan(1);
+    expect(
+      new Set(NAMES.map((name) => cluster.groupOf(`${name}{}{7}`))).size,
+      'empty braces are not a hash tag',
+    ).to.be.greaterThan(1);
     expect(cluster.groupOf()).to.equal(cluster.groupOf('default'));
     expect(cluster.groupOf('')).to.equal(cluster.groupOf('default'));
   });
 
-  it('are not asked for a name that is too long', async () => {
+  it('rejects a queue name longer than 255 characters', async () => {
     await start();
     const error = await world.failure<ConcordError>(cluster.queue('x'.repeat(256)).enqueue(1));
     expect(error).to.include({ code: 'INVALID', definite: true });
     expect(await enqueueAll('x'.repeat(255), [1])).to.deep.equal([1]);
   });
 
-  it('cost one round trip more when the node that is asked has none of it, and names the leader', async () => {
+  it('needs one extra round trip if the contacted node has no replica and redirects to the leader', async () => {
     await start();
     const queue = far();
     await enqueueAll(queue, [0]);
@@ -94,7 +97,7 @@ describe('client: shards', () => {
     expect(total(received('command')) - before).to.equal(2);
   });
 
-  it('are found by asking all nodes round, not one after each pause, where nobody names a leader', async () => {
+  it('tries every node without backoff in between if no node knows the leader', async () => {
     world = new FakeWorld(23);
     fake = new FakeCluster(world, 5, undefined, { shards: 8, replicas: 1 });
     fake.informed = false;
@@ -115,7 +118,7 @@ describe('client: shards', () => {
     }
   });
 
-  it('are asked for in rounds with growing pauses while no node has them', async () => {
+  it('backs off between rounds of attempts while no node has the shard', async () => {
     fake.informed = false;
     await start();
     const queue = far();
@@ -131,7 +134,7 @@ describe('client: shards', () => {
     expect(enqueued).to.deep.equal([0, 1]);
   });
 
-  it('take their lane along, in order and each command once, when they move away from under it', async () => {
+  it('runs commands exactly once and in order while their shard moves to other nodes', async () => {
     await start();
     const queue = far();
     const { name } = shardOf(queue);
@@ -150,21 +153,21 @@ describe('client: shards', () => {
     }
   });
 
-  it('are read where they are: a node that has none is asked once', async () => {
+  it('sends later reads directly to a replica after one redirect', async () => {
     await start();
     const queue = far();
     await enqueueAll(queue, [1, 2, 3]);
     const size = () => world.result(cluster.queue(queue).size());
     expect(await size()).to.equal(3);
-    expect(total(received('read')), 'the nearest, then the one that it names').to.equal(2);
+    expect(total(received('read')), 'one read to the nearest node and one to the redirect target').to.equal(2);
     for (let i = 0; i < 10; i++) expect(await size()).to.equal(3);
     expect(received('read')[0]).to.equal(1);
     const near = NAMES.find((one) => fake.node('n1').has.has(cluster.groupOf(one))) ?? '';
     expect(await world.result(cluster.queue(near).size())).to.equal(0);
-    expect(received('read')[0], 'others are read as before').to.equal(2);
+    expect(received('read')[0], 'other shards are still read from the nearest node').to.equal(2);
   });
 
-  it('are read also while no node names a leader', async () => {
+  it('reads from a shard even if no node knows its leader', async () => {
     fake.informed = false;
     await start();
     const queue = far();
@@ -172,7 +175,7 @@ describe('client: shards', () => {
     expect(await world.result(cluster.queue(queue).size())).to.equal(3);
   });
 
-  it('are reached through a node that is heard of only by a refusal', async () => {
+  it('connects to a node that it learns of only from a redirect', async () => {
     await start();
     const queue = far();
     await world.result(cluster.close());
@@ -183,7 +186,7 @@ describe('client: shards', () => {
     expect(await enqueueAll(queue, [1, 2])).to.deep.equal([1, 2]);
   });
 
-  it('tell MOVED, and where to, to who does not follow', async () => {
+  it('returns MOVED with the address of the leader if `follow` is false', async () => {
     await start({ follow: false });
     const queue = far();
     const { leader } = shardOf(queue);
@@ -198,7 +201,7 @@ describe('client: shards', () => {
     }
   });
 
-  it('tell MOVED at once when only a node may answer that has none', async () => {
+  it('returns MOVED immediately for a read from a named node that has no replica', async () => {
     await start();
     const queue = far();
     const error = await world.failure<ConcordError>(cluster.read('queue.size', [], { queue, node: 'n1' }));
@@ -206,7 +209,7 @@ describe('client: shards', () => {
     expect(received('read')[0]).to.equal(1);
   });
 
-  it('leave what waits for one alone when another one has a new leader', async () => {
+  it('does not retry the waiting reads of one shard when another shard gets a new leader', async () => {
     await start();
     const [queue = '', other = ''] = NAMES.filter(
       (name, i) => NAMES.findIndex((one) => cluster.groupOf(one) === cluster.groupOf(name)) === i,
@@ -222,7 +225,7 @@ describe('client: shards', () => {
       fake.elect(shardOf(other).name, holders[i % holders.length]?.id ?? '');
       await world.pass(3);
     }
-    expect(total(received('read')) - before, 'as they come to the ends of their pauses').to.be.below(50 * 5);
+    expect(total(received('read')) - before, 'reads are retried only when their backoff ends').to.be.below(50 * 5);
     fake.elect(name, fake.nodes.find(({ has }) => has.has(name))?.id ?? '');
     expect(await world.result(reads)).to.deep.equal(numbers(50).map(() => 1));
   });

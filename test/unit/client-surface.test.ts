@@ -12,7 +12,7 @@ import {
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
 
-describe('client: surface', () => {
+describe('the client API', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster | undefined;
@@ -42,7 +42,7 @@ describe('client: surface', () => {
   });
 
   describe('connect', () => {
-    it('resolves with the first node, and learns the other members from it', async () => {
+    it('resolves once one node is connected, and discovers the other members from it', async () => {
       const started = await start({ nodes: [fake.node('n2').address] });
       await world.until(() => started.members.every(({ connected }) => connected));
       expect(started.members.map(({ id }) => id)).to.deep.equal(['n2', 'n1', 'n3']);
@@ -50,14 +50,14 @@ describe('client: surface', () => {
       expect(started.clientId).to.match(/^client-[0-9a-f]{8}$/);
     });
 
-    it('needs only one of the addresses', async () => {
+    it('succeeds if only one of the addresses is reachable', async () => {
       fake.node('n1').kill();
       fake.node('n3').kill();
       const started = await start();
       expect(started.members.filter(({ connected }) => connected).map(({ id }) => id)).to.deep.equal(['n2']);
     });
 
-    it('makes one connection to a node that it reaches under two addresses', async () => {
+    it('keeps one connection to a node that is reachable at two addresses', async () => {
       world.network.listen(
         'alias:1',
         (socket) => {
@@ -79,7 +79,7 @@ describe('client: surface', () => {
       expect(fake.node('n1').connections.size).to.equal(1);
     });
 
-    it('ends in UNREACHABLE when nobody answers in time', async () => {
+    it('fails with UNREACHABLE if no node responds before the timeout', async () => {
       for (const node of fake.nodes) node.kill();
       const error = await failure(connect({ nodes: fake.addresses, env: world, timeout_ms: 800 }));
       expect(error).to.include({ code: 'UNREACHABLE', definite: true });
@@ -87,25 +87,25 @@ describe('client: surface', () => {
       for (const address of fake.addresses) expect(error.message.split(address).length - 1, address).to.be.at.most(1);
     });
 
-    it('ends at once with what every node refuses with', async () => {
+    it('fails immediately if every node rejects the connection', async () => {
       for (const node of fake.nodes) node.refuses = 'WRONG_CLUSTER';
       const before = world.scheduler.now();
       expect(await failure(connect({ nodes: fake.addresses, env: world }))).to.include({ code: 'WRONG_CLUSTER' });
       expect(world.scheduler.now() - before).to.be.below(20);
     });
 
-    it('does without a node that refuses', async () => {
+    it('succeeds if only one node rejects the connection', async () => {
       fake.node('n1').refuses = 'WRONG_CLUSTER';
       const started = await start();
       expect(started.members.map(({ id }) => id)).to.include.members(['n1', 'n2', 'n3']);
     });
 
-    it('refuses wrong options', async () => {
+    it('rejects invalid options', async () => {
       for (const wrong of [{ nodes: [] }, { nodes: ['nowhere'] }, { ttl_ms: 10 }, { clientId: '' }, { timeout_ms: -1 }])
         expect(await failure(connect({ nodes: fake.addresses, env: world, ...wrong }))).to.include({ code: 'INVALID' });
     });
 
-    it('connects again to a node that comes back', async () => {
+    it('reconnects to a node that restarts', async () => {
       const started = await startAll();
       fake.node('n3').kill();
       await world.until(() => !started.members.every(({ connected }) => connected));
@@ -116,7 +116,7 @@ describe('client: surface', () => {
   });
 
   describe('reads', () => {
-    it('are answered by the nearest node, or by the one that is named', async () => {
+    it('sends a read to the nearest node, or to the named node', async () => {
       const started = await startAll();
       await world.result(started.queue().enqueue('x'));
       expect(await world.result(started.queue().size())).to.equal(1);
@@ -125,7 +125,7 @@ describe('client: surface', () => {
       expect(receipt).to.include({ value: 1, node: 'n3', group: 's0' });
     });
 
-    it('are retried elsewhere when the node is lost or refuses', async () => {
+    it('retries a read on another node if a node fails or rejects it', async () => {
       const started = await startAll();
       fake.node('n1').intercept = (message) => message.kind === 'read';
       const call = started.queue().size();
@@ -140,7 +140,7 @@ describe('client: surface', () => {
       expect(await world.result(started.read('queue.size', []))).to.include({ node: 'n3' });
     });
 
-    it('wait out a time without a leader until their deadline, which is always definite', async () => {
+    it('waits for a leader until the deadline, and then fails with a definite error', async () => {
       const started = await startAll();
       fake.elect('s0', '');
       expect(await failure(started.queue().size({ timeout_ms: 2000 }))).to.include({
@@ -155,7 +155,7 @@ describe('client: surface', () => {
       expect(await failure(started.queue().size())).to.include({ code: 'DEADLINE', definite: true });
     });
 
-    it('are taken by the thousand at once, as commands are', async () => {
+    it('accepts 16,384 concurrent reads, and rejects more with OVERLOADED', async () => {
       const started = await startAll();
       const sizes = Array.from({ length: 16_384 }, () => started.queue().size());
       const tooMany = await failure(started.queue().size());
@@ -163,7 +163,7 @@ describe('client: surface', () => {
       expect(new Set(await world.result(Promise.all(sizes)))).to.deep.equal(new Set([0]));
     });
 
-    it('can be given up', async () => {
+    it('cancels a read when its signal aborts', async () => {
       const started = await startAll();
       for (const node of fake.nodes) node.intercept = () => true;
       const gone = new AbortController();
@@ -173,7 +173,7 @@ describe('client: surface', () => {
     });
   });
 
-  it('tells where a call was served, before its caller hears of it', async () => {
+  it('calls `onReceipt` with the serving node before the call resolves', async () => {
     const queue = (await start()).queue();
     const heard: string[] = [];
     const onReceipt = ({ node, group, index }: Receipt) => heard.push(`${group} ${node} ${index > 0}`);
@@ -182,8 +182,8 @@ describe('client: surface', () => {
     expect(heard).to.deep.equal(['s0 n1 true', 'enqueued', 's0 n1 true', 'read']);
   });
 
-  describe('admin words', () => {
-    it('are answered by the node that is named, and by no other', async () => {
+  describe('admin requests', () => {
+    it('sends a request only to the named node, without failover', async () => {
       const started = await startAll();
       const receipt = await world.result(started.admin('status', null, { node: 'n2' }));
       expect(receipt).to.deep.include({ value: { node: 'n2', word: 'status' }, node: 'n2', group: '' });
@@ -198,7 +198,7 @@ describe('client: surface', () => {
       });
     });
 
-    it('go to the leader that a refusal names when no node was', async () => {
+    it('follows a redirect to the leader if no node was named', async () => {
       const started = await startAll();
       const first = fake.node('n1');
       first.intercept = (message, connection) => {
@@ -209,14 +209,14 @@ describe('client: surface', () => {
       expect(await world.result(started.admin('transfer', { group: 's0', to: 'n2' }))).to.include({ node: 'n3' });
     });
 
-    it('refuse an argument that cannot travel', async () => {
+    it('rejects an argument that cannot be encoded', async () => {
       const started = await start();
       expect(await failure(started.admin('log', new Map()))).to.include({ code: 'INVALID', definite: true });
     });
   });
 
   describe('observe', () => {
-    it('tells the state of every node, whole first, then changes, and of nodes that go and come', async () => {
+    it('reports the full state of each node, then deltas, and nodes that go down or come up', async () => {
       const started = await startAll();
       const news: Observation[] = [];
       const stop = started.observe((one) => news.push(one), { interval_ms: 50 });
@@ -239,7 +239,7 @@ describe('client: surface', () => {
       await world.until(() => fake.nodes.every(({ subscribers }) => subscribers.size === 0));
     });
 
-    it('tells who is no member any more, as the node says that has seen most of the map', async () => {
+    it('reports a removed member according to the node with the newest cluster map', async () => {
       const started = await startAll();
       const news: Observation[] = [];
       started.observe((one) => news.push(one));
@@ -255,7 +255,7 @@ describe('client: surface', () => {
       expect(fake.node('n3').connections.size).to.equal(0);
     });
 
-    it('tells a listener that comes later what is known, and of nodes that were never up', async () => {
+    it('sends the current state to a late listener, including nodes that were never up', async () => {
       fake.node('n3').kill();
       const started = await start();
       started.observe(() => {});
@@ -277,7 +277,7 @@ describe('client: surface', () => {
   });
 
   describe('close', () => {
-    it('ends the session, the calls under way, and the connections', async () => {
+    it('ends the session, fails the calls in flight, and closes the connections', async () => {
       const started = await startAll();
       await world.result(started.queue().enqueue(0));
       fake.node('n1').mute = true;
@@ -296,7 +296,7 @@ describe('client: surface', () => {
       expect(started.close()).to.equal(closed);
     });
 
-    it('has what was asked answered first, and gives up what waits', async () => {
+    it('completes calls in flight first, but cancels calls that wait on the server', async () => {
       const started = await startAll();
       await world.result(started.queue().enqueue(0));
       const waiting = failure(started.queue('empty').dequeue({ wait_ms: 60_000 }));
@@ -309,14 +309,14 @@ describe('client: surface', () => {
       await world.result(Promise.all([released, closed]));
     });
 
-    it('asks what was asked before there was a session, too', async () => {
+    it('completes a call that was made before the session was opened', async () => {
       const started = await startAll();
       const enqueued = started.queue().enqueue('first');
       await world.result(started.close());
       expect(await enqueued).to.equal(1);
     });
 
-    it('does not wait long for a cluster that does not answer', async () => {
+    it('waits only a few seconds for a cluster that does not respond', async () => {
       const started = await startAll();
       await world.result(started.queue().enqueue(0));
       fake.stuck = true;
@@ -327,7 +327,7 @@ describe('client: surface', () => {
       expect(world.scheduler.now() - before).to.be.within(3000, 4100);
     });
 
-    it('does not wait at all for one that is gone', async () => {
+    it('does not wait if all nodes are down', async () => {
       const started = await startAll();
       await world.result(started.queue().enqueue(0));
       for (const node of fake.nodes) node.kill();
@@ -339,7 +339,7 @@ describe('client: surface', () => {
       expect(world.scheduler.now() - before).to.be.below(10);
     });
 
-    it('leaves no timer behind', async () => {
+    it('leaves no timer running', async () => {
       const started = await startAll();
       started.observe(() => {});
       await world.result(started.queue().enqueue(0));

@@ -4,10 +4,10 @@ import { describe, it } from 'mocha';
 import type { Lock } from '../../protocol/client/index.js';
 import { lockClients } from './lock-clients.js';
 
-describe('client: withLock', () => {
+describe('withLock', () => {
   const clients = lockClients();
 
-  it('never overlaps with another of the same name, in this process or elsewhere', async () => {
+  it('never overlaps callbacks for the same lock, within one client or across clients', async () => {
     const { world, service, cluster, other } = clients();
     let inside = 0;
     let most = 0;
@@ -28,7 +28,7 @@ describe('client: withLock', () => {
     expect(service.held('k')).to.equal(0);
   });
 
-  it('releases whatever happens, and ends as what was run', async () => {
+  it('releases the lock and passes on the result or error of the callback', async () => {
     const { world, service, cluster } = clients();
     expect(await world.result(cluster.withLock('k', () => 42))).to.equal(42);
     const failed = cluster.withLock('k', () => {
@@ -43,7 +43,7 @@ describe('client: withLock', () => {
     expect(service.held('k')).to.equal(0);
   });
 
-  it('ends well when the release cannot be confirmed: the lock was held all the time', async () => {
+  it('resolves even if the release cannot be confirmed, because the lock was held throughout the callback', async () => {
     const { world, fake, service, cluster } = clients();
     const call = cluster.withLock('k', () => fake.elect('c', ''), { timeout_ms: 500 });
     await world.result(call);
@@ -52,7 +52,7 @@ describe('client: withLock', () => {
     await world.until(() => service.held('k') === 0);
   });
 
-  it('runs nothing when the lock cannot be had', async () => {
+  it('does not run the callback if the lock cannot be acquired', async () => {
     const { world, cluster, other, failure } = clients();
     const lock = await world.result(other.lock('k').acquire());
     let ran = false;

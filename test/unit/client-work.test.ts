@@ -17,7 +17,7 @@ interface Job {
   readonly resize: string;
 }
 
-describe('client: work queues', () => {
+describe('client job queues', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -39,15 +39,15 @@ describe('client: work queues', () => {
   const produce = (...files: string[]) =>
     world.result(cluster.queue<Job>('jobs').produceMany(files.map((resize) => ({ resize }))));
 
-  it('has functions that may be used without their queue', async () => {
+  it('allows queue methods to be called without their queue object', async () => {
     const { enqueue, produce, dequeue, size } = cluster.queue();
     await world.result(Promise.all([1, 2].map((value) => enqueue(value))));
     expect([await world.result(size()), (await world.result(dequeue()))?.body]).to.deep.equal([2, 1]);
     expect(await world.result(produce('a'))).to.include({ duplicate: false });
   });
 
-  describe('a message', () => {
-    it('that was consumed and not acknowledged comes again, and its first receipt is stale', async () => {
+  describe('consumed messages', () => {
+    it('redelivers an unacknowledged message, and rejects its first receipt as stale', async () => {
       const jobs = cluster.queue<Job>('jobs');
       expect(await world.result(jobs.produce({ resize: 'a.png' }))).to.deep.equal({ id: 1, duplicate: false });
       const [first] = await world.result(jobs.consume({ visibility_ms: 2000 }));
@@ -57,21 +57,21 @@ describe('client: work queues', () => {
       await world.pass(2000);
       const [second] = await world.result(jobs.consume());
       expect(second).to.include({ id: 1, deliveries: 2, failures: 1 });
-      if (first === undefined || second === undefined) throw new Error('nothing was given');
+      if (first === undefined || second === undefined) throw new Error('no message was delivered');
       expect(await world.failure(first.ack())).to.include({ code: 'STALE_RECEIPT' });
       expect(await world.result(second.ack())).to.deep.equal({ late: false });
       expect(await world.result(second.ack())).to.deep.equal({ late: true });
       expect(states()).to.deep.equal(['done']);
     });
 
-    it('is acknowledged together with others of the same moment', async () => {
+    it('batches acknowledgements from the same tick into one command', async () => {
       await produce('a', 'b', 'c');
       const messages = await world.result(cluster.queue<Job>('jobs').consume({ n: 10 }));
       await world.result(Promise.all(messages.map((message) => message.ack())));
       expect([states(), ran('queue.ack').length]).to.deep.equal([['done', 'done', 'done'], 1]);
     });
 
-    it('is acknowledged before others are asked for behind it: a queue may let nobody have two', async () => {
+    it('sends pending acknowledgements before a later consume, because a queue can limit messages in flight', async () => {
       await produce('a', 'b', 'c');
       const jobs = cluster.queue<Job>('jobs');
       const messages = await world.result(jobs.consume({ n: 2 }));
@@ -85,21 +85,21 @@ describe('client: work queues', () => {
       ]);
     });
 
-    it('is told for itself what became of it, also when others go with it', async () => {
+    it('returns a separate result for each acknowledgement in a batch', async () => {
       await produce('a', 'b');
       const jobs = cluster.queue<Job>('jobs');
       const [lost] = await world.result(jobs.consume({ visibility_ms: 1000 }));
       const [kept] = await world.result(jobs.consume());
       await world.pass(1000);
       await world.result(jobs.consume());
-      if (lost === undefined || kept === undefined) throw new Error('nothing was given');
+      if (lost === undefined || kept === undefined) throw new Error('no message was delivered');
       const [done, failed] = [kept.ack(), world.failure(lost.ack())];
       expect(await world.result(done)).to.deep.equal({ late: false });
       expect(await failed).to.include({ code: 'STALE_RECEIPT' });
       expect(ran('queue.ack').length).to.equal(1);
     });
 
-    it('of a consume that was given up is still in its queue, and has not failed', async () => {
+    it('requeues the message of a cancelled consume without counting a failure', async () => {
       await produce('a');
       const stop = new AbortController();
       const call = world.failure(cluster.queue('jobs').consume({ signal: stop.signal }));
@@ -111,7 +111,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]?.failures).to.equal(0);
     });
 
-    it('may have been given to somebody any number of times', async () => {
+    it('supports delivery counts close to 2^32', async () => {
       await produce('a', 'b', 'c');
       for (const message of work().queue('jobs')) message.deliveries = 2 ** 32 - 3;
       const jobs = cluster.queue<Job>('jobs');
@@ -122,14 +122,14 @@ describe('client: work queues', () => {
       expect(states()).to.deep.equal(['done', 'ready', 'taken']);
     });
 
-    it('that nobody said anything about is given back without a failure when the client closes', async () => {
+    it('requeues an unsettled message without counting a failure when the client closes', async () => {
       await produce('a');
       await world.result(cluster.queue('jobs').consume());
       await world.result(cluster.close());
       expect(work().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
     });
 
-    it('is refused before anything is sent when an option makes no sense', async () => {
+    it('rejects an invalid option before sending anything', async () => {
       const jobs = cluster.queue('jobs');
       expect(await world.failure(jobs.produce(1, { priority: 10 })))
         .to.include({ code: 'INVALID' })
@@ -140,7 +140,7 @@ describe('client: work queues', () => {
     });
   });
 
-  describe('a worker', () => {
+  describe('workers', () => {
     /** Works until `count` messages were settled, and then ends. */
     async function worked(count: number, handler: (job: Job, task: Task<Job>) => unknown, concurrency = 1) {
       const stop = new AbortController();
@@ -158,7 +158,7 @@ describe('client: work queues', () => {
       return { progress, failures };
     }
 
-    it('does each message once, in order, and resolves when it was told to end', async () => {
+    it('processes each message once and in order, and resolves when it is stopped', async () => {
       await produce('a', 'b', 'c');
       const done: string[] = [];
       const { progress } = await worked(3, (job) => done.push(job.resize));
@@ -167,7 +167,7 @@ describe('client: work queues', () => {
       expect(states()).to.deep.equal(['done', 'done', 'done']);
     });
 
-    it('takes and acknowledges many by one command when it may have many in hand', async () => {
+    it('consumes and acknowledges in batches if its concurrency is high', async () => {
       await produce(...Array.from({ length: 100 }, (_, i) => `${i}`));
       const { progress } = await worked(100, () => {}, 50);
       expect(progress.done).to.equal(100);
@@ -181,7 +181,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]).to.include({ state: 'done', deliveries: 1 });
     });
 
-    it('has confirmed what it was given before a handler sees it, which may compute at once', async () => {
+    it('sends the delivery confirmation before it calls a handler, which may block the event loop', async () => {
       await produce('a');
       /** Numbers that confirmations name which have come to the leader, whatever became of them. */
       const confirmed = () =>
@@ -209,7 +209,7 @@ describe('client: work queues', () => {
       await world.result(ended);
     });
 
-    it('keeps it though its shard does not answer for long: nobody else can be given it while the session lives', async () => {
+    it('keeps a message while its shard is unresponsive, as long as the session is alive', async () => {
       await produce('a');
       await worked(1, () => {
         fake.stuck = true;
@@ -224,7 +224,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]).to.include({ state: 'done', deliveries: 1 });
     });
 
-    describe('with a limit', () => {
+    describe('with a job timeout (`limit_ms`)', () => {
       const limited = (handler: (job: Job, task: Task<Job>) => unknown, settled: number) => {
         const stop = new AbortController();
         const failures: WorkFailure<Job>[] = [];
@@ -236,7 +236,7 @@ describe('client: work queues', () => {
         return world.result(cluster.queue<Job>('jobs').work(handler, options)).then(() => failures);
       };
 
-      it('fails what its handler never ends, tells it, and goes on with the next', async () => {
+      it('fails a message whose handler never returns, aborts its signal, and continues with the next message', async () => {
         await produce('a', 'b');
         const began = world.scheduler.now();
         let signal: AbortSignal | undefined;
@@ -253,7 +253,7 @@ describe('client: work queues', () => {
         expect(states()).to.deep.equal(['delayed', 'done']);
       });
 
-      it('gives it more time when its handler asks for that, and never less', async () => {
+      it('extends the timeout when the handler calls `extend`, and never shortens it', async () => {
         await produce('a');
         const pause = (ms: number) => new Promise<void>((resolve) => world.scheduler.after(ms, resolve));
         const times: number[] = [];
@@ -269,7 +269,7 @@ describe('client: work queues', () => {
       });
     });
 
-    it('has what failed come again later, and tells why and when', async () => {
+    it('retries a failed message later, and reports the error and the delay', async () => {
       await produce('a');
       const { progress, failures } = await worked(2, (_, { deliveries }) => {
         if (deliveries === 1) throw new Error('no such file');
@@ -279,7 +279,7 @@ describe('client: work queues', () => {
       expect(failures[0]?.outcome).to.deep.equal({ state: 'delayed', again_ms: 1000 });
     });
 
-    it('says why it failed, whatever was thrown, and nodes of an earlier release still hear that it did', async () => {
+    it('sends a failure reason for any thrown value, and falls back to a nack for older nodes', async () => {
       const thrown = [new Error('no such file'), 'gone', { message: 7 }, Object.create(null), null];
       await produce(...thrown.map((_, i) => `${i}`));
       const once = (_: Job, { id, deliveries }: Task<Job>) => {
@@ -302,7 +302,7 @@ describe('client: work queues', () => {
       expect(ran('queue.nack').at(-1)?.[1]).to.deep.equal([6, 1, null, false]);
     });
 
-    it('leaves it to the handler to say what becomes of a message', async () => {
+    it('lets the handler reject a message explicitly', async () => {
       await produce('a', 'b');
       await worked(2, async (job, task) => {
         if (job.resize === 'a') await task.reject('no picture');
@@ -311,7 +311,7 @@ describe('client: work queues', () => {
       expect(ran('queue.reject').map(([, argument]) => argument)).to.deep.equal([[1, 1, 'no picture']]);
     });
 
-    it('does what the handler has said, also when that did not wait for the answer', async () => {
+    it('honours a reject or nack that the handler did not await', async () => {
       await produce('a', 'b', 'c');
       const { progress } = await worked(3, (job, task) => {
         if (job.resize === 'a') void task.reject('no picture');
@@ -321,7 +321,7 @@ describe('client: work queues', () => {
       expect(progress).to.include({ done: 1, failed: 2 });
     });
 
-    it('does so though the answer did not come in time, and the session went into doubt since', async () => {
+    it('honours a reject that timed out, even if the session was suspended afterwards', async () => {
       await produce('a', 'b');
       const { progress } = await worked(2, async (job, task) => {
         if (job.resize === 'b') return;
@@ -338,7 +338,7 @@ describe('client: work queues', () => {
       expect([progress, ran('queue.extend')]).to.deep.equal([{ running: 0, done: 1, failed: 1 }, []]);
     });
 
-    it('tells what became of a message that its handler gave back or rejected before it threw', async () => {
+    it('reports the outcome of a message that its handler nacked or rejected before throwing', async () => {
       await produce('a', 'b');
       const { failures } = await worked(2, async (job, task) => {
         if (job.resize === 'a') await task.reject('no picture');
@@ -351,7 +351,7 @@ describe('client: work queues', () => {
       ]);
     });
 
-    it('warns of a handler that threw, and says that what it had acknowledged is done', async () => {
+    it('emits a warning if a handler throws after it has acknowledged the message', async () => {
       await produce('a');
       const warned = once(process, 'warning');
       const stop = new AbortController();
@@ -369,7 +369,7 @@ describe('client: work queues', () => {
     });
 
     for (const options of [{ delay_ms: -1 }, { timeout_ms: -1 }])
-      it(`has a message come again when what the handler has said of it is refused: ${JSON.stringify(options)}`, async () => {
+      it(`retries a message if the nack of its handler is invalid: ${JSON.stringify(options)}`, async () => {
         await produce('a');
         const { failures } = await worked(1, (_, task) => {
           void task.nack(options);
@@ -379,7 +379,7 @@ describe('client: work queues', () => {
         expect(failures[0]?.outcome).to.include({ state: 'delayed' });
       });
 
-    it('tells the handler when somebody else may have the message, as after a long sleep of its process', async () => {
+    it('aborts the handler if another worker may have the message, such as after a long process pause', async () => {
       await produce('a');
       const stop = new AbortController();
       let task: Task<Job> | undefined;
@@ -406,7 +406,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]).to.include({ state: 'taken', deliveries: 2, session: 999 });
     });
 
-    it('tells the handler soon after the session has ended', async () => {
+    it('aborts the handler of a redelivered message soon after the session ends', async () => {
       await produce('a', 'b');
       const stop = new AbortController();
       const tasks: Task<Job>[] = [];
@@ -427,7 +427,7 @@ describe('client: work queues', () => {
       await world.result(ended);
     });
 
-    it('finishes what it has when it is told to end, and takes nothing more', async () => {
+    it('finishes running handlers when it is stopped, and takes no more messages', async () => {
       await produce('a', 'b');
       const stop = new AbortController();
       const ended = cluster.queue<Job>('jobs').work(
@@ -441,7 +441,7 @@ describe('client: work queues', () => {
       expect(states()).to.deep.equal(['done', 'ready']);
     });
 
-    it('leaves signals to the program when it is told to', async () => {
+    it('installs no SIGTERM or SIGINT listener if `signals` is false', async () => {
       const heard = () => process.listenerCount('SIGTERM') + process.listenerCount('SIGINT');
       const before = heard();
       for (const signals of [true, false]) {
@@ -454,7 +454,7 @@ describe('client: work queues', () => {
       expect(heard()).to.equal(before);
     });
 
-    it('gives back what takes too long to end, without a failure', async () => {
+    it('requeues a message without counting a failure if its handler exceeds `drain_ms`', async () => {
       await produce('a');
       const stop = new AbortController();
       const ended = cluster.queue<Job>('jobs').work(
@@ -468,7 +468,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
     });
 
-    it('gives back what its handler has left because it was told to end', async () => {
+    it('requeues a message whose handler returned only because the shutdown aborted it', async () => {
       await produce('a');
       const stop = new AbortController();
       const ended = cluster.queue<Job>('jobs').work(
@@ -483,7 +483,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
     });
 
-    it('tells the handler when nobody can say for long whose the message is', async () => {
+    it('aborts the handler if ownership of the message cannot be confirmed for a long time', async () => {
       await produce('a');
       const { progress, failures } = await worked(2, (_, { signal, deliveries }) => {
         if (deliveries > 1) return undefined;
@@ -503,7 +503,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]).to.include({ state: 'done', deliveries: 2 });
     });
 
-    it('leaves to no other what it has done, though nobody has heard of that when its time to end is over', async () => {
+    it('does not requeue completed messages whose acknowledgements are still pending when `drain_ms` expires', async () => {
       await produce('a', 'b');
       const stop = new AbortController();
       const ended = cluster.queue<Job>('jobs').work(
@@ -523,7 +523,7 @@ describe('client: work queues', () => {
       expect(ran('queue.nack')).to.deep.equal([]);
     });
 
-    it('ends with its client, and what it had is ready for others', async () => {
+    it('stops when its client closes, and leaves its messages ready for other workers', async () => {
       await produce('a');
       const listening = process.listenerCount('SIGTERM');
       let hasBegun = false;
@@ -532,14 +532,14 @@ describe('client: work queues', () => {
         return new Promise(() => {});
       });
       await world.until(() => hasBegun);
-      expect(process.listenerCount('SIGTERM'), 'it would be told of the end of the process').to.equal(listening + 1);
+      expect(process.listenerCount('SIGTERM'), 'the worker listens for SIGTERM').to.equal(listening + 1);
       await world.result(cluster.close());
       await world.result(ended);
       expect(process.listenerCount('SIGTERM')).to.equal(listening);
       expect(work().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
     });
 
-    it('reports no failure of what its client gave back when it closed', async () => {
+    it('reports no failure for a message that its client requeued on close', async () => {
       await produce('a');
       let finish: (() => void) | undefined;
       const failures: unknown[] = [];
@@ -555,7 +555,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
     });
 
-    it('goes on acknowledging what is done while the cluster does not answer', async () => {
+    it('retries an acknowledgement while the cluster does not respond', async () => {
       await produce('a');
       const { progress } = await worked(1, () => {
         fake.stuck = true;
@@ -568,7 +568,7 @@ describe('client: work queues', () => {
       expect(work().queue('jobs')[0]).to.include({ state: 'done', deliveries: 1 });
     });
 
-    it('goes on when the leader has gone', async () => {
+    it('continues after a leader change', async () => {
       await produce('a', 'b', 'c');
       const seen = new Set<string>();
       const { progress } = await worked(3, (job) => {
@@ -579,7 +579,7 @@ describe('client: work queues', () => {
       expect([...seen]).to.deep.equal(['a', 'b', 'c']);
     });
 
-    it('ends at once when the cluster will never give it anything', async () => {
+    it('fails immediately if the cluster rejects its consume with a permanent error', async () => {
       const { s0 } = fake.groups;
       const apply = s0.apply.bind(s0);
       const refused = { ok: false, result: encode(['INVALID', 'no such name', {}]) };
@@ -587,7 +587,7 @@ describe('client: work queues', () => {
       expect(await world.failure(cluster.queue('jobs').work(() => {}))).to.include({ code: 'INVALID' });
     });
 
-    it('takes messages for a client whose calls may take as long as there is time', async () => {
+    it('processes messages if the client has the maximum timeout', async () => {
       await produce('a');
       const patient = await world.result(connect({ nodes: fake.addresses, env: world, timeout_ms: 2 ** 31 - 1 }));
       const stop = new AbortController();
@@ -597,7 +597,7 @@ describe('client: work queues', () => {
       await world.result(patient.close());
     });
 
-    it('waits for a cluster that is being updated', async () => {
+    it('retries while a cluster that is being upgraded does not know the consume command', async () => {
       await produce('a');
       const { s0 } = fake.groups;
       const apply = s0.apply.bind(s0);
@@ -612,7 +612,7 @@ describe('client: work queues', () => {
     });
   });
 
-  it('loses no message and does none twice while leaders change and connections break', async () => {
+  it('processes every message exactly once while leaders change and connections break', async () => {
     for (let seed = 1; seed <= 4; seed++) {
       const storm = new FakeWorld(seed);
       const nodes = new FakeCluster(storm);
@@ -648,7 +648,7 @@ describe('client: work queues', () => {
     }
   });
 
-  it('writes receipts that are one word in a shell, whatever the name of the queue', () => {
+  it('formats receipts as a single shell argument for any queue name, and parses them back', () => {
     const delivery = { group: 's7', queue: "a.b {x} 'é*~", id: 1042, delivery: 2 };
     const text = receiptText(delivery);
     expect(text).to.match(/^[\w.%-]+$/);

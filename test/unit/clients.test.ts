@@ -9,7 +9,7 @@ import type { Message, MessageOf } from '../../protocol/messages.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
 import { Loopback } from './loopback.js';
 
-describe('client connections of a node', () => {
+describe('client connections on a node', () => {
   let world: Loopback;
   let clients: Clients;
   let client: ClientConnection;
@@ -64,7 +64,7 @@ describe('client connections of a node', () => {
     world.settle();
   }
 
-  it('are not cut off for asking for more than fits at once: what is left they are told to ask for again', () => {
+  it('replaces responses that exceed the outgoing buffer with OVERLOADED, and keeps the connection open', () => {
     const result = Buffer.alloc(1_000_000);
     const ids = Array.from({ length: 100 }, (_, i) => i);
     const reply = { kind: 'reply', group: 's0', term: 1, index: 1, ok: true, result } as const;
@@ -80,14 +80,14 @@ describe('client connections of a node', () => {
     expect(clients.size).to.equal(1);
   });
 
-  it('have a name, and are known until they close', () => {
+  it('tracks a connection under its client name until it closes', () => {
     expect([client.name, clients.size]).to.deep.equal(['tester', 1]);
     far.end();
     world.settle();
     expect(clients.size).to.equal(0);
   });
 
-  it('are let go with their last answer, and wait for the others until then', () => {
+  it('flushes responses early only once the last pending request has been served', () => {
     ask(2);
     const { handed } = client.connection;
     const answered = (correlation: number) => {
@@ -100,7 +100,7 @@ describe('client connections of a node', () => {
     expect(heard).to.have.length(2);
   });
 
-  it('are read while their requests are answered, however many they are', () => {
+  it('keeps reading any number of requests as long as they are being served', () => {
     for (let round = 0; round < 5; round++) {
       ask(LIMITS.requests_max - 1);
       expect(client.underWay).to.equal(LIMITS.requests_max - 1);
@@ -109,12 +109,12 @@ describe('client connections of a node', () => {
     }
   });
 
-  it('are not read beyond the limit of requests under way', () => {
+  it('stops reading at the limit of requests in flight', () => {
     ask(4 * LIMITS.requests_max);
     expect(asked.length).to.be.within(LIMITS.requests_max, LIMITS.requests_max + 100);
   });
 
-  it('are read again when half of them is answered, not for one, and nothing is lost', () => {
+  it('resumes reading only after half of the requests in flight have been served, and loses none', () => {
     ask(4 * LIMITS.requests_max);
     const before = asked.length;
     answer(100);
@@ -125,7 +125,7 @@ describe('client connections of a node', () => {
     expect(asked).to.deep.equal(Array.from({ length: 4 * LIMITS.requests_max }, (_, i) => i));
   });
 
-  it('are not read while what they have asked holds too many bytes, and again when half of that is answered', () => {
+  it('stops reading at the byte limit for requests in flight, and resumes once half is freed', () => {
     const heavy = LIMITS.request_bytes_max / 4;
     for (let i = 0; i < 4; i++) client.begin(1000 + i, heavy);
     ask(10);
@@ -140,7 +140,7 @@ describe('client connections of a node', () => {
     expect(clients.budget.held).to.equal(0);
   });
 
-  it('get pushes besides, which answer no request', () => {
+  it('sends a push without counting it as a response', () => {
     ask(3);
     client.push({ kind: 'outcome', group: 's0', session: 1, lane: 1, term: 1, index: 1, ok: true, result: encode(1) });
     world.settle();
@@ -148,7 +148,7 @@ describe('client connections of a node', () => {
     expect(heard.at(-1)?.kind).to.equal('outcome');
   });
 
-  it('get a failure in place of an answer that is too big for a frame, and go on', () => {
+  it('sends FRAME_TOO_BIG in place of an oversized response, and keeps the connection open', () => {
     ask(2);
     client.answer({ kind: 'answer', correlation: 0, value: Buffer.alloc(LIMITS.frame_bytes_max) });
     client.answer({ kind: 'answer', correlation: 1, value: 'small' });
@@ -159,7 +159,7 @@ describe('client connections of a node', () => {
     expect(client.underWay).to.equal(0);
   });
 
-  it('are not told that a command did not happen when only its reply was too big', () => {
+  it('reports an indefinite error if a command ran but its reply is too big', () => {
     const result = Buffer.alloc(LIMITS.frame_bytes_max);
     const place = { group: 's0', term: 1, index: 1, ok: true, result };
     client.answer({ kind: 'reply', correlation: 0, ...place });
@@ -167,7 +167,7 @@ describe('client connections of a node', () => {
     expect(heard[0]).to.deep.include({ kind: 'failure', code: 'FRAME_TOO_BIG', definite: false });
   });
 
-  it('that are closed take answers and pushes in silence', () => {
+  it('silently drops responses and pushes for a closed connection', () => {
     ask(1);
     far.destroy();
     world.settle();
@@ -177,7 +177,7 @@ describe('client connections of a node', () => {
     expect(heard).to.deep.equal([]);
   });
 
-  it('are told as programs without the caches, which connect like them', () => {
+  it('excludes node caches from the count of application clients', () => {
     const none = { ready() {}, message() {}, close() {} };
     const cache = dial(world, ADDRESS, hello({ id: 'cache:n1' }), none);
     const program = dial(world, ADDRESS, hello({ id: 'cli-2' }), none);

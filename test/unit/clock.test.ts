@@ -31,7 +31,7 @@ class Machine {
   }
 }
 
-describe('the clock of a machine that may sleep', () => {
+describe('the monotonic clock that includes machine sleep', () => {
   let machine: Machine;
   let start: number;
 
@@ -40,7 +40,7 @@ describe('the clock of a machine that may sleep', () => {
     start = machine.now();
   });
 
-  it('counts a sleep from the first look on, and never more than it was', () => {
+  it('includes a sleep from the first reading after it, and never overestimates it', () => {
     let passed = 0;
     for (const slept of [60_000, 200, 8 * 3_600_000]) {
       machine.sleep(slept);
@@ -50,7 +50,7 @@ describe('the clock of a machine that may sleep', () => {
     }
   });
 
-  it('does not care who sets the time', () => {
+  it('ignores changes of the wall-clock time', () => {
     for (const by of [3_600_000, -7_200_000]) {
       machine.setTime(by);
       machine.work(10);
@@ -60,7 +60,7 @@ describe('the clock of a machine that may sleep', () => {
     expect(machine.now() - start).to.be.within(5000, 5020);
   });
 
-  it('asks the slow clock only when there may have been a sleep', () => {
+  it('reads the slow uptime clock only if the machine may have slept', () => {
     const before = machine.asked;
     for (let i = 0; i < 1000; i++) {
       machine.work(70.3);
@@ -69,7 +69,7 @@ describe('the clock of a machine that may sleep', () => {
     expect(machine.asked).to.equal(before);
   });
 
-  it('goes as fast as that of the process while nobody sleeps', () => {
+  it('advances at the rate of the process clock while the machine is awake', () => {
     const now = machineClock();
     const [clock, truth] = [now(), performance.now()];
     while (performance.now() < truth + 30);

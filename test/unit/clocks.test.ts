@@ -15,30 +15,30 @@ const among = (voters: readonly string[], outgoing: readonly string[] = []): Con
   learners: [],
 });
 
-describe('the time by a majority of clocks', () => {
+describe('the wall-clock time agreed by a majority', () => {
   const time = (clocks: Readonly<Record<string, number>>, configuration = among(['n1', 'n2', 'n3'])) =>
     agreedTime(configuration, (id) => clocks[id]);
 
-  it('is the latest that a majority has reached', () => {
+  it('returns the latest time that a majority of clocks has reached', () => {
     expect(time({ n1: NOON + 9, n2: NOON + 5, n3: NOON })).to.equal(NOON + 5);
     expect(time({ n1: NOON })).to.equal(undefined);
     expect(time({ n1: NOON }, among(['n1']))).to.equal(NOON);
   });
 
-  it('is unknown where those that are known do not agree within a minute', () => {
+  it('returns undefined if the known clocks do not agree within one minute', () => {
     expect(time({ n1: NOON + 60_000, n2: NOON })).to.equal(NOON);
     expect(time({ n1: NOON + 60_001, n2: NOON })).to.equal(undefined);
     expect(time({ n1: NOON + YEAR, n2: NOON }, among(['n1', 'n2']))).to.equal(undefined);
   });
 
-  it('is the earlier one of both halves while a group changes its members', () => {
+  it('returns the earlier time of the two configurations during joint consensus', () => {
     const clocks = { n1: NOON, n2: NOON, n3: NOON + YEAR, n4: NOON + 7, n5: NOON + 8, n6: NOON + 9 };
     const joint = among(['n4', 'n5', 'n6'], ['n1', 'n2', 'n3']);
     expect(time(clocks, joint)).to.equal(NOON);
     expect(time({ n4: NOON, n5: NOON, n6: NOON }, joint)).to.equal(undefined);
   });
 
-  it('is what the others say, whatever a minority does, and never ahead of them where some are not known', () => {
+  it('stays within the correct clocks despite a wrong minority, and is never ahead of them if some clocks are unknown', () => {
     const odd = fc.oneof(
       fc.nat(2 ** 45),
       fc.integer({ min: -100_000, max: 100_000 }).map((off) => NOON + off),
@@ -62,7 +62,7 @@ describe('the time by a majority of clocks', () => {
   });
 });
 
-describe('the clocks of members', () => {
+describe('tracking of member clocks', () => {
   let now: number;
   /** How much the clock of this machine was set. */
   let set: number;
@@ -91,7 +91,7 @@ describe('the clocks of members', () => {
     }
   };
 
-  it('are asked when a link comes up, and every five seconds', () => {
+  it('queries a member when its link comes up, and then every five seconds', () => {
     clocks.up('n2');
     expect(asked).to.deep.equal([['n2', 1000]]);
     now += 100;
@@ -101,10 +101,10 @@ describe('the clocks of members', () => {
     expect(asked).to.have.length(1);
     pass(1);
     expect(asked).to.have.length(2);
-    expect(moved, 'it was news once').to.equal(2);
+    expect(moved, 'one change for each clock when it was first read').to.equal(2);
   });
 
-  it('go on evenly in between, and while there is no link', () => {
+  it('extrapolates a clock between queries and while its link is down', () => {
     clocks.up('n2');
     clocks.heard('n2', 1000, NOON);
     clocks.down('n2');
@@ -113,28 +113,28 @@ describe('the clocks of members', () => {
     expect(asked).to.have.length(1);
   });
 
-  it('that have not been heard are worth a moment of waiting after a start, unless the others agree', () => {
+  it('waits briefly after startup for unknown clocks if the known clocks disagree', () => {
     expect(clocks.time(all)).to.equal(undefined);
     clocks.up('n2');
     clocks.heard('n2', 1000, NOON + YEAR);
     expect(clocks.time(all)).to.equal(undefined);
-    expect(clocks.time(among(['n1', 'n2'])), 'nobody else will tell').to.equal(0);
+    expect(clocks.time(among(['n1', 'n2'])), 'no other voter can break the tie').to.equal(0);
     pass(3000);
     expect(clocks.time(all)).to.equal(0);
   });
 
   for (const wrong of [-50_000, -1000, 1000, 50_000])
-    it(`have a spread until the third clock outvotes one that is wrong by ${wrong} ms`, () => {
+    it(`reports a spread until a third clock outvotes a clock that is wrong by ${wrong} ms`, () => {
       for (const id of ['n2', 'n3']) clocks.up(id);
       clocks.heard('n2', 1000, NOON + wrong);
-      expect(clocks.time(all), 'the third clock may be known in a moment').to.equal(undefined);
+      expect(clocks.time(all), 'the third clock may still be reported').to.equal(undefined);
       pass(3000);
       expect([clocks.time(all), clocks.spread(all)]).to.deep.equal([NOON + 3000 + Math.min(0, wrong), Math.abs(wrong)]);
       clocks.heard('n3', 4000, NOON + 3000);
       expect([clocks.time(all), clocks.spread(all)]).to.deep.equal([NOON + 3000, 0]);
     });
 
-  it('have no spread if four clocks of five are known and one of them is wrong', () => {
+  it('reports no spread if four of five clocks are known and one is wrong', () => {
     const five = among(['n1', 'n2', 'n3', 'n4', 'n5']);
     clocks.heard('n2', 1000, NOON - 50_000);
     clocks.heard('n3', 1000, NOON);
@@ -143,23 +143,23 @@ describe('the clocks of members', () => {
     expect([clocks.time(five), clocks.spread(five)]).to.deep.equal([NOON, 0]);
   });
 
-  it('are asked again where the answer came late, which tells of a time long past', () => {
+  it('discards a late response as stale, and queries the member again', () => {
     clocks.up('n2');
     pass(600);
     clocks.heard('n2', 1000, NOON);
-    expect(clocks.time(all), 'one clock alone says nothing').to.equal(undefined);
+    expect(clocks.time(all), 'one clock is not a majority').to.equal(undefined);
     expect(asked).to.have.length(2);
     clocks.heard('n2', asked[1]?.[1] ?? 0, NOON + 600);
     expect(clocks.time(all)).to.equal(NOON + 600);
   });
 
-  it('of this machine is looked at as well', () => {
+  it('detects a change of the local wall clock', () => {
     set = HOUR;
     pass(5000);
     expect([clocks.time(among(['n1'])), moved]).to.deep.equal([NOON + 5000 + HOUR, 2]);
   });
 
-  it('are told when they are wrong: against a majority, or else against the one of this machine', () => {
+  it('reports wrong clocks relative to the majority, or to the local clock if there is no majority', () => {
     const ids = ['n1', 'n2', 'n3'];
     for (const id of ['n2', 'n3']) clocks.up(id);
     clocks.heard('n2', 1000, NOON + 59_000);
@@ -170,7 +170,7 @@ describe('the clocks of members', () => {
     expect(clocks.wrong(ids)).to.deep.equal({ agreed: true, ahead_ms: { n1: -HOUR } });
   });
 
-  it('make it another time once a majority was set', () => {
+  it('changes the agreed time only after a majority of clocks has changed', () => {
     for (const id of ['n2', 'n3']) clocks.up(id);
     for (const id of ['n2', 'n3']) clocks.heard(id, 1000, NOON);
     moved = 0;

@@ -11,8 +11,8 @@ import { Replica } from './replica.js';
 import { restless } from './restless-table.js';
 import { feedRows, rowsOf } from './strict-tables.js';
 
-describe('the map of the cluster', () => {
-  it('is empty until the cluster is founded, and is founded once', () => {
+describe('cluster map', () => {
+  it('is empty until the cluster is bootstrapped, and ignores a second bootstrap', () => {
     const c = new MapGroup();
     expect([c.map.facts, c.map.changed, [...c.map.placements()]]).to.deep.equal([undefined, 0, []]);
     c.found(32, 3);
@@ -29,14 +29,14 @@ describe('the map of the cluster', () => {
     expect(c.states()).to.deep.equal(['n1 member', 'n2 member', 'n3 member']);
   });
 
-  it('is not founded without members, shards or copies, or with more shards than there may be', () => {
+  it('ignores a bootstrap with no members, shards or replicas, or with more than 64 shards', () => {
     const c = new MapGroup();
     c.found(0).found(65).found(4, 0).found(4, 3, []);
     expect([c.map.facts, c.states(), [...c.map.placements()]]).to.deep.equal([undefined, [], []]);
     expect([...c.found(64).map.placements()]).to.have.length(64);
   });
 
-  it('has a number that says whether one has seen all of it, after a restart and a snapshot too', () => {
+  it('records the log index of its last change, and keeps that index when restored from stored rows', () => {
     const c = new MapGroup().found();
     const changes = [
       () => c.join('n4'),
@@ -55,7 +55,7 @@ describe('the map of the cluster', () => {
     expect(reborn(c.group.tables).cluster.changed).to.equal(c.map.changed);
   });
 
-  it('takes reads for reads, commands for commands, and nothing else', () => {
+  it('rejects a read sent as a command, a command sent as a read, and malformed arguments', () => {
     const c = new MapGroup().found();
     const client = c.group.session();
     expect(client.run('member.list', []).now).to.equal('INVALID');
@@ -67,12 +67,12 @@ describe('the map of the cluster', () => {
       expect(c.group.c.look(name, [1] as never)).to.equal('INVALID');
   });
 
-  it('takes space when a node joins, not when one leaves', () => {
+  it('marks member.join as needing disk space, but not member.leave', () => {
     const takesSpace = (name: 'member.join' | 'member.leave') => OPERATIONS[name].grows(Buffer.alloc(0));
     expect([takesSpace('member.join'), takesSpace('member.leave')]).to.deep.equal([true, false]);
   });
 
-  it('is no matter of a shard', () => {
+  it('is not stored by shards, whose state machines ignore cluster map entries', () => {
     const s0 = new Replica(shardMachine('s0'));
     const entries = [
       foundEntry('test#1', 4, 3, FIRST_MEMBERS.map(newcomer)),
@@ -84,7 +84,7 @@ describe('the map of the cluster', () => {
     expect(s0.machine.ignored).to.equal(entries.length);
   });
 
-  it('is sound whatever happens: replicas are members, epochs rise, names keep their data, somebody stays', () => {
+  it('keeps its invariants under random entries: replicas on members only, rising epochs, fixed incarnations, at least one member', () => {
     fc.assert(
       fc.property(mapSteps, (steps) => {
         const { machine, cluster } = coordinationMachine();
@@ -95,14 +95,14 @@ describe('the map of the cluster', () => {
           machine.applyEntry(entry, { index: i + 1, term: 1, time: 0 });
           const now = looks(cluster);
           const same = JSON.stringify(now) === JSON.stringify(before);
-          expect(cluster.changed, 'changes are noticed, and nothing else').to.equal(same ? seen : i + 1);
+          expect(cluster.changed, 'the change index advances only if the map changed').to.equal(same ? seen : i + 1);
           const inForce = now.members.map(({ id }) => id);
           for (const { id, incarnation } of now.members) {
             expect(incarnations.get(id) ?? incarnation).to.equal(incarnation);
             incarnations.set(id, incarnation);
           }
           for (const id of incarnations.keys())
-            expect(cluster.member(id)?.incarnation, 'nobody is forgotten').to.equal(incarnations.get(id));
+            expect(cluster.member(id)?.incarnation, 'no member is forgotten').to.equal(incarnations.get(id));
           for (const { group, replicas, leader, epoch, settled } of now.placements) {
             expect(inForce).to.include.members([...replicas]);
             expect(replicas).to.not.be.empty;
@@ -121,7 +121,7 @@ describe('the map of the cluster', () => {
     );
   });
 
-  it('is the same on replicas, one of which began anew from its rows at any moment', () => {
+  it('is identical on all replicas, even if one is restored from stored rows at a random point', () => {
     fc.assert(
       fc.property(mapSteps, fc.nat(120), (steps, restart) => {
         const plain = coordinationMachine();

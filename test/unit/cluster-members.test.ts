@@ -6,7 +6,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { FIRST_MEMBERS, MapGroup, newcomer } from './map-words.js';
 
-describe('members of a cluster', () => {
+describe('cluster membership', () => {
   let c: MapGroup;
 
   beforeEach(() => {
@@ -19,7 +19,7 @@ describe('members of a cluster', () => {
     c.gone(...ids);
   };
 
-  it('learn what they have to know when they join', () => {
+  it('returns the cluster ID, shard count and member list to a joining node', () => {
     expect(c.join('n4').now).to.deep.equal([
       'test#1',
       4,
@@ -37,7 +37,7 @@ describe('members of a cluster', () => {
     expect([...c.map.members()].map(({ id }) => id)).to.deep.equal(['n1', 'n2', 'n3', 'n4']);
   });
 
-  it('may say twice that they join, or leave', () => {
+  it('treats a repeated join or leave as idempotent', () => {
     const joined = c.join('n4').now as unknown[];
     const { changed } = c.map;
     expect(c.join('n4').now).to.deep.equal([...joined.slice(0, -1), c.index]);
@@ -48,22 +48,22 @@ describe('members of a cluster', () => {
     expect(c.leave('n4').now).to.equal('removed');
   });
 
-  it('cannot join before the cluster is founded', () => {
+  it('rejects a join before the cluster is bootstrapped', () => {
     c = new MapGroup();
     expect(c.join('n1').now).to.equal('NOT_FOUNDED');
     expect(c.leave('n1').now).to.equal('UNKNOWN_NODE');
     expect(c.states()).to.deep.equal([]);
-    expect(c.found().states(), 'nor is it in the way of that').to.have.length(3);
+    expect(c.found().states(), 'the rejected join does not prevent the bootstrap').to.have.length(3);
   });
 
-  it('may move to another address', () => {
+  it('updates the address of a member that joins again from another address', () => {
     const before = c.map.member('n2');
     c.join('n2', '[::1]:9000');
     expect(c.map.member('n2')).to.deep.equal({ ...before, address: '[::1]:9000' });
     expect(c.map.changed).to.equal(c.index);
   });
 
-  it('keep their names from others, in every state, and are told to take another one', () => {
+  it('rejects a join with a known node ID but another incarnation, even if that member is leaving or removed', () => {
     for (const change of [() => {}, () => c.leave('n3'), () => c.place(...withoutN3()).gone('n3')]) {
       change();
       const asked = c.join('n3', '127.0.0.1:7103', 'new data');
@@ -73,7 +73,7 @@ describe('members of a cluster', () => {
     expect(c.states()).to.include('n3 removed');
   });
 
-  it('take part while they leave, and are only a name when they are removed', () => {
+  it('lists a leaving node as a member, and keeps only the ID and incarnation of a removed node', () => {
     c.join('n4');
     c.leave('n4');
     expect(c.states()).to.include('n4 leaving');
@@ -84,7 +84,7 @@ describe('members of a cluster', () => {
     expect(c.map.member('n4')).to.deep.include({ address: '', incarnation: 'data-of-n4' });
   });
 
-  it('come back with the data that they had: those that are leaving stay, those that are removed join anew', () => {
+  it('lets a leaving or removed node rejoin with its old incarnation', () => {
     c.leave('n3');
     c.join('n3');
     expect(c.map.member('n3')).to.deep.include({ state: 'member', since: c.index });
@@ -94,16 +94,16 @@ describe('members of a cluster', () => {
     expect(c.map.member('n4')).to.deep.include({ state: 'member', address: '127.0.0.1:7104', since: c.index });
   });
 
-  it('are not removed while a shard wants them', () => {
+  it('does not remove a leaving node while a shard is still placed on it', () => {
     c.leave('n3');
     expect(c.gone('n3').states()).to.include('n3 leaving');
     c.place(...withoutN3().slice(1));
-    expect(c.gone('n3').states(), 'one is left').to.include('n3 leaving');
+    expect(c.gone('n3').states(), 'one shard is still on n3').to.include('n3 leaving');
     c.place(...withoutN3());
     expect(c.gone('n3').states()).to.include('n3 removed');
   });
 
-  it('are not removed by what was proposed before they joined again', () => {
+  it('ignores a removal that was proposed before the node rejoined', () => {
     c.join('n4');
     const late = goneEntry([['n4', c.map.member('n4')?.since ?? 0]]);
     expect(c.enter(late).states(), 'it never left').to.include('n4 member');
@@ -111,11 +111,11 @@ describe('members of a cluster', () => {
     c.join('n4');
     expect(c.enter(late).states(), 'it stays').to.include('n4 member');
     c.leave('n4');
-    expect(c.enter(late).states(), 'it may have got something meanwhile').to.include('n4 leaving');
+    expect(c.enter(late).states(), 'the node may have received a shard since it rejoined').to.include('n4 leaving');
     expect(c.gone('n4', 'n9').states()).to.include('n4 removed');
   });
 
-  it('cannot all leave: the last that stays takes over from the others', () => {
+  it('rejects a leave by the last remaining member', () => {
     expect([c.leave('n1').now, c.leave('n3').now, c.leave('n2').now]).to.deep.equal([
       'leaving',
       'leaving',
@@ -125,23 +125,23 @@ describe('members of a cluster', () => {
     expect(c.leave('n2').now).to.equal('leaving');
   });
 
-  it('are known when they leave', () => {
+  it('rejects a leave by an unknown node', () => {
     expect(c.leave('n9').now).to.equal('UNKNOWN_NODE');
   });
 
-  it('are so many at most', () => {
+  it('rejects a join at the member limit, counting leaving nodes as members', () => {
     c = new MapGroup({ members: { members_max: 4, names_max: 100 } }).found();
     c.join('n4');
     expect(c.join('n5').now).to.equal('MEMBER_LIMIT');
     c.leave('n4');
-    expect(c.join('n5').now, 'it still takes part').to.equal('MEMBER_LIMIT');
+    expect(c.join('n5').now, 'a leaving node still counts').to.equal('MEMBER_LIMIT');
     expect(c.join('n4').now, 'it stays').to.have.length(5);
     remove('n4');
     expect(c.join('n5').now).to.have.length(5);
-    expect(c.join('n4').now, 'its place is taken').to.equal('MEMBER_LIMIT');
+    expect(c.join('n4').now, 'another node has taken the slot').to.equal('MEMBER_LIMIT');
   });
 
-  it('have so many names, ever: then no new ones come, and those that are known come and go', () => {
+  it('rejects new node IDs once the lifetime limit on IDs is reached, but lets known IDs rejoin', () => {
     c = new MapGroup({ members: { members_max: 64, names_max: 4 } }).found();
     c.join('n4');
     remove('n4');
@@ -151,7 +151,7 @@ describe('members of a cluster', () => {
     expect(c.states()).to.deep.equal(['n1 member', 'n2 member', 'n3 member', 'n4 removed']);
   });
 
-  it('have names, addresses and incarnations that can be used and shown', () => {
+  it('rejects a join with a malformed or unprintable node ID, address or incarnation', () => {
     for (const id of ['', '4n', 'n 4', 'n4\u001b[2J', 'é4']) expect(c.join(id, 'a:1', 'x').now, id).to.equal('INVALID');
     for (const address of ['', '7104', 'localhost', 'a:99999', 'a\u202e:1'])
       expect(c.join('n4', address).now, address).to.equal('INVALID');
@@ -159,7 +159,7 @@ describe('members of a cluster', () => {
     expect(c.states()).to.have.length(3);
   });
 
-  it('fit a frame when they are listed, with all names that there ever were', () => {
+  it('fits the member list into one frame with the maximum number of node IDs', () => {
     const wide = `${'界'.repeat(LIMITS.address_length_max - 3)}:17`;
     const idOf = (i: number) => `n${i}`.padEnd(LIMITS.id_length_max, 'x');
     const join = (i: number) => c.join(idOf(i), wide, 'f'.repeat(LIMITS.incarnation_length_max)).now;

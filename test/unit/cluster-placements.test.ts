@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { settledEntry } from '../../node/services/entry.js';
 import { MapGroup } from './map-words.js';
 
-describe('the placement of a shard', () => {
+describe('shard placement', () => {
   let c: MapGroup;
 
   beforeEach(() => {
@@ -11,42 +11,45 @@ describe('the placement of a shard', () => {
     c.join('n4');
   });
 
-  it('begins on all first members, as its configuration does', () => {
+  it('places every shard on all initial members at bootstrap', () => {
     expect([...c.map.placements()].map(({ group }) => group)).to.deep.equal(['s0', 's1', 's2', 's3']);
     for (const group of ['s0', 's3']) expect(c.shard(group)).to.equal('n1 n2 n3, epoch 1, settled');
   });
 
-  it('moves, and has settled when the configuration has followed', () => {
+  it('moves a shard, and marks it as settled once its Raft configuration matches', () => {
     c.place(['s1', 1, ['n4', 'n2', 'n1'], 'n4']);
     expect(c.shard('s1')).to.equal('n1 n2 n4, led by n4, epoch 2');
-    expect(c.shard('s0'), 'another one').to.equal('n1 n2 n3, epoch 1, settled');
+    expect(c.shard('s0'), 'another shard').to.equal('n1 n2 n3, epoch 1, settled');
     expect(c.settle('s1', 2).shard('s1')).to.equal('n1 n2 n4, led by n4, epoch 2, settled');
   });
 
-  it('stays settled when only the leader changes', () => {
+  it('keeps a shard settled if only its preferred leader changes', () => {
     expect(c.place(['s1', 1, ['n3', 'n2', 'n1'], 'n2']).shard('s1')).to.equal('n1 n2 n3, led by n2, epoch 2, settled');
     c.place(['s1', 2, ['n1', 'n2'], 'n2']);
-    expect(c.place(['s1', 3, ['n1', 'n2'], '']).shard('s1'), 'nor does it settle').to.equal('n1 n2, epoch 4');
+    expect(
+      c.place(['s1', 3, ['n1', 'n2'], '']).shard('s1'),
+      'a leader change does not settle the shard either',
+    ).to.equal('n1 n2, epoch 4');
   });
 
-  it('does not follow what was thought of before it changed', () => {
+  it('ignores a change that is based on another epoch', () => {
     c.place(['s1', 1, ['n1', 'n2', 'n4'], '']);
     c.place(['s1', 1, ['n1'], ''], ['s1', 3, ['n1'], ''], ['s2', 1, ['n1'], '']);
-    expect([c.shard('s1'), c.shard('s2')], 'the rest of the entry counts').to.deep.equal([
+    expect([c.shard('s1'), c.shard('s2')], 'the other changes in the entry still apply').to.deep.equal([
       'n1 n2 n4, epoch 2',
       'n1, epoch 2',
     ]);
-    expect(c.settle('s1', 1).shard('s1'), 'nor has it settled').to.equal('n1 n2 n4, epoch 2');
+    expect(c.settle('s1', 1).shard('s1'), 'a stale epoch does not settle the shard').to.equal('n1 n2 n4, epoch 2');
   });
 
-  it('does not change by what it is already', () => {
+  it('ignores a change that equals the current placement', () => {
     const { changed } = c.map;
     c.place(['s1', 1, ['n1', 'n2', 'n3'], '']).settle('s1', 1);
     expect(c.shard('s1')).to.equal('n1 n2 n3, epoch 1, settled');
     expect(c.map.changed).to.equal(changed);
   });
 
-  it('is on members only', () => {
+  it('ignores a change that includes a leaving, removed or unknown node', () => {
     c.join('n5');
     c.leave('n5');
     for (const id of ['n5', 'n9']) c.place(['s1', 1, ['n1', 'n2', id], '']);
@@ -55,14 +58,14 @@ describe('the placement of a shard', () => {
     expect(c.shard('s1')).to.equal('n1 n2 n3, epoch 1, settled');
   });
 
-  it('may stay on one that is leaving, and never comes to it anew', () => {
+  it('lets a replica stay on a leaving node, but never adds a replica to one', () => {
     c.leave('n3');
     expect(c.place(['s1', 1, ['n1', 'n3', 'n4'], 'n3']).shard('s1')).to.equal('n1 n3 n4, led by n3, epoch 2');
     expect(c.place(['s1', 2, ['n1', 'n4'], '']).shard('s1')).to.equal('n1 n4, epoch 3');
     expect(c.place(['s1', 3, ['n1', 'n3'], '']).shard('s1')).to.equal('n1 n4, epoch 3');
   });
 
-  it('has at least one replica, each counting once, and is led by one of them', () => {
+  it('requires at least one replica and a leader among the replicas, and drops duplicate replicas', () => {
     c.place(['s1', 1, [], ''], ['s2', 1, ['n1', 'n2'], 'n3'], ['s3', 1, ['n1', 'n1'], 'n1'], ['s4', 1, ['n1'], '']);
     expect(['s1', 's2', 's3', 's4'].map((group) => c.shard(group))).to.deep.equal([
       'n1 n2 n3, epoch 1, settled',
@@ -72,7 +75,7 @@ describe('the placement of a shard', () => {
     ]);
   });
 
-  it('is told to whoever asks', () => {
+  it('returns all placements from the shard.map read', () => {
     c.place(['s1', 1, ['n1', 'n4'], 'n4']);
     expect(c.group.c.look('shard.map', [])).to.deep.equal([
       ['s0', ['n1', 'n2', 'n3'], '', 1, true],
@@ -82,7 +85,7 @@ describe('the placement of a shard', () => {
     ]);
   });
 
-  it('settles for several shards in one entry', () => {
+  it('marks several shards as settled in one log entry', () => {
     c.place(['s0', 1, ['n1'], ''], ['s1', 1, ['n1'], '']);
     c.enter(
       settledEntry([

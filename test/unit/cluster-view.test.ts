@@ -11,14 +11,14 @@ import { QUEUES } from '../../tui/view/queue-panel.js';
 import { addressOf, down, group, leading, status, up } from '../terminal/screen-world.js';
 import { Watched, watched } from './watched-screen.js';
 
-describe('the state of the cluster', () => {
-  it('knows who leads, since when, and in which term', () => {
+describe('cluster state in the TUI', () => {
+  it("reports a Raft group's leader, its term and when it was elected", () => {
     const summary = groupOf(watched().state, 's0');
     expect(summary).to.include({ leader: 'n1', term: 7, voters: 3, alive: 3, majority: 2 });
     expect(watched().clock.now() - (summary?.since ?? 0)).to.equal(252_000);
   });
 
-  it('takes deltas as changes of what was told before', () => {
+  it("merges a status delta into the node's previous status", () => {
     const screen = watched().tell({
       kind: 'status',
       node: 'n2',
@@ -30,13 +30,13 @@ describe('the state of the cluster', () => {
     expect([groups['s0']?.commit, groups['c']?.commit]).to.deep.equal([1050, 17]);
   });
 
-  it('shows members that others name before they are heard', () => {
+  it('shows a member as connecting if only other nodes have reported it', () => {
     const screen = new Watched().tell(up('n1'), status('n1', { s0: leading('n1') }));
     expect(screen.condition('n3')).to.equal('connecting');
     expect(screen.node('n3').address).to.equal(addressOf('n3'));
   });
 
-  it('lets go of a member that is gone, but not while it has a process here or others name it', () => {
+  it('drops a removed member only once it has no local process and no other node lists it', () => {
     const members = (...ids: string[]) =>
       ids.map((id) => ({ id, address: addressOf(id), connected: true, leaving: false }));
     const without = (node: string): Observation => ({
@@ -47,18 +47,18 @@ describe('the state of the cluster', () => {
     screen.tell(without('n1'), { kind: 'gone', node: 'n3' });
     expect(screen.condition('n3')).to.equal('connecting');
     screen.processes(['n1'], ['n2']);
-    expect(screen.condition('n3'), 'n2 has not heard of it').to.equal('connecting');
+    expect(screen.condition('n3'), 'n2 still lists n3').to.equal('connecting');
     screen.tell(without('n2'));
     expect(Object.keys(screen.state.nodes)).to.deep.equal(['n1', 'n2']);
     expect(screen.feed()).to.include('n3 has left the cluster');
   });
 
-  it('forgets a group that a node takes part in no more', () => {
+  it('forgets a Raft group of which a node is no longer a member', () => {
     const screen = watched().tell({ kind: 'status', node: 'n2', whole: false, state: { groups: { s0: null } } });
     expect([screen.condition('n2'), Object.keys(screen.node('n2').groups)]).to.deep.equal(['no-replica', ['c']]);
   });
 
-  it('calls a node behind that lacks what the others had a second ago, not what is on its way', () => {
+  it('shows a node as lagging only if it lacks entries that the others had a second ago', () => {
     const look = lookOf({ ascii: false, colour: false });
     const screen = watched().pass(1000);
     const missing = () => nodeWords(screen.state, screen.node('n3'), look).missing;
@@ -68,42 +68,42 @@ describe('the state of the cluster', () => {
     expect([screen.pass(1000) && missing(), screen.pass(1000) && missing()]).to.deep.equal([0, 5]);
   });
 
-  it('calls values of a node that is down stale, since it went down', () => {
+  it('marks the values of a down node as stale since the time it went down', () => {
     const screen = watched().tell(down('n3', 'ECONNRESET')).pass(3200);
     expect(screen.condition('n3')).to.equal('down');
     expect(screen.stale('n3')).to.equal(3200);
     expect(screen.stale('n1')).to.equal(null);
   });
 
-  it('keeps the beginning of an absence through further tries', () => {
+  it('keeps the start time of an outage across failed reconnects', () => {
     const screen = watched().tell(down('n3', 'ECONNRESET')).pass(2000).tell(down('n3', 'ECONNREFUSED')).pass(1000);
     expect(screen.stale('n3')).to.equal(3000);
     expect(screen.node('n3').reason).to.equal('ECONNREFUSED');
-    expect(screen.tell(up('n3')).stale('n3'), 'until it speaks').to.equal(3000);
+    expect(screen.tell(up('n3')).stale('n3'), 'stale until the node sends a status').to.equal(3000);
     expect(screen.tell(status('n3', { s0: group() })).stale('n3')).to.equal(null);
   });
 
-  it('does not call a node down that was dialled before it listened, but one that refuses later', () => {
+  it('shows a node as connecting, not down, if it refuses connections right after its start', () => {
     const screen = new Watched().processes(['n1', 'starting']).tell(down('n1', 'ECONNREFUSED')).processes(['n1']);
     expect(screen.tell(down('n1', 'ECONNREFUSED')).condition('n1')).to.equal('connecting');
     screen.pass(1000).tell(down('n1', 'ECONNREFUSED'));
     expect(screen.condition('n1')).to.equal('down');
   });
 
-  it('connects anew to a node that was down and runs again', () => {
+  it('shows a restarted node as connecting until it sends a new status', () => {
     const screen = watched().processes(['n1'], ['n2'], ['n3', 'killed']).tell(down('n3', 'ECONNRESET')).pass(5000);
     expect(screen.processes(['n1'], ['n2'], ['n3']).condition('n3')).to.equal('connecting');
     screen.tell(status('n1', { s0: leading('n1', { commit: 1100 }) })).pass(SILENT_MS);
-    expect(screen.tell(up('n3')).condition('n3'), 'what it said last is old').to.equal('connecting');
+    expect(screen.tell(up('n3')).condition('n3'), 'the last status is stale').to.equal('connecting');
     expect(screen.tell(status('n3', { s0: group() })).condition('n3')).to.equal('follower');
   });
 
-  it('calls a paused process stale although its connection stands', () => {
+  it('marks a paused process as stale although its connection is open', () => {
     const screen = watched().processes(['n1'], ['n2'], ['n3', 'paused']).pass(1500);
     expect([screen.condition('n3'), screen.stale('n3')]).to.deep.equal(['paused', 1500]);
   });
 
-  it('calls a node silent when others go on without it, but not when nothing happens', () => {
+  it('marks a node as silent if the others advance without it, but not in an idle cluster', () => {
     const screen = watched().pass(SILENT_MS * 5);
     expect(screen.condition('n3')).to.equal('follower');
     screen.tell(status('n1', { s0: leading('n1', { commit: 1100 }) })).pass(SILENT_MS - 100);
@@ -112,7 +112,7 @@ describe('the state of the cluster', () => {
     expect([screen.condition('n3'), isLive(screen.state, screen.node('n3'))]).to.deep.equal(['silent', false]);
   });
 
-  it('does not call a node silent that speaks, however far it is behind', () => {
+  it('does not mark a lagging node as silent while it still sends its status', () => {
     const screen = watched().tell(status('n1', { s0: leading('n1', { commit: 9000 }) }));
     for (let commit = 1043; commit < 1053; commit++) {
       screen
@@ -122,14 +122,14 @@ describe('the state of the cluster', () => {
     expect(screen.condition('n3')).to.equal('follower');
   });
 
-  it('shows the state of a process before anything else', () => {
+  it('shows the process state of a node that is not running, instead of its connection state', () => {
     const conditions = (['starting', 'stopping', 'stopped', 'killed', 'failed'] as const).map((state) =>
       new Watched().processes(['n1', state]).condition('n1'),
     );
     expect(conditions).to.deep.equal(['starting', 'stopping', 'stopped', 'killed', 'failed']);
   });
 
-  it('counts a voter that only the others hear', () => {
+  it('counts a voter as alive if the TUI cannot reach it but the other nodes can', () => {
     const screen = watched().tell(down('n3', 'ETIMEDOUT'));
     expect(safetyOf(screen.state)).to.include({ level: 'safe', alive: 3 });
     const members = ['n1', 'n2', 'n3'].map((id) => ({
@@ -142,7 +142,7 @@ describe('the state of the cluster', () => {
     expect(safetyOf(screen.state)).to.include({ level: 'edge', alive: 2 });
   });
 
-  it('counts no voter that follows nobody while another has led for some time', () => {
+  it('stops counting a voter that still has no leader two seconds after another node leads', () => {
     const strayed = (since_ms: number) =>
       watched()
         .tell(status('n1', { s0: leading('n1', { since_ms }) }))
@@ -150,27 +150,27 @@ describe('the state of the cluster', () => {
     for (const since_ms of [100, 60_000]) {
       const screen = strayed(since_ms);
       const standing = (ms: number) => safetyOf(screen.pass(ms).state).level;
-      expect(standing(1000), 'it may not have heard yet, or the leader is gone').to.equal('safe');
+      expect(standing(1000), 'the voter may not know the leader yet, or the leader may be down').to.equal('safe');
       expect(standing(1000)).to.equal('edge');
     }
   });
 
-  it('believes no leader that it knows to be gone', () => {
+  it("reports no leader if the leader's process is known to be killed", () => {
     const screen = watched().processes(['n1', 'killed'], ['n2'], ['n3']);
     expect(groupOf(screen.state, 's0')?.leader).to.equal('');
   });
 
-  it('says whom a node follows, and that a leader is gone only when it is', () => {
+  it('shows which leader a node follows, and shows that leader as unreachable only if it is down', () => {
     const screen = watched();
     const line = () => nodeWords(screen.state, screen.node('n3'), lookOf({ ascii: false, colour: false })).line;
     expect(line()).to.equal('following n1 for 4m 12s');
     screen.tell(status('n3', { s0: group({ term: 8, leader: 'n2' }) }));
-    expect(line(), 'n2 has not said so itself').to.equal('following n2');
+    expect(line(), 'n2 has not reported itself as leader').to.equal('following n2');
     screen.tell(down('n2', 'ECONNRESET'));
     expect(line()).to.equal('its leader n2 is unreachable');
   });
 
-  it('shows ready, delayed and blocked jobs of a queue as separate figures', () => {
+  it('shows the ready, delayed and blocked jobs of a queue as separate counts', () => {
     const counts = { ready: 2, delayed: 7, blocked: 4, taken: 1, dead: 0 };
     const jobs = { name: 'jobs', ...counts, came: 10, left: 0, workers: 0, clients: [] };
     const { state } = watched().tell({ kind: 'status', node: 'n1', whole: false, state: { queues: [jobs] } });
@@ -187,20 +187,20 @@ describe('the state of the cluster', () => {
     expect(wordsOf(QUEUES.line(state, look))).to.equal('jobs 2 ready 3 delayed 4 blocked 1 taken 0/s');
   });
 
-  it('keeps what was told of a queue while its shard has no leader', () => {
+  it("keeps the last reported queue counts while the queue's shard has no leader", () => {
     const jobs = { name: 'jobs', ready: 7, delayed: 0, taken: 0, dead: 0, came: 9, left: 2, workers: 0, clients: [] };
     const screen = watched().tell({ kind: 'status', node: 'n1', whole: false, state: { queues: [jobs] } });
     const ready = () => queuesOf(screen.state).map((queue) => queue.ready);
     expect(ready()).to.deep.equal([7]);
     screen.pass(1000).processes(['n1', 'killed'], ['n2'], ['n3']);
-    expect(ready(), 'nobody can have taken one').to.deep.equal([7]);
+    expect(ready(), 'no message can be delivered without a leader').to.deep.equal([7]);
     screen.pass(60_000);
     expect(ready()).to.deep.equal([7]);
     screen.tell(status('n2', { s0: leading('n2', { term: 8 }) }));
-    expect(ready(), 'its next leader has none').to.deep.equal([]);
+    expect(ready(), 'the new leader reports no queues').to.deep.equal([]);
   });
 
-  it('promise that nothing is lost only where no other node was away: what is in memory alone is in that of two', () => {
+  it('reports "no data lost" after a failover only if no other node was down, since unflushed writes are on just two nodes', () => {
     const screen = watched().processes(['n1'], ['n2'], ['n3']);
     const look = lookOf({ ascii: false, colour: false });
     const taken = (id: string) => nodeWords(screen.state, screen.node(id), look).taken[0];
@@ -214,6 +214,6 @@ describe('the state of the cluster', () => {
     screen.processes(['n1'], ['n2', 'killed'], ['n3']).tell(up('n1'), ...led('n3', 'n1', 9));
     expect(taken('n2')).to.equal('n3 took over');
     screen.pass(30_000).tell(...led('n3', 'n1', 9));
-    expect(taken('n2'), 'however long ago that was').to.equal('n3 took over');
+    expect(taken('n2'), 'the text does not change over time').to.equal('n3 took over');
   });
 });

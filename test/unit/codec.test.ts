@@ -42,8 +42,8 @@ function nested(depth: number): unknown {
   return value;
 }
 
-describe('encode and decode', () => {
-  it('carry every value that is not refused as it is', () => {
+describe('MessagePack encode and decode', () => {
+  it('round-trips every supported value', () => {
     fc.assert(
       fc.property(someValue, (value) => {
         expect(decode(encode(value))).to.deep.equal(value);
@@ -51,7 +51,7 @@ describe('encode and decode', () => {
     );
   });
 
-  it('write simple values by hand to the bytes that msgpack-lite gives', () => {
+  it('encodes simple values on the fast path to the same bytes as msgpack-lite', () => {
     const bytes = Buffer.alloc(300, 7);
     for (const value of [
       -0,
@@ -90,19 +90,19 @@ describe('encode and decode', () => {
     );
   });
 
-  it('carry numbers of any size, which are floats on both sides', () => {
+  it('round-trips very large and very small numbers as floats', () => {
     for (const number of [2 ** 53, -(2 ** 60), 1e21, -1e300, Number.MAX_VALUE, Number.MIN_VALUE])
       expect(decode(encode([number]))).to.deep.equal([number]);
   });
 
-  it('carry bytes as Buffers of their own', () => {
+  it('decodes bytes into a Buffer that shares no memory with the input', () => {
     const bytes = encode([Buffer.from('abc')]);
     const [buffer] = decode(bytes) as [Buffer];
     bytes.fill(0);
     expect(buffer.toString()).to.equal('abc');
   });
 
-  it('give results that no later call changes', () => {
+  it('returns encoded buffers that later calls do not overwrite', () => {
     fc.assert(
       fc.property(fc.array(someValue, { minLength: 2 }), (values) => {
         const encoded = values.map(encode);
@@ -113,7 +113,7 @@ describe('encode and decode', () => {
     );
   });
 
-  it('carry values around the sizes at which the encode buffer grows', () => {
+  it('round-trips values near the sizes at which the encode buffer grows', () => {
     for (const size of [2040, 2048, 2050, 65_530, 65_536, 70_000, 900_000]) {
       const value = ['x'.repeat(size), Buffer.alloc(size, 1), size];
       expect(decode(encode(value))).to.deep.equal(value);
@@ -121,7 +121,7 @@ describe('encode and decode', () => {
     }
   });
 
-  it('leave nothing of a value that could not be encoded in front of the next one', () => {
+  it('leaves no bytes of a failed encode in the next result', () => {
     for (const bad of [
       [1, 2, 10n],
       ['x'.repeat(5000), 10n],
@@ -132,7 +132,7 @@ describe('encode and decode', () => {
     }
   });
 
-  it('refuse what would arrive as something else', () => {
+  it('rejects values that would decode differently, such as Map, Date, bigint and lone surrogates', () => {
     class Thing {}
     expect(refused(new Map([[1, 2]]))).to.match(/a Map: .*plain object/);
     expect(refused({ list: [new Set([1])] })).to.match(/a Set at list\.0/);
@@ -147,26 +147,26 @@ describe('encode and decode', () => {
     expect(refused({ '\udc00': 1 })).to.match(/surrogate/);
   });
 
-  it('carry any Uint8Array as bytes, and the plain objects of another realm', () => {
+  it('encodes any Uint8Array as bytes, and accepts plain objects from another VM context', () => {
     const foreign = runInNewContext('({ bytes: new Uint8Array([1, 2]), list: [{}] })');
     expect(decode(encode(foreign))).to.deep.equal({ bytes: Buffer.from([1, 2]), list: [{}] });
     expect(decode(encode(new Uint8Array([0, 1, 2, 3]).subarray(1, 3)))).to.deep.equal(Buffer.from([1, 2]));
     expect(refused(runInNewContext('new Map()'))).to.match(/a Map/);
   });
 
-  it('refuse keys that would change what the value is', () => {
+  it('rejects object keys with a special meaning, such as __proto__', () => {
     expect(refused(JSON.parse('{"__proto__": 1}'))).to.match(/__proto__/);
     expect(refused({ _isUint64BE: true })).to.match(/_isUint64BE/);
   });
 
-  it('carry maps whose keys are names of methods', () => {
+  it('round-trips objects that have `constructor` and `prototype` keys', () => {
     for (const name of ['toString', 'valueOf', 'hasOwnProperty', '__proto__']) {
       const value = { constructor: { name }, prototype: 1 };
       expect(decode(encode(value))).to.deep.equal(value);
     }
   });
 
-  it('refuse cycles and nesting that the other side would refuse, and carry what it would not', () => {
+  it('rejects cycles and nesting beyond the depth limit, and accepts nesting at the limit', () => {
     const cycle: unknown[] = [];
     cycle.push(cycle);
     expect(refused(cycle)).to.match(/nested deeper/);
@@ -174,7 +174,7 @@ describe('encode and decode', () => {
     expect(decode(encode(nested(LIMITS.depth_max)))).to.deep.equal(nested(LIMITS.depth_max));
   });
 
-  it('refuse more items than the other side takes, and carry as many as it does', () => {
+  it('rejects values above the item limit, and accepts values at the limit', () => {
     const list = (items: number) => Array.from({ length: items }, () => 1);
     const map = (keys: number) => Object.fromEntries(Array.from({ length: keys }, (_, i) => [`k${i}`, i]));
     expect(decode(encode(list(LIMITS.items_max - 1)))).to.have.length(LIMITS.items_max - 1);
@@ -185,7 +185,7 @@ describe('encode and decode', () => {
     expect(refused(map(LIMITS.items_max / 2))).to.match(/items/);
   });
 
-  it('agree: what one side encodes the guard of the other lets through', () => {
+  it('decodes every value that the encoder accepts', () => {
     fc.assert(
       fc.property(fc.anything({ withBigInt: true, withMap: true, withSet: true, withDate: true }), (value) => {
         if (refused(value) === 'accepted') expect(() => decode(encode(value))).to.not.throw();
@@ -193,7 +193,7 @@ describe('encode and decode', () => {
     );
   });
 
-  it('answer any bytes with a value or BAD_MESSAGE', () => {
+  it('decodes arbitrary bytes to a value or fails with BAD_MESSAGE', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
         try {
@@ -206,8 +206,8 @@ describe('encode and decode', () => {
   });
 });
 
-describe('undefined', () => {
-  it('is left out of objects and null in arrays, as JSON has it', () => {
+describe('encoding of undefined', () => {
+  it('omits undefined from objects and turns it into null in arrays, like JSON', () => {
     const carried = (value: unknown) => decode(encode(value));
     for (const value of [{ a: undefined }, { a: { b: undefined, c: [1, undefined] }, d: 2 }, new Array(2)])
       expect(carried(value)).to.deep.equal(JSON.parse(JSON.stringify(value)));
@@ -216,7 +216,7 @@ describe('undefined', () => {
 });
 
 describe('checkEncodable', () => {
-  it('names the place afresh after each refusal', () => {
+  it('reports the correct path of the invalid value in consecutive errors', () => {
     expect(() => checkEncodable({ a: [1n] })).to.throw(/at a\.0/);
     expect(() => checkEncodable([{ b: 1n }])).to.throw(/at 0\.b/);
     expect(() => checkEncodable({ a: [1] })).to.not.throw();

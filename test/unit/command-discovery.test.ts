@@ -18,12 +18,12 @@ async function lineFromShell(args: readonly string[]): Promise<string> {
 }
 
 describe('help topics', () => {
-  it('list every subcommand exactly once', () => {
+  it('lists every subcommand under exactly one topic', () => {
     expect(Object.values(TOPICS).flat()).to.have.members(program.commands.map((command) => command.name()));
     expect(Object.values(TOPICS).flat()).to.have.members([...entries().map(([name]) => name), ...SHELL_ONLY]);
   });
 
-  it('appear in the same order in `concord --help` and at the prompt', () => {
+  it('lists the topics in the same order in `concord --help` and at the prompt', () => {
     const titlesIn = (text: string) => text.split('\n').filter((line) => line.slice(0, -1) in TOPICS);
     const titles = Object.keys(TOPICS).map((title) => `${title}:`);
     expect(titlesIn(program.helpInformation())).to.deep.equal(titles);
@@ -38,7 +38,7 @@ describe('concord --help', () => {
     expect(lines.filter((line) => line.length > 80)).to.deep.equal([]);
   });
 
-  it('shows the common commands and the way to more help in the first 24 rows', () => {
+  it('shows the common commands and a pointer to more help in the first 24 rows', () => {
     const screen = lines.slice(0, 24).join('\n');
     for (const name of ['up', 'status', 'doctor', 'produce', 'consume', 'read', 'write', 'with-lock', 'put', 'get'])
       expect(screen).to.match(new RegExp(`^  ${name}  +\\w`, 'm'));
@@ -50,7 +50,7 @@ describe('concord --help', () => {
   });
 });
 
-describe('a command of Redis or etcdctl', () => {
+describe('Redis or etcdctl command typed into Concord', () => {
   const cases = [
     ['set city Oslo', 'UNKNOWN_WORD', '`write <key> <value>`'],
     ['SET city Oslo', 'UNKNOWN_WORD', '`write <key> <value>`'],
@@ -87,7 +87,7 @@ describe('a command of Redis or etcdctl', () => {
     expect(lines.map((line) => parse(line).word)).to.deep.equal(['get', 'put', 'del', 'lock', 'keys', 'exit', 'exit']);
   });
 
-  it('is directed only to commands that exist', () => {
+  it('gets hints that mention only existing Concord commands', () => {
     for (const { advice } of HABITS)
       for (const [, name = ''] of advice.matchAll(/`([a-z]+)[^`]*`/g)) expect(wordName(name), advice).to.equal(name);
   });

@@ -12,7 +12,7 @@ import { answer, bodyOf, envelopeOf } from './replica.js';
 
 const BODY = Buffer.from([1]);
 
-describe('commands on their way into a log', () => {
+describe('command submission', () => {
   let world: GroupsWorld;
   let commands: Commands;
   let client: Listener;
@@ -80,10 +80,10 @@ describe('commands on their way into a log', () => {
 
   function expectCode(of: number, code: ErrorCode): void {
     expect(said(of)).to.equal(code);
-    expect(client.failure(of)?.definite, 'it did not happen').to.equal(true);
+    expect(client.failure(of)?.definite, 'the error is definite').to.equal(true);
   }
 
-  it('are replaced by a lane.void if they are out of range, so that the commands behind them run', () => {
+  it('replaces a command whose argument is out of range with lane.void, so that later commands run', () => {
     const session = world.open('n2');
     world.pass(200);
     const schedule = (lane: number, priority: number, cron: string) =>
@@ -97,14 +97,14 @@ describe('commands on their way into a log', () => {
     expect(answer(world.replica('n1', 's0').machine.read(schedules, encode(['', 10])))).to.deep.equal([]);
   });
 
-  it('run, and are answered', () => {
+  it('executes commands and responds with their results', () => {
     const session = world.open('n2');
     world.pass(200);
     expect(said(enqueue(session, 1))).to.equal(1);
     expect(said(enqueue(session, 2))).to.equal(2);
   });
 
-  it('that confirm something go in front of the next command, in one run with it, or by themselves after a moment', () => {
+  it('delays lane.confirm to batch it with the next command, and proposes it alone after 10 ms', () => {
     const session = world.open('n2');
     world.pass(200);
     enqueue(session, 1);
@@ -120,19 +120,19 @@ describe('commands on their way into a log', () => {
     expect([held, alone].map(said)).to.deep.equal([null, null]);
   });
 
-  it('are refused as what they are when they are no envelope, or for a group that is not here', () => {
+  it('rejects a malformed envelope with INVALID, and a command for an unknown Raft group with NO_SUCH_GROUP', () => {
     commands.submit(client, { kind: 'command', correlation: 7, envelope: Buffer.from('nonsense') });
     expectCode(7, 'INVALID');
     expectCode(enqueue(1, 1, { group: 's9' }), 'NO_SUCH_GROUP');
   });
 
-  it('are refused by whoever does not lead, with the leader', () => {
+  it("rejects a command on a follower with NOT_LEADER and the leader's address", () => {
     const refused = send(0, 0, 'session.open', ['x', 1000], { group: 'c' });
     expectCode(refused, 'NOT_LEADER');
     expect(client.failure(refused)?.details).to.deep.equal({ leader: 'n2', address: 'n2:1' });
   });
 
-  it('that name a backup need one that there is: its end has to be found out one day', () => {
+  it('proposes line.take only if the session of its backup replica is known, so that its expiry can be detected', () => {
     const [cache, backup] = [world.open('n2'), world.open('n2')];
     world.pass(200);
     const never = send(cache, 1, 'line.take', [TAKE.X, 1_000_000], { name: 'city', deadline_ms: 50 });
@@ -142,15 +142,15 @@ describe('commands on their way into a log', () => {
     expect((taken as unknown[])[3]).to.equal(backup);
   });
 
-  it('of a session that is over here are refused, and nobody knows whether they were executed before', () => {
+  it('rejects a command of an expired session with an indefinite SESSION_EXPIRED error', () => {
     const session = world.open('n2');
     world.pass(30_000);
     expect(world.node('n1').sessions.alive(session)).to.equal(false);
     expect(client.failure(enqueue(session, 1))).to.include({ code: 'SESSION_EXPIRED', definite: false });
   });
 
-  describe('of a session that is not known here yet', () => {
-    it('wait until it is, and run in the order of their numbers', () => {
+  describe('session that the node does not know yet', () => {
+    it('parks commands until the session is known, then runs them in sequence order', () => {
       const session = unknownSession();
       const sent = [1, 2, 3].map((lane) => enqueue(session, lane));
       expect([client.said, commands.parked]).to.deep.equal([{}, 3]);
@@ -158,7 +158,7 @@ describe('commands on their way into a log', () => {
       expect(sent.map((one) => client.said[one])).to.deep.equal([1, 2, 3]);
     });
 
-    it('are what they were when they came, though the memory they came in is used again', () => {
+    it('copies parked commands, so that reusing the receive buffer does not change them', () => {
       const session = unknownSession();
       const sent = [1, 2].map((lane) => {
         const chunk = envelopeOf('s0', session, lane, 'queue.enqueue', [Buffer.from([lane])]);
@@ -177,7 +177,7 @@ describe('commands on their way into a log', () => {
       ]);
     });
 
-    it('are refused DEADLINE when it does not become known in time', () => {
+    it('rejects a parked command with DEADLINE if the session is still unknown at the deadline', () => {
       const session = unknownSession();
       const [short, long] = [enqueue(session, 1, { deadline_ms: 50 }), enqueue(session, 2, { deadline_ms: 100_000 })];
       expect(commands.deadline()).to.equal(world.now + 50);
@@ -188,7 +188,7 @@ describe('commands on their way into a log', () => {
       expect([client.said[long], commands.parked]).to.deep.equal([undefined, 1]);
     });
 
-    it('are refused DEADLINE when it becomes known after that, too', () => {
+    it('rejects a parked command with DEADLINE if the session becomes known only after the deadline', () => {
       const session = unknownSession();
       const late = enqueue(session, 1, { deadline_ms: 50 });
       world.onTurn = () => {};
@@ -201,7 +201,7 @@ describe('commands on their way into a log', () => {
       expect(world.replica('n1', 's0').machine.hasLane(session)).to.equal(false);
     });
 
-    it('are told at once when this node leads no more, not when their time is up', () => {
+    it('rejects parked commands immediately when the node loses leadership', () => {
       const session = unknownSession();
       const parked = enqueue(session, 1, { deadline_ms: 100_000 });
       const { raft } = world.replica('n1', 's0');
@@ -210,7 +210,7 @@ describe('commands on their way into a log', () => {
       expect(said(parked)).to.be.oneOf(['NOT_LEADER', 'NO_LEADER']);
     });
 
-    it('are refused OVERLOADED when too many wait, or with too many bytes', () => {
+    it('rejects commands with OVERLOADED once the parked commands exceed the count or byte limit', () => {
       const session = unknownSession();
       world.onTurn = () => {};
       const sentUntilFull = (body: Buffer) => {
@@ -231,11 +231,11 @@ describe('commands on their way into a log', () => {
       commands.retry();
       expect([commands.parked, commands.parkedBytes]).to.deep.equal([0, 0]);
       client.answers.length = 0;
-      expect(sentUntilFull(Buffer.alloc(900_000)), 'of 64 MiB').to.equal(75);
+      expect(sentUntilFull(Buffer.alloc(900_000)), 'byte limit of 64 MiB').to.equal(75);
     });
   });
 
-  it('that are on their way when leadership is lost are told at once, and that nobody knows', () => {
+  it('fails in-flight commands immediately with an indefinite error when the node loses leadership', () => {
     const session = world.open('n2');
     world.pass(200);
     enqueue(session, 1);
@@ -249,7 +249,7 @@ describe('commands on their way into a log', () => {
     expect(client.failure(after)).to.include({ code: 'NO_LEADER', definite: true });
   });
 
-  it('that take space are refused NO_SPACE while the disk lacks it, and others run', () => {
+  it('rejects commands that need disk space with NO_SPACE on a full disk, and runs other commands', () => {
     const session = world.open('n2');
     world.pass(200);
     enqueue(session, 1);
@@ -259,12 +259,12 @@ describe('commands on their way into a log', () => {
     const acknowledge = (lane: number, ...products: [string, Buffer, number, number][]) =>
       send(session, lane, 'queue.ack', [[[1, 1]], products]);
     expectCode(acknowledge(3, ['', BODY, 0, 4]), 'NO_SPACE');
-    expect(said(acknowledge(3)), 'it only frees some').to.deep.equal([[1, 1]]);
+    expect(said(acknowledge(3)), 'a plain ack only frees space').to.deep.equal([[1, 1]]);
     lacksSpace = false;
     expect(said(enqueue(session, 4))).to.equal(2);
   });
 
-  it('are told beforehand to those in their way, unless they were refused', () => {
+  it('announces a proposed cache command to the replica before it is applied, but not a rejected one', () => {
     const session = world.open('n2');
     world.pass(200);
     const told: string[] = [];
@@ -276,11 +276,11 @@ describe('commands on their way into a log', () => {
     expect(told).to.deep.equal(['proposed']);
   });
 
-  it('that a member of the first release could not follow are refused, as that would, until it is updated', () => {
+  it("rejects a command with UNKNOWN_COMMAND while a member's release does not support it", () => {
     const session = world.open('n2');
     world.pass(200);
     world.understood = 1;
-    expect(said(enqueue(session, 1)), 'what it knows runs').to.equal(1);
+    expect(said(enqueue(session, 1)), 'a command that the old release supports runs').to.equal(1);
     const refused = send(session, 2, 'queue.take', [0]);
     expectCode(refused, 'UNKNOWN_COMMAND');
     expect(client.failure(refused)?.message).to.equal(
@@ -290,10 +290,13 @@ describe('commands on their way into a log', () => {
     expect(said(send(session, 2, 'queue.take', [0]))).to.deep.equal([1, BODY]);
     world.understood = 1;
     const after = said(send(session, 3, 'queue.take', [0]));
-    expect(after, 'what is lent could not be followed anyway').to.equal(null);
+    expect(
+      after,
+      'the state already has an unconfirmed delivery, which the old release does not support either',
+    ).to.equal(null);
   });
 
-  it('that end a cache wait until this node knows it, though its log has it: one that lives ends by its TTL', () => {
+  it('parks session.close for a cache session that is logged but not yet applied, then leaves that session to expire by its TTL', () => {
     begin(['n1']);
     const session = world.open('n1');
     world.stalled.add('n1/c');
@@ -304,10 +307,10 @@ describe('commands on their way into a log', () => {
     world.until(() => commands.parked === 0);
     const { sessions } = world.node('n1');
     expect([said(closed), sessions.alive(cache), sessions.isLeaving(cache)]).to.deep.equal([true, true, true]);
-    expect(said(send(session, 2, 'session.close', [1_000_000], { group: 'c' })), 'there is none').to.equal(false);
+    expect(said(send(session, 2, 'session.close', [1_000_000], { group: 'c' })), 'unknown session').to.equal(false);
   });
 
-  it('that open and close sessions run on a full disk: without a session nothing can be taken out', () => {
+  it('opens and closes sessions on a full disk, because a client needs a session to free space', () => {
     begin(['n1']);
     const session = world.open('n1');
     lacksSpace = true;

@@ -8,9 +8,9 @@ import { compile } from '../../node/compiled.js';
 import { heapFlags } from '../../tui/cluster/node-process.js';
 import { projectRoot } from '../mutations/source.js';
 
-describe('a program that is compiled already', () => {
+describe('V8 code cache for bundles', () => {
   const folder = mkdtempSync(join(tmpdir(), 'concord-compiled-'));
-  const global = globalThis as { told?: unknown };
+  const global = globalThis as { output?: unknown };
 
   const bundle = (name: string, text: string): string => {
     const path = join(folder, name);
@@ -19,35 +19,35 @@ describe('a program that is compiled already', () => {
   };
 
   // What a program leaves here is no leak.
-  before(() => Object.defineProperty(global, 'told', { writable: true, configurable: true }));
+  before(() => Object.defineProperty(global, 'output', { writable: true, configurable: true }));
 
   after(() => {
-    delete global.told;
+    delete global.output;
     rmSync(folder, { recursive: true });
   });
 
-  it('runs, knows where it is and finds what it requires', () => {
+  it('runs a bundle with its own URL and a working `require`', () => {
     const path = bundle(
       'a.js',
-      `(function (require, here) { globalThis.told = [here.url, require('node:path').sep]; })`,
+      "(function (require, here) { globalThis.output = [here.url, require('node:path').sep]; })",
     );
     compile(path).run();
-    expect(global.told).to.deep.equal([pathToFileURL(path).href, '/']);
+    expect(global.output).to.deep.equal([pathToFileURL(path).href, '/']);
   });
 
-  it('takes what was kept of it, and only of it', () => {
-    const path = bundle('b.js', '(function () { globalThis.told = 1; })');
+  it("uses the saved code cache only if the bundle's source is unchanged", () => {
+    const path = bundle('b.js', '(function () { globalThis.output = 1; })');
     const first = compile(path);
     expect(first.taken).to.equal(false);
     first.keep();
     expect(compile(path).taken).to.equal(true);
 
     // As long as the first one.
-    bundle('b.js', '(function () { globalThis.told = 2; })');
+    bundle('b.js', '(function () { globalThis.output = 2; })');
     const changed = compile(path);
     expect(changed.taken).to.equal(false);
     changed.run();
-    expect(global.told).to.equal(2);
+    expect(global.output).to.equal(2);
   });
 
   const OTHER_RUNTIMES: readonly (readonly [what: string, owner: object, property: string, value: string])[] = [
@@ -90,7 +90,7 @@ describe('a program that is compiled already', () => {
     expect(execFileSync(process.execPath, args, { cwd: projectRoot(), encoding: 'utf8' })).to.equal('false\n');
   });
 
-  it('is what a node is, with the options that it gets by hand and from a keeper', () => {
+  it("accepts the node bundle's code cache with the V8 flags of both a manual and a supervised start", () => {
     const root = projectRoot();
     const byHand = /exec node (.*) "\$0"/.exec(readFileSync(join(root, 'dist/node/main.js'), 'utf8'))?.[1]?.split(' ');
     const look = `import { compile } from './dist/node/compiled.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;

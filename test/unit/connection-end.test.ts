@@ -14,8 +14,8 @@ describe('connection', () => {
     ends = new Ends();
   });
 
-  describe('the end', () => {
-    it('is told once to both sides, after what was sent', () => {
+  describe('closing', () => {
+    it('notifies each side exactly once, even if end() and destroy() are called repeatedly', () => {
       const client = ends.dialled();
       client.connection?.send(keepalive);
       client.connection?.end();
@@ -28,7 +28,7 @@ describe('connection', () => {
       expect(client.reason?.by).to.equal('us');
     });
 
-    it('sends what was sent before it', () => {
+    it('flushes pending messages before end() closes the connection', () => {
       const client = ends.dialled();
       client.connection?.send(keepalive);
       client.connection?.end();
@@ -36,7 +36,7 @@ describe('connection', () => {
       expect(ends.server.messages).to.deep.equal([keepalive]);
     });
 
-    it('comes at once by destroy, with the error it was given', () => {
+    it('closes immediately on destroy(), with the given error', () => {
       const client = ends.dialled();
       client.connection?.destroy(new ConcordError('STOPPING'));
       ends.env.settle();
@@ -44,7 +44,7 @@ describe('connection', () => {
       expect(ends.server.events).to.deep.equal(['ready', 'close']);
     });
 
-    it('comes although the other side never closes its own', () => {
+    it('closes after the linger timeout if the other side never closes its socket', () => {
       const end = ends.raw('client');
       end.socket.pause();
       ends.server.connection?.refuse('STOPPING');
@@ -55,7 +55,7 @@ describe('connection', () => {
       expect(ends.server.reason?.error?.code).to.equal('STOPPING');
     });
 
-    it('is seen by a side that had stopped reading', () => {
+    it('detects the close even if reading is paused', () => {
       const end = ends.raw('client');
       end.socket.pause();
       ends.server.connection?.pause();
@@ -65,7 +65,7 @@ describe('connection', () => {
       expect(ends.server.events).to.deep.equal(['ready', 'close']);
     });
 
-    it('comes instead of ready when the hello makes the owner close', () => {
+    it('emits close without ready if the hello handler destroys the connection', () => {
       const owner = new Owner();
       ends.env.network.listen(
         'strict:1',
@@ -88,7 +88,7 @@ describe('connection', () => {
       expect(owner.events).to.deep.equal(['close']);
     });
 
-    it('keeps the first reason', () => {
+    it('keeps the first close reason', () => {
       const end = ends.raw('client');
       end.send(vote);
       ends.env.settle();
@@ -100,7 +100,7 @@ describe('connection', () => {
       ]);
     });
 
-    it('comes when it is asked for before the connection is up, from within ready and from within message', () => {
+    it('closes once if requested before connecting, in the ready handler or in the message handler', () => {
       const early = new Owner();
       dial(ends.env, ADDRESS, hello(), early).end();
       ends.env.settle();
@@ -119,7 +119,7 @@ describe('connection', () => {
       for (const owner of [early, atReady, atMessage]) expect(owner.reasons).to.have.length(1);
     });
 
-    it('tells a refusal whose code is not known as it came', () => {
+    it('includes an unknown error code from the other side in the close reason', () => {
       const end = ends.raw('client');
       end.send([MESSAGES.refused.number, 'FUTURE_CODE', 'who knows', null]);
       ends.env.settle();
@@ -127,7 +127,7 @@ describe('connection', () => {
       expect(ends.server.reason?.message).to.include('FUTURE_CODE: who knows');
     });
 
-    it('refuses with any text', () => {
+    it('sends a rejection even if its text is too long and has lone surrogates', () => {
       const end = ends.raw('client');
       ends.server.connection?.refuse('STOPPING', '\ud83d'.repeat(5000));
       ends.env.settle();

@@ -15,7 +15,7 @@ describe('connection', () => {
   });
 
   describe('writing', () => {
-    it('puts all messages of a turn into one write', () => {
+    it('coalesces all messages of one loop iteration into one socket write', () => {
       const end = ends.raw('client');
       end.chunks.length = 0;
       for (let i = 0; i < 100; i++) ends.server.connection?.send(answer);
@@ -24,7 +24,7 @@ describe('connection', () => {
       expect(end.received.filter((message) => message.kind === 'answer')).to.have.length(100);
     });
 
-    it('waits for flush when its owner has turns of its own, told once that there is something', () => {
+    it('waits for flush() if the owner has a `dirty` handler, and calls that handler once per batch', () => {
       let dirty = 0;
       const owner = Object.assign(new Owner(), { dirty: () => dirty++ });
       const connection = dial(ends.env, ADDRESS, hello(), owner);
@@ -45,7 +45,7 @@ describe('connection', () => {
       expect(dirty).to.equal(2);
     });
 
-    it('sends nothing before ready and after the end, and says so', () => {
+    it('returns false from send() before the handshake and after end()', () => {
       const owner = new Owner();
       const connection = dial(ends.env, ADDRESS, hello(), owner);
       expect(connection.send(keepalive)).to.equal(false);
@@ -57,7 +57,7 @@ describe('connection', () => {
       expect(ends.server.messages).to.deep.equal([keepalive]);
     });
 
-    it('throws for a message that cannot travel and goes on with the others', () => {
+    it('throws for an oversized or unencodable message, and still sends later messages', () => {
       const client = ends.dialled();
       const { connection } = client;
       const big: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(LIMITS.frame_bytes_max) };
@@ -77,7 +77,7 @@ describe('connection', () => {
   describe('backpressure', () => {
     const large: Message = { kind: 'answer', correlation: 1, value: Buffer.alloc(1_000_000) };
 
-    it('stops reading requests of a client that does not read replies, and goes on when it does', () => {
+    it('stops reading requests from a client until that client reads its responses', () => {
       const end = ends.raw('client');
       end.socket.pause();
       for (let i = 0; i <= LIMITS.outgoing_bytes_pause / 1_000_000; i++) ends.server.connection?.send(large);
@@ -92,7 +92,7 @@ describe('connection', () => {
       expect(ends.server.connection?.waiting).to.equal(0);
     });
 
-    it('never stops reading replies or peers: both ends could wait for each other', () => {
+    it('never stops reading responses or peer messages, because both ends could deadlock', () => {
       const requests: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) };
       const entries: Message = { kind: 'append', ...raftFields, runs: [Buffer.alloc(1_000_000)] };
       for (const [role, sent, back] of [
@@ -110,7 +110,7 @@ describe('connection', () => {
       }
     });
 
-    it('cuts a connection for which too much waits', () => {
+    it('disconnects with TOO_SLOW if the send buffer exceeds its limit', () => {
       const end = ends.raw('client');
       end.socket.pause();
       for (let i = 0; i <= LIMITS.outgoing_bytes_max / 1_000_000; i++) {
@@ -124,14 +124,14 @@ describe('connection', () => {
       expect(end.closed).to.equal(true);
     });
 
-    it('cuts it also when all of it is sent in one turn', () => {
+    it('disconnects with TOO_SLOW if one loop iteration alone exceeds the send buffer limit', () => {
       ends.raw('client');
       for (let i = 0; i <= LIMITS.outgoing_bytes_max / 1_000_000; i++) ends.server.connection?.send(large);
       ends.env.settle();
       expect(ends.server.reason?.error?.code).to.equal('TOO_SLOW');
     });
 
-    it('cuts it also when its owner never flushes', () => {
+    it('disconnects with TOO_SLOW if the owner keeps sending but never flushes', () => {
       const owner = Object.assign(new Owner(), { dirty() {} });
       const connection = dial(ends.env, ADDRESS, hello(), owner);
       ends.env.settle();
@@ -143,7 +143,7 @@ describe('connection', () => {
       expect(owner.reason?.error?.code).to.equal('TOO_SLOW');
     });
 
-    it('tells when all has left, whether some of it had to wait or the system took it at once', () => {
+    it('calls `drained` once all output is written, whether or not it had to be buffered', () => {
       const owner = new Owner();
       const drained = () => owner.events.push('drained');
       owner.connection = dial(ends.env, ADDRESS, hello(), Object.assign(owner, { drained }));
@@ -161,7 +161,7 @@ describe('connection', () => {
       }
     });
 
-    it('lets its owner stop reading and go on', () => {
+    it('lets the owner pause and resume reading', () => {
       const end = ends.raw('client');
       ends.server.connection?.pause();
       end.send(keepalive);

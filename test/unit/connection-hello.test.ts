@@ -14,8 +14,8 @@ describe('connection', () => {
     ends = new Ends();
   });
 
-  describe('hello', () => {
-    it('is said by the side that connects and answered by the other', () => {
+  describe('handshake', () => {
+    it('sends a hello from the connecting side and a welcome from the accepting side', () => {
       const client = ends.dialled();
       expect(client.greeting).to.deep.equal(welcome());
       expect(ends.server.greeting).to.deep.equal(hello());
@@ -23,7 +23,7 @@ describe('connection', () => {
       expect(client.connection?.open).to.equal(true);
     });
 
-    it('can be refused with a code and details, and the refused side hears them', () => {
+    it('delivers the code and details of a rejected hello to the connecting side', () => {
       ends.judge = () => new ConcordError('WRONG_CLUSTER', 'this is another', { details: { cluster: 'other' } });
       const client = ends.dialled();
       expect(client.events).to.deep.equal(['close']);
@@ -34,7 +34,7 @@ describe('connection', () => {
       expect(ends.server.reason).to.deep.include({ by: 'us' });
     });
 
-    it('has to come first', () => {
+    it('rejects a connection whose first message is not a hello', () => {
       const end = ends.raw();
       end.send(keepalive);
       ends.env.settle();
@@ -43,7 +43,7 @@ describe('connection', () => {
       expect(ends.server.events).to.deep.equal(['close']);
     });
 
-    it('has to come in time', () => {
+    it('rejects a connection that sends no hello before the timeout', () => {
       const end = ends.raw();
       ends.env.pass(LIMITS.hello_ms_max - 1);
       expect(end.closed).to.equal(false);
@@ -52,21 +52,21 @@ describe('connection', () => {
       expect(ends.server.events).to.deep.equal(['close']);
     });
 
-    it('leaves no timer behind', () => {
+    it('cancels the hello timeout once the handshake has completed', () => {
       const client = ends.dialled();
       ends.env.pass(10 * LIMITS.hello_ms_max);
       expect(client.events).to.deep.equal(['ready']);
       expect(ends.server.events).to.deep.equal(['ready']);
     });
 
-    it('of another version is told apart, whatever else that version says', () => {
+    it('rejects a hello of another protocol version with VERSION, whatever its other fields are', () => {
       const end = ends.raw();
       end.send([MESSAGES.hello.number, 2, 'new things', {}]);
       ends.env.settle();
       expect(end.refusal).to.equal('VERSION');
     });
 
-    it('of another version is told apart by the side that connects too', () => {
+    it('fails with VERSION if the welcome has another protocol version', () => {
       ends.judge = () => welcome({ protocol: 2 });
       const client = ends.dialled();
       expect(client.events).to.deep.equal(['close']);
@@ -74,7 +74,7 @@ describe('connection', () => {
       expect(ends.server.reason?.error?.code).to.equal('VERSION');
     });
 
-    it('with a role there is not, a wrong field or no message at all is refused', () => {
+    it('rejects a hello with an unknown role or malformed fields with BAD_MESSAGE', () => {
       const bad: (Message | readonly unknown[])[] = [
         hello({ role: 'king' }),
         [1, 1, 5],
@@ -90,14 +90,14 @@ describe('connection', () => {
       }
     });
 
-    it('may not be larger than its own limit, by the length alone', () => {
+    it('rejects an oversized hello based on its length prefix alone', () => {
       const end = ends.raw();
       end.socket.write(Buffer.from([0, 0, 0x10, 0x01]));
       ends.env.settle();
       expect(end.refusal).to.equal('BAD_FRAME');
     });
 
-    it('of a program that speaks another protocol is refused at once', () => {
+    it('rejects a client that uses another protocol, such as HTTP, immediately', () => {
       const end = ends.raw();
       end.socket.write(Buffer.from('GET / HTTP/1.1\r\n\r\n'));
       ends.env.settle();
@@ -105,21 +105,21 @@ describe('connection', () => {
       expect(end.closed).to.equal(true);
     });
 
-    it('is said once', () => {
+    it('rejects a second hello with NOT_ALLOWED', () => {
       const end = ends.raw('client');
       end.send(hello());
       ends.env.settle();
       expect(end.refusal).to.equal('NOT_ALLOWED');
     });
 
-    it('may be followed by messages in the same write, larger than a hello may be', () => {
+    it('accepts messages in the same write as the hello, even if they exceed the hello size limit', () => {
       const end = ends.raw();
       end.send(hello(), { kind: 'command', correlation: 1, envelope: Buffer.alloc(50_000) }, keepalive);
       ends.env.settle();
       expect(ends.server.events).to.deep.equal(['ready', 'command', 'keepalive']);
     });
 
-    it('that is never answered ends the attempt', () => {
+    it('fails with UNREACHABLE if the hello gets no response', () => {
       ends.env.network.listen(
         'silent:1',
         () => ({ open() {}, data() {}, drain() {}, close() {} }),
@@ -132,7 +132,7 @@ describe('connection', () => {
       expect(client.reason?.error?.code).to.equal('UNREACHABLE');
     });
 
-    it('needs somebody who listens', () => {
+    it('closes with a network reason if nothing listens at the address', () => {
       const client = new Owner();
       dial(ends.env, 'nobody:1', hello(), client);
       ends.env.settle();

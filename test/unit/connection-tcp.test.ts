@@ -34,7 +34,7 @@ describe('connection over real TCP', () => {
     while (!condition()) await new Promise((resolve) => setImmediate(resolve));
   }
 
-  it('carries many messages of any size both ways, in order', async () => {
+  it('delivers many messages of varying size in both directions, in order', async () => {
     const client = new Owner();
     const connection = dial(env, address, hello(), client);
     await until(() => connection.open);
@@ -52,7 +52,7 @@ describe('connection over real TCP', () => {
     await until(() => server.reasons.length === 1 && client.reasons.length === 1);
   });
 
-  it('lets a refusal arrive although the other side goes on sending', async () => {
+  it('delivers a rejection even if the other side keeps sending', async () => {
     let received = Buffer.alloc(0);
     let closed = false;
     const socket = env.network.connect(address, {
@@ -72,7 +72,7 @@ describe('connection over real TCP', () => {
     expect(decodeMessage(received.subarray(4))).to.include({ kind: 'refused', code: 'BAD_FRAME' });
   });
 
-  it('is told at once when the other side is gone', async () => {
+  it('reports the close immediately when the other side destroys the connection', async () => {
     const client = new Owner();
     const connection = dial(env, address, hello(), client);
     await until(() => server.connection !== undefined);

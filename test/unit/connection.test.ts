@@ -15,8 +15,8 @@ describe('connection', () => {
     ends = new Ends();
   });
 
-  describe('who may send what', () => {
-    it('lets a client and a node send theirs, and peers theirs both ways', () => {
+  describe('allowed messages per role', () => {
+    it('delivers the messages that clients, nodes and peers are allowed to send', () => {
       const client = ends.dialled();
       client.connection?.send(keepalive);
       ends.server.connection?.send(answer);
@@ -30,7 +30,7 @@ describe('connection', () => {
       expect(ends.server.messages).to.deep.equal([keepalive, vote]);
     });
 
-    it('refuses every message of another sender, and its owner never sees it', () => {
+    it("rejects a message that the sender's role must not send, without passing it to the handler", () => {
       const roles = fc.constantFrom<'client' | 'peer'>('client', 'peer');
       fc.assert(
         fc.property(roles, anyMessage, (role, message) => {
@@ -47,7 +47,7 @@ describe('connection', () => {
       );
     });
 
-    it('refuses what a node may not send to a client', () => {
+    it('rejects a client-only message that a node sends to a client', () => {
       const client = ends.dialled();
       ends.server.connection?.send(keepalive);
       ends.env.settle();
@@ -56,7 +56,7 @@ describe('connection', () => {
       expect(ends.server.reason?.error?.code).to.equal('NOT_ALLOWED');
     });
 
-    it('answers a ping by itself and hands on the pong', () => {
+    it("responds to a ping automatically, and passes the pong to the sender's handler", () => {
       const client = ends.dialled();
       client.connection?.send({ kind: 'ping', correlation: 9 });
       ends.env.settle();
@@ -65,8 +65,8 @@ describe('connection', () => {
     });
   });
 
-  describe('any bytes', () => {
-    it('end in messages or in a closed connection, before hello and after', () => {
+  describe('arbitrary input', () => {
+    it('closes exactly once with a protocol error on random bytes, before or after the hello', () => {
       const garbage = fc.array(fc.uint8Array({ minLength: 1, maxLength: 40 }), { minLength: 1, maxLength: 5 });
       fc.assert(
         fc.property(garbage, fc.boolean(), fc.boolean(), (pieces, framed, greeted) => {
@@ -92,7 +92,7 @@ describe('connection', () => {
       );
     });
 
-    it('byte by byte make the same messages', () => {
+    it('decodes the same messages if the input arrives one byte at a time', () => {
       const end = ends.raw();
       const writer = new FrameWriter();
       for (const message of [hello(), keepalive, keepalive]) writer.add(encode(toArray(message)));
@@ -101,21 +101,21 @@ describe('connection', () => {
       expect(ends.server.messages).to.deep.equal([keepalive, keepalive]);
     });
 
-    it('after a refusal are not even read', () => {
+    it('ignores input that follows a rejected message', () => {
       const end = ends.raw('client');
       end.send(vote, keepalive, keepalive);
       ends.env.settle();
       expect(ends.server.events).to.deep.equal(['ready', 'close']);
     });
 
-    it('that claim a frame over the limit are refused as too big', () => {
+    it('rejects a length prefix above the frame limit with FRAME_TOO_BIG', () => {
       const end = ends.raw('client');
       end.socket.write(Buffer.from([0, 0x10, 0, 1]));
       ends.env.settle();
       expect(end.refusal).to.equal('FRAME_TOO_BIG');
     });
 
-    it('that are a bomb are refused by the guard', () => {
+    it('rejects a frame of deeply nested arrays with BAD_MESSAGE', () => {
       const end = ends.raw('client');
       const bomb = Buffer.alloc(4 + (256 << 10), 0x9f);
       bomb.writeUInt32BE(256 << 10);
@@ -124,13 +124,13 @@ describe('connection', () => {
       expect(end.refusal).to.equal('BAD_MESSAGE');
     });
 
-    it('do not hide a mistake of the owner', () => {
+    it('propagates an exception thrown by the message handler', () => {
       ends.server.message = () => {
-        throw new TypeError('a mistake of the owner');
+        throw new TypeError('a bug in the handler');
       };
       const end = ends.raw('client');
       end.send(keepalive);
-      expect(() => ends.env.settle()).to.throw(TypeError, 'a mistake of the owner');
+      expect(() => ends.env.settle()).to.throw(TypeError, 'a bug in the handler');
     });
   });
 });

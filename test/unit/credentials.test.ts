@@ -4,13 +4,13 @@ import { credentialsOf } from '../../protocol/tls/credentials.js';
 import { selfSigned } from '../../protocol/tls/self-signed.js';
 import { Authority } from '../authority.js';
 
-describe('the three files of a node', () => {
+describe('TLS credentials of a node', () => {
   let authority: Authority;
   before(() => {
     authority = new Authority();
   });
 
-  it('may be one that vouches for itself, for ever', () => {
+  it('accepts a self-signed certificate that never expires', () => {
     const files = selfSigned('concord');
     const { name, chain, root, ends_at } = credentialsOf(files);
     expect({ name, chain }).to.deep.equal({ name: 'concord', chain: files.cert });
@@ -18,7 +18,7 @@ describe('the three files of a node', () => {
     expect(new Date(ends_at).getUTCFullYear()).to.equal(9999);
   });
 
-  it('may be of a company, and are sent with their root, by which programs know them', () => {
+  it('accepts a certificate signed by a CA, and includes the root CA in the chain for clients to identify it', () => {
     const files = authority.certify('concord.example');
     const other = authority.certify('concord.example', { between: true });
     const [one, two] = [files, other].map((some) => credentialsOf(some));
@@ -28,7 +28,7 @@ describe('the three files of a node', () => {
     expect((one?.ends_at ?? 0) - Date.now()).to.be.within(29 * 86_400_000, 30 * 86_400_000);
   });
 
-  it('are refused with the reason while they do not fit together', () => {
+  it('rejects a certificate, key and CA that do not match, and reports the reason', () => {
     const files = authority.certify('a.example');
     const other = selfSigned('a.example');
     const wrong = (change: Partial<typeof files>, name?: string) => () => credentialsOf({ ...files, ...change }, name);

@@ -6,7 +6,7 @@ import { cronRuns } from '../../tui/words/next-runs.js';
 /** A Monday. */
 const NOW = Date.parse('2027-01-04T20:00:00Z');
 
-describe('the cron dialect', () => {
+describe('cron syntax', () => {
   const accepted = [
     ['0/15 * * * *', '01-04T20:15 01-04T20:30 01-04T20:45'],
     ['0 5/20 * 1/1 * ? *', '01-04T20:05 01-04T20:25 01-04T20:45'],
@@ -49,7 +49,7 @@ describe('the cron dialect', () => {
     ['at(2030-01-01T08:00:00)', '2030-01-01T08:00:00'],
   ] as const;
   for (const [cron, ...equivalents] of translated)
-    it(`rejects \`${cron}\`, and names an equivalent that it accepts`, () => {
+    it(`rejects \`${cron}\` and suggests an accepted equivalent`, () => {
       for (const equivalent of equivalents) {
         expect(whyRejected(cron, '', NOW)).to.contain(` \`${equivalent}\``);
         expect(whyRejected(equivalent, '', NOW)).to.equal(undefined);
@@ -69,15 +69,15 @@ describe('the cron dialect', () => {
     ['every day', 'minute hour day month weekday'],
   ] as const;
   for (const [cron, reason] of rejected)
-    it(`rejects \`${cron}\` with the reason`, () => expect(whyRejected(cron, '', NOW)).to.contain(reason));
+    it(`rejects \`${cron}\` and reports the reason`, () => expect(whyRejected(cron, '', NOW)).to.contain(reason));
 
-  it('tells which expressions release 0.2.0 cannot parse', () => {
+  it('detects expressions that release 0.2.0 cannot parse', () => {
     expect(['0/15 * * * *', '*/15 * * * *', '2030-01-01T08:00'].map(isNewSyntax)).to.deep.equal([true, false, false]);
   });
 });
 
-describe('the time zone of a schedule', () => {
-  it('is rejected if it is an ambiguous abbreviation or unknown', () => {
+describe('time zone of a schedule', () => {
+  it('rejects an unknown zone or an ambiguous abbreviation', () => {
     expect(whyRejected('0 3 * * *', 'bst', NOW))
       .to.contain('Asia/Dhaka')
       .and.to.contain('Europe/London');
@@ -87,7 +87,7 @@ describe('the time zone of a schedule', () => {
       expect(whyRejected('@daily', zone, NOW)).to.contain(`${zone} is unknown`);
   });
 
-  it('can be an offset, and has the sign of POSIX in `Etc/GMT+2`', () => {
+  it('accepts UTC offsets, and reads `Etc/GMT+2` as UTC-2, like POSIX', () => {
     const zones = { '+02:00': '+02:00', '-0530': '-05:30', 'Etc/GMT+2': '-02:00', CET: '+02:00', UTC: 'Z' };
     for (const [zone, offset] of Object.entries(zones))
       for (const cron of ['0 3 1 7 *', '2027-07-01T03:00']) {
@@ -97,27 +97,27 @@ describe('the time zone of a schedule', () => {
   });
 });
 
-describe('a cron schedule at a daylight-saving change', () => {
+describe('cron schedule at a daylight-saving change', () => {
   const runs = (cron: string, after: string) =>
     cronRuns(cron, 'Europe/Berlin', Date.parse(after))
       .map((run) => run.slice(8, 16) + run.slice(19, 22))
       .join(' ');
   const [SPRING, AUTUMN] = ['2027-03-28T01:15+01:00', '2027-10-31T01:45+02:00'];
 
-  it('runs a single time of day at the change if that time is skipped', () => {
+  it('runs a once-a-day schedule at the moment of the change if its time is skipped', () => {
     expect(runs('30 2 * * *', SPRING)).to.equal('28T03:00+02 29T02:30+02 30T02:30+02');
   });
 
-  it('runs a single time of day only at its first occurrence if that time repeats', () => {
+  it('runs a once-a-day schedule only at the first occurrence if its time repeats', () => {
     expect(runs('30 2 * * *', AUTUMN)).to.equal('31T02:30+02 01T02:30+01 02T02:30+01');
   });
 
-  it('leaves out the skipped hour if it has several times of day', () => {
+  it('omits runs in the skipped hour if the schedule runs several times a day', () => {
     expect(runs('30 * * * *', SPRING)).to.equal('28T01:30+01 28T03:30+02 28T04:30+02');
     expect(runs('30 2,14 * * *', SPRING)).to.equal('28T14:30+02 29T02:30+02 29T14:30+02');
   });
 
-  it('runs in both repeated hours if it has several times of day', () => {
+  it('runs in both occurrences of the repeated hour if the schedule runs several times a day', () => {
     expect(runs('30 * * * *', AUTUMN)).to.equal('31T02:30+02 31T02:30+01 31T03:30+01');
     expect(runs('30 2,14 * * *', AUTUMN)).to.equal('31T02:30+02 31T02:30+01 31T14:30+01');
   });

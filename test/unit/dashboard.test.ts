@@ -12,7 +12,7 @@ import { barRows } from '../../tui/dashboard/picture.js';
 const line = (node: string, level: number, msg: string) =>
   JSON.stringify({ level, time: '2026-12-21T10:00:01.000Z', node, msg });
 
-describe('latencies of the dashboard', () => {
+describe('dashboard latencies', () => {
   const told = (sum: number, count: number) =>
     new Map([
       [
@@ -22,17 +22,17 @@ describe('latencies of the dashboard', () => {
     ]);
   const last = (latencies: Latencies) => latencies.series.get('n1')?.at(-1);
 
-  it('are the mean of what was answered since the last look', () => {
+  it('reports the mean latency of the commands completed since the previous sample', () => {
     const latencies = new Latencies();
     latencies.add(told(1, 100));
-    expect(last(latencies), 'nothing is known of before').to.equal(null);
+    expect(last(latencies), 'the first sample has no baseline').to.equal(null);
     latencies.add(told(1.02, 110));
     expect(last(latencies)).to.be.closeTo(2, 1e-9);
     latencies.add(told(1.02, 110));
-    expect(last(latencies), 'nothing was asked').to.equal(null);
+    expect(last(latencies), 'no commands since the previous sample').to.equal(null);
   });
 
-  it('begin anew with a new process, and go once a node has been gone for as long as a chart shows', () => {
+  it("resets after a node restarts, and drops a node that has been absent for the chart's whole time window", () => {
     const latencies = new Latencies();
     latencies.add(told(9, 900));
     latencies.add(told(0.1, 10));
@@ -44,8 +44,8 @@ describe('latencies of the dashboard', () => {
   });
 });
 
-describe('bars of the dashboard', () => {
-  it('fill their row by the greatest of them, and show what is not 0', () => {
+describe('dashboard bar charts', () => {
+  it('scales bars to the largest value, and draws at least one cell for a nonzero value', () => {
     const bars = [
       ['M', 1],
       ['E', 0],
@@ -57,7 +57,7 @@ describe('bars of the dashboard', () => {
   });
 });
 
-describe('the logs of the dashboard', () => {
+describe('dashboard logs', () => {
   const zone = process.env['TZ'];
   before(() => {
     process.env['TZ'] = 'UTC';
@@ -67,7 +67,7 @@ describe('the logs of the dashboard', () => {
     else process.env['TZ'] = zone;
   });
 
-  it('have the time of whoever reads them, in which nodes do not write', () => {
+  it("converts UTC log timestamps to the viewer's local time zone", () => {
     process.env['TZ'] = 'Asia/Kolkata';
     const view = new LogView();
     view.add({ node: 'n1', level: 30, time: '2026-12-21T20:00:01.000Z', text: 'leads' });
@@ -75,14 +75,14 @@ describe('the logs of the dashboard', () => {
     process.env['TZ'] = 'UTC';
   });
 
-  it('say an event, its error and its facts', () => {
+  it('formats a log line as message, error and fields, and ignores an incomplete line', () => {
     const text =
       '{"level":50,"time":"2026-12-21T10:00:01.000Z","node":"n1","pid":7,"err":{"message":"EIO"},"peer":"n2","msg":"disk failed"}';
     expect(readLogLine(text, 'n1')?.text).to.equal('disk failed  EIO  peer=n2');
     expect(readLogLine('half a li', 'n1')).to.equal(null);
   });
 
-  it('are filtered by level and by node', () => {
+  it('filters lines by level and by node', () => {
     const view = new LogView();
     for (const [node, level, msg] of [
       ['n1', 30, 'a'],
@@ -100,23 +100,23 @@ describe('the logs of the dashboard', () => {
     expect(view.label).to.equal('logs of n1, warnings and errors');
   });
 
-  it('stand in the order of their times, whichever file was read first', () => {
+  it("sorts lines by timestamp, whichever node's file was read first", () => {
     const view = new LogView();
     const add = (node: string, time: string, text: string) =>
       view.add({ node, level: 30, time: `2026-12-21T10:00:${time}Z`, text });
-    add('n1', '01.100', 'hears nobody');
+    add('n1', '01.100', 'has no peers');
     add('n1', '01.300', 'follows n2');
     add('n2', '01.200', 'leads');
     add('n2', '01.300', 'begins');
     expect(view.lines()).to.deep.equal([
-      '10:00:01 n1 hears nobody',
+      '10:00:01 n1 has no peers',
       '10:00:01 n2 leads',
       '10:00:01 n1 follows n2',
       '10:00:01 n2 begins',
     ]);
   });
 
-  it('are followed from near their end, and passed over where a node writes faster than anybody reads', async () => {
+  it('tails a log file from near its end, and skips lines if the node writes too fast', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-tail-'));
     const path = join(folder, 'node.log');
     const ended = new AbortController();

@@ -8,7 +8,7 @@ import { envelopeOf } from './replica.js';
 const EPOCH = 1_700_000_000_000;
 const HOUR = 3_600_000;
 
-describe('a leader that knows what time it is', () => {
+describe('timestamp entries proposed by a leader', () => {
   let world: GroupsWorld;
   /** How far the clocks are ahead of what they would be, ms. */
   let set: number;
@@ -35,14 +35,14 @@ describe('a leader that knows what time it is', () => {
   /** What is a date now, of what is written down. */
   const date = (id = 'n1') => s0(id).machine.dates.at(s0(id).machine.time);
 
-  it('says so in front of its first batch, and again when dates would be wrong', () => {
+  it('logs the time before the first batch, and again once the clocks are 100 ms off', () => {
     expect([propose(), propose()]).to.deep.equal([2, 1]);
     set = 99;
     expect(propose()).to.equal(1);
     set = 100;
     expect([propose(), propose()]).to.deep.equal([2, 1]);
     set = 0;
-    expect([propose(), propose()], 'too late is as wrong').to.deep.equal([2, 1]);
+    expect([propose(), propose()], 'a backward offset also needs an entry').to.deep.equal([2, 1]);
   });
 
   it('writes nothing in an idle group, unless the clocks jump forward', () => {
@@ -56,7 +56,7 @@ describe('a leader that knows what time it is', () => {
     expect([500, -30_000, 30_000].map(entriesAfter)).to.deep.equal([0, 0, 1]);
   });
 
-  it('says it again in its next term, and so bridges the time without a leader', () => {
+  it('logs the time again in a new term, which accounts for the period without a leader', () => {
     propose();
     const before = date();
     const since = world.now;
@@ -66,7 +66,7 @@ describe('a leader that knows what time it is', () => {
     expect(date('n2') - before).to.equal(world.now - since);
   });
 
-  it('reckons with what is on its way: time that nobody saw is told, though nothing is committed', () => {
+  it('accounts for uncommitted timestamp entries, and logs a time gap once even if nothing commits', () => {
     propose();
     const before = date();
     const since = world.now;
@@ -80,7 +80,7 @@ describe('a leader that knows what time it is', () => {
     expect(world.now - since).to.be.at.least(5000);
   });
 
-  it('does not let dates leap where clocks were set, and tells that at once', () => {
+  it("logs a clock step immediately, without letting the Raft group's time jump", () => {
     propose();
     const before = date();
     const since = world.now;
@@ -95,7 +95,7 @@ describe('a leader that knows what time it is', () => {
     expect(date('n2') - before).to.be.closeTo(world.now - since, 100);
   });
 
-  it('goes on by its own clock where the others no longer agree', () => {
+  it("continues from the leader's own clock if the nodes' clocks stop agreeing", () => {
     propose();
     const before = date();
     const since = world.now;
@@ -106,7 +106,7 @@ describe('a leader that knows what time it is', () => {
     expect(date() - before).to.equal(world.now - since);
   });
 
-  it('says that nobody knows, and goes on from there once somebody does', () => {
+  it('logs the time as unknown if the clocks disagree, and continues without a jump once they agree', () => {
     disagree = true;
     expect([propose(), propose()]).to.deep.equal([2, 1]);
     const before = date();
@@ -118,7 +118,7 @@ describe('a leader that knows what time it is', () => {
     expect(date() - before).to.be.closeTo(world.now - since, 100);
   });
 
-  it('says nothing that a member would not understand, until it is updated', () => {
+  it("logs no timestamp entries until every member's release supports them", () => {
     world.understood = 2;
     expect(propose()).to.equal(1);
     expect(s0().machine.dates.dated).to.equal(false);
@@ -126,10 +126,10 @@ describe('a leader that knows what time it is', () => {
     expect([propose(), s0().machine.dates.dated]).to.deep.equal([2, true]);
     world.understood = 2;
     set = 1000;
-    expect(propose(), 'there is no way back').to.equal(2);
+    expect(propose(), 'timestamp entries continue once they have started').to.equal(2);
   });
 
-  it('waits for a clock that may soon be known before it says that nobody knows', () => {
+  it("waits briefly for the peers' clock readings before logging the time as unknown", () => {
     world.wall = () => undefined;
     expect(propose()).to.equal(0);
     world.pass(50);

@@ -6,7 +6,7 @@ import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 
 const NOON = 1_700_000_000_000;
 
-describe('DateTeller', () => {
+describe('timestamp proposer', () => {
   let teller: DateTeller;
   const look = (wall: number, spread = 0) => teller.look(1, { wall, spread, time: 0 }, 0);
 
@@ -14,34 +14,34 @@ describe('DateTeller', () => {
     teller = new DateTeller();
   });
 
-  it('marks the clocks as set if they jump forward by a second', () => {
+  it('detects a clock step if the clocks jump forward by a second', () => {
     look(NOON);
     look(NOON + 1000);
     expect(teller.isSet).to.equal(true);
   });
 
-  it('does not mark the clocks as set if the time moves within the spread', () => {
+  it('detects no clock step if the time moves within the uncertainty range', () => {
     look(NOON - 50_000, 50_000);
     look(NOON);
     expect(teller.isSet).to.equal(false);
   });
 
-  it('wants an entry before the next batch if only the spread has changed', () => {
+  it('requests an entry before the next batch if only the clock uncertainty has changed', () => {
     teller.tells(look(NOON));
     expect([teller.isWanted(look(NOON)), teller.isWanted(look(NOON, 2000))]).to.deep.equal([false, true]);
   });
 
-  it('wants an entry without a batch only if the spread is narrower than the logged one', () => {
+  it('requests an immediate entry only if the clock uncertainty is smaller than the logged uncertainty', () => {
     look(NOON, 5000);
     expect([0, 5000, 50_000].map((logged) => teller.isUrgent(logged))).to.deep.equal([false, false, true]);
   });
 
-  it('keeps the last spread while the clocks do not agree', () => {
+  it('keeps the last clock uncertainty while the clocks disagree', () => {
     look(NOON, 5000);
     expect(look(0)).to.deep.equal({ wall: NOON, spread: 5000, time: 0 });
   });
 
-  it('logs a time with a spread as unknown until all members support entries of version 4', () => {
+  it('logs a time with an uncertainty as unknown until all members support entry version 4', () => {
     const told = look(NOON, 5000);
     expect([RULES_V3, RULES_V4].map((version) => decodeEntry(teller.entry(told, version)))).to.deep.equal([
       { kind: 'date', wall: 0, set: false },

@@ -11,7 +11,7 @@ const EPOCH = 1_700_000_000_000;
 const HOUR = 3_600_000;
 const YEAR = 365 * 24 * HOUR;
 
-describe('the line of dates', () => {
+describe('wall-clock timeline of a Raft group', () => {
   let dates: Dates;
   let index: number;
   /** Counted time of the last entry. */
@@ -33,26 +33,26 @@ describe('the line of dates', () => {
     last = 0;
   });
 
-  it('is counted time until the clocks of a majority are first told, and goes on from there', () => {
+  it('equals cluster time until the first timestamp entry, and continues from there without a jump', () => {
     expect([dates.dated, dates.at(500), dates.when(500)]).to.deep.equal([false, 500, 500]);
     tell(1000, EPOCH);
     expect([dates.dated, dates.at(1000), dates.at(1500), dates.moved]).to.deep.equal([true, 1000, 1500, 0]);
   });
 
-  it('goes on over a stop, during which no time was counted', () => {
+  it('includes cluster downtime, during which cluster time does not advance', () => {
     tell(1000, EPOCH);
     tell(1100, EPOCH + 8 * HOUR);
     expect([dates.at(1100), dates.moved]).to.deep.equal([1000 + 8 * HOUR, 2]);
     expect(dates.when(dates.at(1100) + 50)).to.equal(1150);
   });
 
-  it('believes the clocks where time was counted too fast and no entry was told more', () => {
+  it('follows the wall clocks if cluster time ran too fast and no entry has used the later time', () => {
     tell(0, EPOCH);
     tell(21_000, EPOCH + 20_000);
     expect(dates.at(21_000)).to.equal(20_000);
   });
 
-  it('never goes back behind an entry: ahead of the clocks it goes slower, until they have caught up', () => {
+  it('slows down instead of going backwards if it is ahead of the wall clocks, until they catch up', () => {
     tell(0, EPOCH);
     pass(10_000);
     tell(10_000, EPOCH + 9000);
@@ -61,7 +61,7 @@ describe('the line of dates', () => {
     expect([13_200, 15_000].map((date) => dates.when(date))).to.deep.equal([14_000, 16_000]);
   });
 
-  it('goes on as counted where clocks were set: forward when that is told, and back by over an hour', () => {
+  it('ignores a forward clock step that is flagged as one, and any backward step of more than an hour', () => {
     tell(0, EPOCH);
     tell(1000, EPOCH + 24 * HOUR, true);
     expect(dates.at(1000)).to.equal(1000);
@@ -72,23 +72,23 @@ describe('the line of dates', () => {
     expect(dates.at(3000)).to.equal(3000);
   });
 
-  it('goes on as counted while nobody knows what time it is, and from there once somebody does', () => {
+  it('follows cluster time while the wall-clock time is unknown, and continues without a jump once it is known', () => {
     tell(0, EPOCH);
     tell(1000, 0);
     expect(dates.at(5000)).to.equal(5000);
     tell(5000, EPOCH + HOUR);
-    expect(dates.at(5000), 'what was dated meanwhile must not come early').to.equal(5000);
+    expect(dates.at(5000), 'deadlines set while the time was unknown must not fire early').to.equal(5000);
     tell(6000, EPOCH + 2 * HOUR);
     expect(dates.at(6000)).to.equal(5000 + HOUR);
   });
 
-  it('knows the date of an entry before there is one', () => {
+  it('predicts the wall-clock time of the next entry without changing its own state', () => {
     tell(0, EPOCH);
     expect([dates.now(100, 0, EPOCH + HOUR), dates.now(100, 0, 0)]).to.deep.equal([HOUR, 100]);
     expect(dates.at(100)).to.equal(100);
   });
 
-  it('rises from entry to entry whatever clocks say, and knows when a date comes', () => {
+  it('is monotonic for any clock readings, and converts a future wall-clock time to the exact cluster time', () => {
     const wall = fc.oneof(fc.nat(4 * EPOCH), fc.integer({ min: EPOCH - 2 * HOUR, max: EPOCH + 2 * HOUR }));
     const step = fc.record({ counted: fc.nat(HOUR), wall: fc.option(wall), set: fc.boolean() });
     fc.assert(
@@ -110,7 +110,7 @@ describe('the line of dates', () => {
     );
   });
 
-  it('is no earlier than true time, nor later, by clocks that are true', () => {
+  it('matches real time exactly if the clocks are accurate', () => {
     const step = fc.record({ stopped: fc.nat(HOUR), counted: fc.nat(HOUR) });
     fc.assert(
       fc.property(fc.array(step), (steps) => {
@@ -129,7 +129,7 @@ describe('the line of dates', () => {
     );
   });
 
-  it('never advances by more than the true time if that is within the spread of each entry', () => {
+  it("never advances faster than real time if real time is within each entry's uncertainty range", () => {
     const step = fc.record({ stopped: fc.nat(100_000), counted: fc.nat(100_000), slow: fc.nat(2), fast: fc.nat(2) });
     fc.assert(
       fc.property(fc.array(step), fc.nat(30_000), (steps, unit) => {
@@ -148,13 +148,13 @@ describe('the line of dates', () => {
     );
   });
 
-  it('follows the slower clock if the faster one gains on it and drives the counted time', () => {
+  it('follows the slower clock if a faster clock drives cluster time', () => {
     dates.tell(EPOCH, false, 0, { index: 1, term: 1, time: 0 }, 2000);
     dates.tell(EPOCH + HOUR, false, 0, { index: 2, term: 1, time: HOUR + 3000 }, 5000);
     expect(dates.at(HOUR + 3000)).to.equal(HOUR);
   });
 
-  it('restores the spread from its rows', () => {
+  it('restores the clock uncertainty from stored rows', () => {
     const tables = new Tables();
     shardMachine('s0', tables).applyEntry(dateEntry(EPOCH - 50_000, false, 50_000), {
       index: 1,
@@ -169,7 +169,7 @@ describe('the line of dates', () => {
     expect([copy.dates.at(1000), copy.dates.spread]).to.deep.equal([1000, 0]);
   });
 
-  it('stands in the state of its group, and is told to its services in the entry that moves it', () => {
+  it('is updated by timestamp entries in the state machine, and restored from stored rows', () => {
     const tables = new Tables();
     const machine = shardMachine('s0', tables);
     const apply = (bytes: Buffer, time: number) => machine.applyEntry(bytes, { index: ++index, term: 1, time });

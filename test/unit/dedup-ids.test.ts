@@ -8,8 +8,8 @@ import { ANN, P, shard } from './work-shard.js';
 
 const WINDOW = 300_000;
 
-describe('a message with a dedup id', () => {
-  it('is produced once within the window of its queue, also when it is done', () => {
+describe('message deduplication by ID', () => {
+  it("drops a duplicate within the queue's deduplication window, even after the original is acknowledged", () => {
     const { replica, produce, consume, ack, ask } = shard();
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[1, false]]);
     expect(produce('b', { dedup: 'order-7' })).to.deep.equal([[1, true]]);
@@ -26,14 +26,14 @@ describe('a message with a dedup id', () => {
     ]);
   });
 
-  it('is known after a stop of the cluster, however long: whoever tries again was stopped too', () => {
+  it('does not count cluster downtime towards the window, because producers could not retry during it', () => {
     const { produce, stop } = shard();
     produce('a', { dedup: 'order-7' });
     stop(100 * WINDOW);
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[1, true]]);
   });
 
-  it('is refused by a queue that remembers as many as it may, and by no other one', () => {
+  it("rejects a new ID with QUEUE_FULL once the queue's ID storage is full, without affecting other queues", () => {
     const { replica, ask, produce } = shard({ dedup_bytes_max: 140 });
     const other = () => ask(P, 'queue.produce', [[[encode('x'), 0, 4, 'order-1', 0]], 0], 'mail');
     for (const i of [1, 2]) expect(produce(i, { dedup: `order-${i}` })).to.deep.equal([[i, false]]);
@@ -44,7 +44,7 @@ describe('a message with a dedup id', () => {
     expect(produce(4, { dedup: 'order-3' })).to.deep.equal([[4, false]]);
   });
 
-  it('has room at once when the window is made shorter, as the refusal says', () => {
+  it('frees ID storage immediately when the window is shortened', () => {
     const { replica, ask, produce } = shard({ dedup_bytes_max: 140 });
     for (const i of [1, 2]) produce(i, { dedup: `order-${i}` });
     replica.wait(1000);
@@ -53,20 +53,18 @@ describe('a message with a dedup id', () => {
     expect(produce(1, { dedup: 'order-1' })).to.equal('QUEUE_FULL');
   });
 
-  it('is forgotten with its queue', () => {
+  it('keeps IDs when the queue is purged, and forgets them when the window is set to 0', () => {
     const { ask, produce, tables } = shard();
     produce('a', { dedup: 'order-7' });
     ask(P, 'queue.purge', ['']);
-    expect(produce('a', { dedup: 'order-7' }), 'whoever empties a queue does not take it away').to.deep.equal([
-      [1, true],
-    ]);
+    expect(produce('a', { dedup: 'order-7' }), 'a purge keeps the IDs').to.deep.equal([[1, true]]);
     for (const window of [0, WINDOW]) ask(P, 'queue.set', [null, null, null, window, null]);
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[2, false]]);
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[2, true]]);
     expect([...tables.rows()].filter(([key]) => key.includes('queues.forgotten'))).to.have.length(0);
   });
 
-  it('is remembered by the rules of the release before while a member may be of that', () => {
+  it("applies the previous release's shard-wide ID limit while a member may run that release", () => {
     const { ask, produce, tables } = shard({ dedup_ids_max: 1 }, true);
     produce('a', { dedup: 'order-7' });
     expect([produce('a', { dedup: 'order-7' }), tables.version]).to.deep.equal([[[1, true]], 3]);
@@ -74,17 +72,17 @@ describe('a message with a dedup id', () => {
   });
 });
 
-describe('a message that comes again and again', () => {
+describe('recurring message with a deduplication ID', () => {
   const HOUR = 3_600_000;
 
-  it('is what was said of it last', () => {
+  it('is replaced if its body or interval changes, and is unchanged by an identical produce', () => {
     const { replica, produce, consume, states } = shard();
     const say = (value: string, every_ms: number) => produce(value, { every_ms, dedup: 'report' });
     expect(say('old', HOUR)).to.deep.equal([[1, false]]);
     replica.wait(HOUR / 2);
-    expect(say('old', HOUR), 'a program that is started again').to.deep.equal([[1, true]]);
+    expect(say('old', HOUR), 'a restarted producer sends the same definition').to.deep.equal([[1, true]]);
     replica.wait(HOUR / 2);
-    expect(consume(ANN, 9), 'has not put it off').to.deep.equal([[2, 'old', 1, 0]]);
+    expect(consume(ANN, 9), 'the duplicate did not postpone the delivery').to.deep.equal([[2, 'old', 1, 0]]);
     expect(say('new', HOUR)).to.deep.equal([[3, false]]);
     expect(say('new', 1000)).to.deep.equal([[4, false]]);
     expect(states()).to.deep.equal([0, 1, 1, 0]);
@@ -92,7 +90,7 @@ describe('a message that comes again and again', () => {
     expect(consume(ANN, 9)).to.deep.equal([[5, 'new', 1, 0]]);
   });
 
-  it('is not taken for one that came once', () => {
+  it('is not treated as a duplicate of a one-time message with the same ID', () => {
     const { replica, produce, states } = shard();
     produce('once', { dedup: 'report' });
     expect(produce('hourly', { every_ms: HOUR, dedup: 'report' })).to.deep.equal([[2, false]]);
@@ -101,7 +99,7 @@ describe('a message that comes again and again', () => {
     expect(states()).to.deep.equal([2, 1, 0, 0]);
   });
 
-  it('comes once for all times that passed while the cluster was stopped, and then at its times', () => {
+  it('is delivered once for all occurrences missed during downtime, then resumes its schedule', () => {
     const { replica, produce, consume, stop } = shard();
     produce('tick', { every_ms: HOUR });
     replica.wait(HOUR / 2);
@@ -113,22 +111,22 @@ describe('a message that comes again and again', () => {
     expect(consume(ANN, 9, HOUR)).to.deep.equal([[3, 'tick', 1, 0]]);
   });
 
-  it('stays as it was first while a member may be of the release before, and changes from then on', () => {
+  it('keeps its first definition while a member may run the previous release, and can be replaced afterwards', () => {
     const { produce, stop, states } = shard({}, true);
     produce('old', { every_ms: HOUR, dedup: 'report' });
     produce('once', { dedup: 'other' });
     expect(produce('new', { every_ms: 1000, dedup: 'report' })).to.deep.equal([[1, true]]);
     stop(0);
     expect(produce('new', { every_ms: 1000, dedup: 'report' })).to.deep.equal([[3, false]]);
-    expect(produce('often', { every_ms: 1000, dedup: 'other' }), 'beside the one that came once').to.deep.equal([
+    expect(produce('often', { every_ms: 1000, dedup: 'other' }), 'added alongside the one-time message').to.deep.equal([
       [4, false],
     ]);
     expect(states()).to.deep.equal([1, 2, 0, 0]);
   });
 });
 
-describe('numbers by their hashes', () => {
-  it('are found as in a map, whatever comes and goes', () => {
+describe('hash index of numbers', () => {
+  it('finds the same values as a Set after random adds and deletes, even with hash collisions', () => {
     const step = fc.record({ value: fc.integer({ min: 1, max: 300 }), goes: fc.boolean() });
     const hashOf = (value: number, alike: number) => Math.imul(value % alike, 0x9e3779b1) >>> 0;
     fc.assert(

@@ -6,7 +6,7 @@ import { FakeWorld } from './fake-world.js';
 
 const TTL_MS = 10_000;
 
-describe('the deputy of a client', () => {
+describe('client keepalive thread', () => {
   let world: FakeWorld;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -32,7 +32,7 @@ describe('the deputy of a client', () => {
     return fake.nodes.map(({ received }, i) => received.slice(before[i]).map(({ kind }) => kind));
   }
 
-  it('asks the leader alone, each half of a TTL, and leaves no connection behind', async () => {
+  it('sends a keepalive to the leader every half TTL while the event loop is blocked, and then closes its connection', async () => {
     const lock = await world.result(cluster.lock('k').acquire());
     const [leader, ...others] = await heard(10 * TTL_MS);
     expect(new Set(leader)).to.deep.equal(new Set(['keepalive']));
@@ -43,7 +43,7 @@ describe('the deputy of a client', () => {
     expect(fake.nodes.map(({ connections }) => connections.size)).to.deep.equal([1, 1, 1]);
   });
 
-  it('finds the next leader when that one is silent, or leads no more', async () => {
+  it('finds the new leader if the old leader is unresponsive or has lost leadership', async () => {
     const lock = await world.result(cluster.lock('k').acquire());
     world.compute();
     fake.node('n1').stop();
@@ -56,7 +56,7 @@ describe('the deputy of a client', () => {
     fake.node('n1').go();
   });
 
-  it('does nothing while the loop is free, nor for a program that has nothing to lose, nor when the client has closed', async () => {
+  it('sends nothing if the event loop is free, the session holds nothing, or the client is closed', async () => {
     await world.result(cluster.queue().enqueue(1));
     expect(await heard(3 * TTL_MS)).to.deep.equal([[], [], []]);
     world.wake();
@@ -67,12 +67,12 @@ describe('the deputy of a client', () => {
       .node('n1')
       .received.slice(opened)
       .filter(({ kind }) => kind === 'keepalive');
-    expect(keepalives.length, 'those of the loop').to.be.within(29, 31);
+    expect(keepalives.length, "only the event loop's keepalives").to.be.within(29, 31);
     await world.result(cluster.close());
     expect(await heard(3 * TTL_MS)).to.deep.equal([[], [], []]);
   });
 
-  it('cannot keep a session that the cluster has ended: the loop finds that out', async () => {
+  it('does not revive an expired session, and the client detects the expiry once its event loop resumes', async () => {
     const lock = await world.result(cluster.lock('k').acquire());
     world.compute();
     fake.expire(cluster.session.id);

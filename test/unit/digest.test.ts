@@ -35,7 +35,7 @@ class Store {
   }
 }
 
-describe('the digest of a state', () => {
+describe('state digest', () => {
   /** Enqueues the values and takes the first two. */
   function storeOf(values: readonly number[], { checkpoints = false, visibility_ms = 1000 } = {}): Store {
     const store = new Store();
@@ -50,18 +50,18 @@ describe('the digest of a state', () => {
   }
   const messagesIn = (store: Store) => new Map(store.digest()).get('messages');
 
-  it('is the same although checkpoints at other times have stored other rows', () => {
+  it('is equal for equal states, even if checkpoints at different times stored different rows', () => {
     const [once, often] = [storeOf([1, 2, 3, 4]), storeOf([1, 2, 3, 4], { checkpoints: true })];
     expect(often.digest()).to.deep.equal(once.digest());
     expect(often.rows).not.to.deep.equal(once.rows);
   });
 
-  it('differs if a message has another body or another deadline', () => {
+  it('differs if a message has a different body or visibility deadline', () => {
     const others = [storeOf([1, 2, 3, 5]), storeOf([1, 2, 3, 4], { visibility_ms: 2000 })];
     for (const other of others) expect(messagesIn(other)).not.to.equal(messagesIn(storeOf([1, 2, 3, 4])));
   });
 
-  it('depends on the code of a cached error, but not on its message', () => {
+  it('depends on the code of a cached error response, but not on its message', () => {
     const digestWith = (code: ErrorCode, message: string) => {
       const store = new Store();
       const lanes = new Lanes(store.tables);
@@ -75,7 +75,7 @@ describe('the digest of a state', () => {
     expect(digestWith('NOT_FOUND', 'wrong')).not.to.deep.equal(digestWith('INVALID', 'wrong'));
   });
 
-  it('is the same for a row in an older format, and differs for a row that does not decode', () => {
+  it('is equal for a row in an older format, and differs for a row that cannot be decoded', () => {
     const digestOf = (stored: unknown) => {
       const tables = new Tables();
       const unpack = (packed: unknown) => (typeof packed === 'number' ? [packed] : [...(packed as number[])]);

@@ -22,12 +22,12 @@ import { call } from './files-compliance.js';
 
 const SECTOR = Buffer.alloc(512, 'a');
 
-describe('a direct file', () => {
+describe('direct I/O file', () => {
   let calls: string[];
   /** Ends the direct write that is under way. */
   let end: Done;
   let file: DirectFile;
-  const write = (data = SECTOR) => file.write(0, data, (error) => calls.push(`done ${error?.code ?? 'well'}`));
+  const write = (data = SECTOR) => file.write(0, data, (error) => calls.push(`done ${error?.code ?? 'ok'}`));
   const failure = (code: string) => Object.assign(new Error(code), { code });
 
   function way(name: string): File {
@@ -50,47 +50,47 @@ describe('a direct file', () => {
     file = new DirectFile(way('cached'), way('direct'));
   });
 
-  it('is written directly, again and again', () => {
+  it('uses direct I/O for consecutive sector-aligned writes', () => {
     for (let i = 0; i < 5; i++) {
       write();
       end(null);
     }
-    expect(calls).to.deep.equal(Array.from({ length: 5 }, () => ['direct write', 'done well']).flat());
+    expect(calls).to.deep.equal(Array.from({ length: 5 }, () => ['direct write', 'done ok']).flat());
   });
 
-  it('is read only once no direct write is under way, and written through the cache from then on', () => {
+  it('delays a read until the direct write completes, and uses the page cache for later writes', () => {
     write();
     file.read(0, 1, () => {});
     expect(calls).to.deep.equal(['direct write']);
     end(null);
     write();
-    expect(calls).to.deep.equal(['direct write', 'cached read', 'done well', 'cached write', 'done well']);
+    expect(calls).to.deep.equal(['direct write', 'cached read', 'done ok', 'cached write', 'done ok']);
   });
 
-  it('goes through the cache when the disk wants larger sectors', () => {
+  it('falls back to the page cache if a direct write fails with EINVAL because the disk has larger sectors', () => {
     write();
     end(failure('EINVAL'));
     write();
-    expect(calls).to.deep.equal(['direct write', 'cached write', 'done well', 'cached write', 'done well']);
+    expect(calls).to.deep.equal(['direct write', 'cached write', 'done ok', 'cached write', 'done ok']);
   });
 
-  it('tries nothing else when the disk has failed', () => {
+  it('reports an EIO from a direct write without retrying through the page cache', () => {
     write();
     end(failure('EIO'));
     expect(calls).to.deep.equal(['direct write', 'done EIO']);
   });
 
-  it('takes more than fits into its own memory through the cache', () => {
+  it('uses the page cache for a write that is larger than its aligned buffer', () => {
     write(Buffer.alloc(5 << 20));
-    expect(calls).to.deep.equal(['cached write', 'done well']);
+    expect(calls).to.deep.equal(['cached write', 'done ok']);
   });
 
-  it('closes both descriptors', () => {
+  it('closes both the direct and the cached file descriptor', () => {
     file.close(() => calls.push('closed'));
     expect(calls).to.deep.equal(['direct close', 'cached close', 'closed']);
   });
 
-  it('holds on a real disk what was written, in whole sectors or not, before and after a read', async () => {
+  it('stores aligned and unaligned writes correctly on a real disk, before and after a read', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-direct-'));
     try {
       for (const second of [Buffer.alloc(1024, 'b'), Buffer.from('odd')]) {
@@ -115,7 +115,7 @@ describe('a direct file', () => {
 
 // Only Linux has direct writes, and tells how a file is open.
 if (process.platform === 'linux')
-  describe('a new segment of the log on a real disk', () => {
+  describe('new log segment on a real disk', () => {
     /** The flags of every descriptor that this process has of a file. */
     function flagsOf(path: string): number[] {
       const isOfFile = (fd: string) => {
@@ -140,7 +140,7 @@ if (process.platform === 'linux')
       }
     }
 
-    it('is open for direct writes where the file system has them, and syncs every write either way', async () => {
+    it('is opened with O_DIRECT if the file system supports it, and always with O_DSYNC', async () => {
       const folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-direct-')));
       try {
         const options = { files: realFiles, scheduler: realEnv().scheduler, folder, id: 1, size: 4096 };

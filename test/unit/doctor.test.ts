@@ -36,8 +36,8 @@ function only(findings: readonly Finding[]): string {
   return `${severity}: ${what}`;
 }
 
-describe('the doctor', () => {
-  it('finds nothing wrong with a machine that is well, or of which little is known', () => {
+describe('concord doctor', () => {
+  it('reports nothing for a healthy machine, even if some facts are unknown', () => {
     expect(machineFindings(WELL, NOW)).to.deep.equal([]);
     const unknown = { ...WELL, disk: null, clockKept: null, certificateEnds: null, nodes: [{ ...node, files: null }] };
     expect(machineFindings(unknown, NOW)).to.deep.equal([]);
@@ -46,7 +46,10 @@ describe('the doctor', () => {
   const stopped = { ...node, answers: false };
   const wrong: Readonly<Record<string, [Partial<MachineFacts>, string]>> = {
     settings: [{ unfit: 'heartbeat_ms has to be smaller' }, 'error: heartbeat_ms has to be smaller'],
-    'a port': [{ nodes: [{ ...stopped, ports: ['7101 is taken'] }], certificateEnds: null }, 'error: 7101 is taken'],
+    'a port in use': [
+      { nodes: [{ ...stopped, ports: ['7101 is taken'] }], certificateEnds: null },
+      'error: 7101 is taken',
+    ],
     'a full disk': [
       { disk: { ...disk, free: GIB / 4 } },
       'warning: low disk space for /data: 268 MB of 107 GB free, but the Raft logs alone can take 537 MB',
@@ -55,8 +58,8 @@ describe('the doctor', () => {
       { disk: { ...disk, syncs: [1, 30, 40] } },
       'warning: slow disk: the median fsync takes 30ms, and every command waits for an fsync',
     ],
-    'a disk elsewhere': [{ disk: { ...disk, kind: 'network' } }, 'warning: /data is on a network file system'],
-    'a disk of memory': [
+    'a network file system': [{ disk: { ...disk, kind: 'network' } }, 'warning: /data is on a network file system'],
+    'an in-memory file system': [
       { disk: { ...disk, kind: 'memory' } },
       'warning: /data is on an in-memory file system: its data is lost when this machine stops',
     ],
@@ -64,23 +67,23 @@ describe('the doctor', () => {
       { memory: GIB / 4 },
       'warning: with the current memory_budget, the nodes on this machine can use 373 MB of memory, but it has only 268 MB',
     ],
-    'open files': [
+    'a low open file limit': [
       { nodes: [{ ...node, files: 1024 }] },
       'warning: the open file limit of n1 is 1024, which is too low for 1024 connections',
     ],
-    'the clock': [{ clockKept: false }, 'warning: the clock of this machine is not synchronized by NTP'],
-    'a certificate that ends': [{ nodes: [stopped] }, 'warning: the certificate expires on 2030-01-02'],
-    'a certificate that has ended': [
+    'an unsynchronized clock': [{ clockKept: false }, 'warning: the clock of this machine is not synchronized by NTP'],
+    'an expiring certificate': [{ nodes: [stopped] }, 'warning: the certificate expires on 2030-01-02'],
+    'an expired certificate': [
       { nodes: [stopped], certificateEnds: NOW - DAY_MS },
       'error: the certificate expired on 2029-12-31: new connections fail',
     ],
   };
   for (const [what, [facts, told]] of Object.entries(wrong))
-    it(`says how to mend ${what}`, () => {
+    it(`reports one finding with a remedy for ${what}`, () => {
       expect(only(machineFindings({ ...WELL, ...facts }, NOW))).to.equal(told);
     });
 
-  it('measures a disk and leaves nothing there', () => {
+  it('measures a disk without leaving files behind', () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-doctor-'));
     try {
       const found = diskOf(join(folder, 'not', 'made', 'yet'));
@@ -92,7 +95,7 @@ describe('the doctor', () => {
     }
   });
 
-  describe('of a machine with a node', () => {
+  describe('machine with a configured node', () => {
     let folder: string;
     const server = createServer();
 
@@ -116,13 +119,13 @@ describe('the doctor', () => {
       return { nodes, unfit, settings };
     };
 
-    it('asks the node itself about its settings', async () => {
+    it("reports invalid settings using the node's own validation", async () => {
       const { unfit, nodes } = await findingsOf('heartbeat_ms: 900\n');
       expect(unfit).to.match(/heartbeat_ms must be at most a third of election_ms/);
       expect(nodes).to.deep.equal([{ id: 'n1', answers: false, ports: [], files: null }]);
     });
 
-    it('does not report the ports of a node whose process holds the data directory', async () => {
+    it("does not report the ports as in use if the node's process holds the data directory lock", async () => {
       const data = join(folder, 'locked');
       mkdirSync(data);
       await lockFolder(data, 'node');
@@ -133,7 +136,7 @@ describe('the doctor', () => {
       expect([unfit, nodes[0]?.ports]).to.deep.equal(['', []]);
     });
 
-    it('tries the ports of one that does not answer', async () => {
+    it('reports a port that is in use if the node does not respond', async () => {
       const { unfit, nodes, settings } = await findingsOf('log_budget: 100000000\n');
       expect(unfit).to.equal('');
       expect(nodes[0]?.ports).to.have.length(1);
@@ -142,7 +145,7 @@ describe('the doctor', () => {
     });
   });
 
-  describe('of a cluster', () => {
+  describe('cluster checks', () => {
     const members = ['n1', 'n2', 'n3'];
     const connected = members.map((id) => ({ id, address: '', connected: true, leaving: false }));
     const stateOf = (id: string, more: Partial<NodeState>) =>
@@ -161,11 +164,11 @@ describe('the doctor', () => {
       }),
     });
 
-    it('finds nothing wrong with one that is well', () => {
+    it('reports nothing for a healthy cluster', () => {
       expect(clusterFindings(found(), new Map([['n1', 0.004]]))).to.deep.equal([]);
     });
 
-    it('has a mend for all that `health` finds, and tells what stands still from what may', () => {
+    it('gives a remedy for each `health` finding, and reports a lost quorum as an error and a risk as a warning', () => {
       const one = clusterFindings(found({}, {}, null), new Map());
       expect(one.map(({ severity }) => severity)).to.deep.equal(['warning', 'warning']);
       const two = clusterFindings(found({}, null, null), new Map());
@@ -173,7 +176,7 @@ describe('the doctor', () => {
       for (const { mend } of [...one, ...two]) expect(mend).to.not.equal('');
     });
 
-    it('names versions that differ, and disks that are slow', () => {
+    it('reports mixed versions and slow disks', () => {
       const versions = found({ version: '1' }, { version: '2' }, { version: '1' });
       expect(only(clusterFindings(versions, new Map()))).to.equal(
         'warning: members run different versions: n1 n3 1, n2 2',

@@ -39,25 +39,25 @@ function broken(calls: readonly Call[]): Record<string, readonly string[]> {
   return Object.fromEntries(promises.filter((one) => !isKept(one)).map((one) => [one.promise, one.broken]));
 }
 
-describe('the judge of a drill', () => {
-  it('finds nothing where all is well', () => {
+describe('drill checker', () => {
+  it('reports no violations for a correct history', () => {
     expect(broken(GOOD)).to.deep.equal({});
   });
 
-  it('finds a message that was acknowledged and never came out', () => {
+  it('reports a message that was acknowledged but never delivered', () => {
     expect(broken([...GOOD, done('produce', 50, 3)])).to.deep.equal({
       'nothing lost': ['message 3 was acknowledged but never delivered'],
     });
   });
 
-  it('takes no message for lost that a dequeue may have taken, or that was never acknowledged', () => {
+  it('does not report a message as lost if a timed-out dequeue may have taken it, or its produce timed out', () => {
     const taken = done('dequeue', 60, null, UNKNOWN);
     expect(broken([...GOOD, done('produce', 50, 3), taken])).to.deep.equal({});
     expect(broken([...GOOD, done('produce', 50, 3, UNKNOWN)])).to.deep.equal({});
     expect(broken([...GOOD, done('produce', 50, 3), done('produce', 50, 4), taken])).to.have.key('nothing lost');
   });
 
-  it('calls no message lost, and none safe, that a cluster without service may still have', () => {
+  it('reports an undelivered message as unverifiable if the cluster was unavailable at the end', () => {
     const taken = done('dequeue', 60, null, UNKNOWN);
     const { promises } = judge([...GOOD, done('produce', 50, 3), taken], 0, 100, false);
     expect(promises.filter((one) => !isKept(one))).to.deep.equal([
@@ -68,16 +68,16 @@ describe('the judge of a drill', () => {
         broken_ms: [100],
       },
     ]);
-    expect(judge(GOOD, 0, 100, false).promises.every(isKept), 'all came out').to.equal(true);
+    expect(judge(GOOD, 0, 100, false).promises.every(isKept), 'all messages were delivered').to.equal(true);
   });
 
-  it('finds a message that came out twice', () => {
+  it('reports a message that was delivered twice', () => {
     expect(broken([...GOOD, done('dequeue', 50, 1)])).to.deep.equal({
       'nothing doubled': ['message 1 was delivered twice'],
     });
   });
 
-  it('finds a token that is not greater than one given before, and one given twice', () => {
+  it('reports a fencing token that is lower than an earlier token, or issued twice', () => {
     expect(broken([...GOOD, done('acquire', 50, 8)])).to.deep.equal({
       'tokens rising': ['fencing token 8 was issued after token 9'],
     });
@@ -86,12 +86,12 @@ describe('the judge of a drill', () => {
     });
   });
 
-  it('lets tokens cross that were asked for at one time', () => {
+  it('accepts fencing tokens in any order for concurrent acquires', () => {
     const both = [done('acquire', 50, 12, { told_ms: 60 }), done('acquire', 51, 11, { told_ms: 70 })];
     expect(broken([...GOOD, ...both])).to.deep.equal({});
   });
 
-  it('finds a value that was read after a later one was acknowledged, or read by somebody', () => {
+  it('reports a stale read after a newer value was acknowledged or read', () => {
     expect(broken([...GOOD, done('read', 50, 1)])).to.deep.equal({
       'no stale read': ['a read returned value 1 after value 2 had been written'],
     });
@@ -103,12 +103,12 @@ describe('the judge of a drill', () => {
     });
   });
 
-  it('lets a write take effect late when nobody was told its end', () => {
+  it('allows a write with an unknown outcome to take effect late', () => {
     const calls = [...GOOD, done('write', 40, 3, UNKNOWN), done('write', 50, 4), done('read', 60, 3)];
     expect(broken(calls)).to.deep.equal({});
   });
 
-  it('takes no promise for kept that was held against nothing', () => {
+  it('fails a guarantee for which no responses were checked', () => {
     expect(Object.keys(broken([]))).to.deep.equal([
       'nothing lost',
       'nothing doubled',
@@ -117,7 +117,7 @@ describe('the judge of a drill', () => {
     ]);
   });
 
-  it('measures the longest time without service for each kind of call, up to the end', () => {
+  it('measures the longest outage for each kind of call, including an outage that lasts until the end', () => {
     const calls = [
       ...[0, 10, 70, 80].map((at) => done('read', at, null)),
       done('read', 30, null, UNKNOWN),
@@ -127,16 +127,16 @@ describe('the judge of a drill', () => {
     const of = (verb: Verb) => outages.find((one) => one.verb === verb);
     expect(of('read')).to.deep.equal({ verb: 'read', from_ms: 11, ms: 60 });
     expect(of('write')).to.deep.equal({ verb: 'write', from_ms: 11, ms: 89 });
-    expect(outages[0]?.ms, 'of what was never done').to.equal(100);
+    expect(outages[0]?.ms, 'a kind of call that never succeeded').to.equal(100);
     expect([failed, errors]).to.deep.equal([1, { TIMEOUT: 1 }]);
   });
 });
 
-describe('the load beside a drill', () => {
-  it('ends also where the cluster serves no more, and says that the queue was not emptied', async () => {
+describe('drill workload', () => {
+  it('stops even if the cluster is unavailable, and reports that the queue was not drained', async () => {
     let serves = true;
     const answered = async <T>(value: T): Promise<T> => {
-      if (!serves) throw new ConcordError('NO_LEADER', 'nobody leads');
+      if (!serves) throw new ConcordError('NO_LEADER', 'no leader');
       return value;
     };
     // Waits for an answer that never comes, as long as its caller does.
@@ -144,7 +144,7 @@ describe('the load beside a drill', () => {
       serves
         ? Promise.resolve(undefined)
         : new Promise((_, reject) => {
-            const cancelled = () => reject(new ConcordError('CANCELLED', 'given up'));
+            const cancelled = () => reject(new ConcordError('CANCELLED', 'cancelled'));
             if (signal?.aborted) cancelled();
             signal?.addEventListener('abort', cancelled);
           });
@@ -162,27 +162,27 @@ describe('the load beside a drill', () => {
   });
 });
 
-describe('the report of a drill', () => {
+describe('drill report', () => {
   const result: DrillResult = {
     ...judge(GOOD, 0, 100),
     ...{ drill: 'leader-killed', file: 'd.yaml', ms: 12_345, allowed_ms: 5000, steps: 4, missed: [], missed_ms: [] },
   };
 
-  it('passes only when service, promises and timeline are as they have to be', () => {
+  it('passes only if outages are within the limit, all guarantees hold and all steps succeeded', () => {
     expect(hasPassed(result)).to.equal(true);
     expect(hasPassed({ ...result, allowed_ms: 10 })).to.equal(false);
     expect(hasPassed({ ...result, missed: ['line 3: kill n1: NO_KEEPER'] })).to.equal(false);
     expect(hasPassed({ ...result, ...judge([...GOOD, done('dequeue', 50, 1)], 0, 100) })).to.equal(false);
   });
 
-  it('tells people what was broken', () => {
+  it('lists each guarantee and its violations in the text report', () => {
     const text = verdictText({ ...result, ...judge([...GOOD, done('dequeue', 50, 1)], 0, 100) });
     expect(text).to.match(/^leader-killed: FAILED, 12\.3 s$/m);
     expect(text).to.match(/nothing doubled +FAIL message 1 was delivered twice$/m);
     expect(text).to.match(/nothing lost +ok +2 responses checked$/m);
   });
 
-  it('names the first failure, where its recording opens', () => {
+  it('names the first failure and its time in the recording', () => {
     expect(failuresOf({ ...result, ...judge([...GOOD, done('dequeue', 50, 1)], 20, 100) })).to.deep.equal([
       { at_ms: 31, text: 'message 1 was delivered twice' },
     ]);
@@ -194,13 +194,13 @@ describe('the report of a drill', () => {
     expect(verdictText(result)).to.not.include('recording');
   });
 
-  it('tells programs the same as one object', () => {
+  it('prints the result as one JSON object', () => {
     const { command, ok, result: told } = JSON.parse(verdictJson(result));
     expect([command, ok]).to.deep.equal(['drill d.yaml', true]);
     expect(told).to.deep.include({ drill: 'leader-killed', passed: true, calls: GOOD.length });
   });
 
-  it('is a suite of JUnit, whatever an error has in it', () => {
+  it('writes JUnit XML and escapes special characters in names and errors', () => {
     const xml = junit([
       { ...result, allowed_ms: 10 },
       { drill: 'a<b', file: 'x', error: 'no "n1"\n\u0007' },
@@ -211,10 +211,10 @@ describe('the report of a drill', () => {
   });
 });
 
-describe('the drills that come with Concord', () => {
+describe('bundled drills', () => {
   const folder = join(dirname(configFile(null)), 'drills');
   for (const name of readdirSync(folder).filter((name) => name.endsWith('.yaml')))
-    it(`${name} has no mistakes, and makes a cluster of its own`, () => {
+    it(`parses ${name} without errors, with a temporary cluster as its target`, () => {
       expect(readBatch(join(folder, name), { set: new Map() }).target.kind).to.equal('temp');
     });
 });

@@ -7,7 +7,7 @@ import { expect } from 'chai';
 import { makeFolder } from '../../protocol/durable-folder.js';
 import { KnownNodes } from '../../tui/cluster/known-nodes.js';
 
-describe('names in folders', () => {
+describe('durable directory entries', () => {
   const { openSync, fsyncSync, renameSync } = fs;
   let home: string;
   let done: string[];
@@ -41,19 +41,19 @@ describe('names in folders', () => {
     fs.rmSync(home, { recursive: true });
   });
 
-  it('are durable for every folder that was missing', () => {
+  it('syncs the parent of every directory that it creates', () => {
     makeFolder(join(home, 'some', 'data', 'n1'));
     expect(done.sort()).to.deep.equal(['sync .', 'sync some', 'sync some/data']);
     makeFolder(join(home, 'some'));
-    expect(done, 'nothing was made').to.have.length(3);
+    expect(done, 'an existing directory needs no sync').to.have.length(3);
   });
 
-  it('are asked for in vain where the system takes no folder', function () {
+  it('throws ENOENT if the file system does not allow creating the directory', function () {
     if (process.platform !== 'linux') this.skip();
     expect(() => makeFolder('/proc/no-such/data')).to.throw('ENOENT');
   });
 
-  it('are durable before a node counts as removed', () => {
+  it('syncs the file and its directory before a node counts as removed', () => {
     const known = new KnownNodes(home, 'test', [{ id: 'n1', address: '127.0.0.1:1' }]);
     known.markRemoved('n1');
     expect(done).to.deep.equal(['sync cluster.json.draft', 'rename cluster.json', 'sync .']);

@@ -32,7 +32,7 @@ function shown({ line }: EditorState): string {
   return `${line.text.slice(0, line.cursor)}|${line.text.slice(line.cursor)}`;
 }
 
-describe('the line editor', () => {
+describe('line editor', () => {
   const edits: [string, LineEdit, string][] = [
     ['enqueue|(1)', 'cursor.left', 'enqueu|e(1)'],
     ['|ab', 'cursor.left', '|ab'],
@@ -59,7 +59,8 @@ describe('the line editor', () => {
     ['one| two', 'clear', '|'],
   ];
   for (const [before, edit, result] of edits) {
-    it(`${edit}: ${before} becomes ${result}`, () => expect(shown(changed(holding(before), edit))).to.equal(result));
+    it(`applies ${edit} to turn "${before}" into "${result}"`, () =>
+      expect(shown(changed(holding(before), edit))).to.equal(result));
   }
 
   it('moves and deletes by graphemes, not by code units', () => {
@@ -70,28 +71,28 @@ describe('the line editor', () => {
     expect(shown(changed(holding(`a|${family}b`), 'delete.right'))).to.equal('a|b');
   });
 
-  it('keeps the cursor on a boundary when a combining mark is typed', () => {
+  it('keeps the cursor on a grapheme boundary when a combining mark is typed', () => {
     const state = changed(holding('e|x'), type('\u0301'));
     expect(state.line.cursor).to.equal(2);
     expect(changed(state, 'delete.left').line.text).to.equal('x');
   });
 
-  it('keeps the cursor on a boundary when what is typed joins what follows', () => {
+  it('keeps the cursor on a grapheme boundary when typed text combines with the following character', () => {
     expect(shown(changed(holding('|🇪'), type('🇩')))).to.equal('🇩🇪|');
   });
 
-  it('puts back what was cut, pieces cut in a row together', () => {
+  it('yanks killed text, and joins the text of consecutive kills', () => {
     expect(shown(changed(holding('one two|'), 'kill.chunk-left', 'kill.chunk-left', 'yank'))).to.equal('one two|');
     expect(shown(changed(holding('one |two'), 'kill.to-end', 'cursor.home', 'yank'))).to.equal('two|one ');
     expect(shown(changed(holding('a|b'), 'kill.to-end', 'cursor.home', 'kill.to-end', 'yank'))).to.equal('a|');
   });
 
-  it('keeps what was cut for the next line', () => {
+  it('keeps killed text for yanking after the line is submitted', () => {
     const state = changed(holding('value|'), 'kill.to-start', { do: 'submitted' }, 'yank');
     expect(shown(state)).to.equal('value|');
   });
 
-  it('undoes letters typed in a row as one, other edits one by one', () => {
+  it('undoes consecutive typed characters as one step, and other edits one at a time', () => {
     const state = changed(emptyEditor(), type('a'), type('b'), 'delete.left', type('c'));
     expect(shown(state)).to.equal('ac|');
     expect(shown(changed(state, 'undo'))).to.equal('a|');
@@ -100,16 +101,16 @@ describe('the line editor', () => {
     expect(shown(changed(state, 'undo', 'undo', 'undo', 'undo'))).to.equal('|');
   });
 
-  it('brings a cleared line back', () =>
+  it('restores a cleared line on undo', () =>
     expect(shown(changed(holding('enqueue(1)|'), 'clear', 'undo'))).to.equal('enqueue(1)|'));
 
-  it('holds a line of limited length and never cuts a grapheme in two', () => {
+  it('limits the line length without splitting a grapheme', () => {
     const state = changed(emptyEditor(), type('x'.repeat(LINE_LENGTH_MAX - 1)), type('👩‍👧'));
     expect(state.line.text).to.have.lengthOf(LINE_LENGTH_MAX - 1);
     expect(changed(state, type('yz')).line.text).to.have.lengthOf(LINE_LENGTH_MAX);
   });
 
-  it('keeps the cursor on a boundary of the text, whatever is done', () => {
+  it('keeps the cursor on a grapheme boundary after any sequence of edits', () => {
     const edit = fc.constantFrom(...(Object.keys(LINE_EDITS) as LineEdit[]));
     const text = fc.string({ unit: 'grapheme', maxLength: 6 }).filter((each) => each !== '');
     fc.assert(
@@ -122,10 +123,10 @@ describe('the line editor', () => {
   });
 });
 
-describe('the history', () => {
+describe('command history', () => {
   const history = ['log', 'enqueue(1)', 'nodes', 'enqueue(2)'];
 
-  it('goes back through older lines and forward to the draft', () => {
+  it('navigates back through older lines and forward to the draft', () => {
     let state = emptyEditor(history);
     const seen = [];
     for (const step of ['history.back', 'history.back', 'history.forward', 'history.forward'] as const) {
@@ -135,14 +136,14 @@ describe('the history', () => {
     expect(seen).to.deep.equal(['enqueue(2)', 'nodes', 'enqueue(2)', '']);
   });
 
-  it('keeps the draft and passes over lines that do not begin with it', () => {
+  it('skips lines that do not start with the draft, and restores the draft afterwards', () => {
     const state = changed(holding('enq|', history), 'history.back', 'history.back');
     expect(shown(state)).to.equal('enqueue(1)|');
     expect(shown(changed(state, 'history.back'))).to.equal('enqueue(1)|');
     expect(shown(changed(state, 'history.forward', 'history.forward'))).to.equal('enq|');
   });
 
-  it('takes in what was run, but neither blanks nor the same again', () => {
+  it('adds submitted lines, except blank lines and consecutive duplicates', () => {
     const lines = ['log', 'log', '  ', 'nodes'].reduce<readonly string[]>(addToHistory, []);
     expect(lines).to.deep.equal(['log', 'nodes']);
     const state = changed(holding('dequeue|', history), { do: 'submitted' });
@@ -150,40 +151,40 @@ describe('the history', () => {
     expect(state.history.at(-1)).to.equal('dequeue');
   });
 
-  it('is bounded, the oldest going first', () => {
+  it('drops the oldest lines when it exceeds its size limit', () => {
     const lines = Array.from({ length: HISTORY_MAX + 10 }, (_, nth) => `line ${nth}`);
     expect(cleanHistory(lines)).to.have.lengthOf(HISTORY_MAX);
     expect(lines.reduce<readonly string[]>(addToHistory, [])[0]).to.equal('line 10');
   });
 
-  it('puts loaded lines before those of this session', () => {
+  it('inserts lines loaded from disk before the lines of the current session', () => {
     const state = changed(holding('new|'), { do: 'submitted' }, { do: 'load', history: ['old'] });
     expect(state.history).to.deep.equal(['old', 'new']);
   });
 });
 
-describe('the reverse search', () => {
+describe('reverse history search', () => {
   const history = ['log 5', 'enqueue(1)', 'nodes', 'enqueue(2)'];
   const searching = (...more: (EditorCommand | PlainEdit)[]) =>
     changed(holding('draft|', history), 'search.start', ...more);
 
-  it('finds the newest line that holds the letters, then older ones', () => {
+  it('finds the newest line that contains the query, ignoring case, and then older matches', () => {
     expect(searching(type('QUE')).line.text).to.equal('enqueue(2)');
     expect(searching(type('que'), 'search.older').line.text).to.equal('enqueue(1)');
   });
 
-  it('says so when nothing older holds them, and keeps what it found', () => {
+  it('reports failure if there is no older match, and keeps the current match', () => {
     const state = searching(type('que'), 'search.older', 'search.older');
     expect(state.search?.failed).to.equal(true);
     expect(state.line.text).to.equal('enqueue(1)');
   });
 
-  it('looks again when a letter is taken back', () => {
+  it('searches again when a character is deleted from the query', () => {
     expect(searching(type('log'), type('x'), 'search.shorten').line.text).to.equal('log 5');
     expect(searching(type('l'), 'search.shorten').line.text).to.equal('draft');
   });
 
-  it('gives the draft back when it is left, the line found when it is taken', () => {
+  it('restores the draft on cancel, and keeps the matched line on accept', () => {
     expect(shown(searching(type('log'), 'search.cancel'))).to.equal('draft|');
     const taken = searching(type('log'), 'search.accept');
     expect([taken.search, taken.line.text]).to.deep.equal([null, 'log 5']);
@@ -191,26 +192,26 @@ describe('the reverse search', () => {
   });
 });
 
-describe('the completion', () => {
+describe('tab completion', () => {
   const offer = (from: number, ...texts: string[]): EditorCommand => ({
     do: 'complete',
     completion: { from, candidates: texts.map((text) => ({ text, help: '' })) },
   });
 
-  it('inserts the only way to go on', () => {
+  it('inserts the candidate if there is only one', () => {
     const state = changed(holding('kill n|'), offer(5, 'n1'));
     expect(shown(state)).to.equal('kill n1 |');
     expect(state.completion).to.equal(null);
     expect(shown(changed(holding('kill(n|)'), offer(5, 'n1')))).to.equal('kill(n1|)');
   });
 
-  it('inserts what all have in common and opens the list', () => {
+  it('inserts the common prefix of several candidates and opens the list', () => {
     const state = changed(holding('e|(1)'), offer(0, 'enqueue', 'enlist'));
     expect(shown(state)).to.equal('en|(1)');
     expect(state.completion?.candidates).to.have.lengthOf(2);
   });
 
-  it('walks through the list and back to what was typed', () => {
+  it('cycles through the candidates and back to the typed text', () => {
     const state = changed(holding('kill |'), offer(5, 'n1', 'n2'));
     const walk = (...steps: PlainEdit[]) => shown(changed(state, ...steps));
     const next: PlainEdit = 'complete.next';
@@ -222,14 +223,14 @@ describe('the completion', () => {
     ]);
   });
 
-  it('filters an open list while letters are typed and never inserts by itself', () => {
+  it('filters an open list during typing, and never inserts a candidate automatically', () => {
     const state = changed(holding('e|'), offer(0, 'enqueue', 'exit'), type('x'));
     const refreshed = reduceEditor(state, { ...offer(0, 'exit'), refresh: true } as EditorCommand);
     expect(shown(refreshed)).to.equal('ex|');
     expect(refreshed.completion?.candidates).to.have.lengthOf(1);
   });
 
-  it('closes when nothing fits, and when the only candidate stands there already', () => {
+  it('closes the list if no candidate matches, or the only candidate is already typed', () => {
     const open = changed(holding('e|'), offer(0, 'enqueue', 'exit'));
     expect(changed(open, offer(0)).completion).to.equal(null);
     expect(changed(holding('exit|'), { ...offer(0, 'exit'), refresh: true } as EditorCommand).completion).to.equal(

@@ -50,7 +50,7 @@ interface Pair {
 
 /** Registers the suite for the Envs that `make` gives. */
 export function envCompliance(name: string, make: () => EnvUnderTest): void {
-  describe(`env: ${name}`, () => {
+  describe(`Env conformance: ${name}`, () => {
     let under: EnvUnderTest;
     let env: Env;
     let cleanups: (() => void)[];
@@ -103,7 +103,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
     }
 
     describe('network', () => {
-      it('brings every byte in order, both ways', async () => {
+      it('delivers all bytes in order in both directions', async () => {
         const { near, nearEvents, far, farEvents } = await pair();
         let sent = '';
         for (let i = 0; i < 500; i++) {
@@ -116,7 +116,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(nearEvents.text).to.equal(sent);
       });
 
-      it('tells nothing from within connect, and open once, first, to the side that connects', async () => {
+      it('emits open once to the connecting side, and never synchronously from connect()', async () => {
         const listener = await listen(under.address, () => new Recorder());
         const events = new Recorder();
         const socket = env.network.connect(listener.address, events);
@@ -127,7 +127,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(events.events).to.deep.equal(['open']);
       });
 
-      it('sends what is written before it is connected', async () => {
+      it('sends data that was written before the connection opened', async () => {
         const farEvents = new Recorder();
         const listener = await listen(under.address, () => farEvents);
         const socket = env.network.connect(listener.address, new Recorder());
@@ -136,7 +136,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         await under.until(() => farEvents.text === 'early');
       });
 
-      it('has sent what nobody may write to once nothing is buffered', async () => {
+      it('allows a written buffer to be reused once buffered() is 0', async () => {
         const { near, farEvents } = await pair();
         const buffer = Buffer.alloc(1000);
         for (let i = 0; i < 100; i++) {
@@ -148,7 +148,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(farEvents.text).to.equal(Array.from({ length: 100 }, (_, i) => `${i % 10}`.repeat(1000)).join(''));
       });
 
-      it('tells close exactly once and last on both sides after end, and sends what was written before', async () => {
+      it('flushes pending data on end(), then emits close exactly once on both sides', async () => {
         const { near, nearEvents, farEvents } = await pair();
         near.write(Buffer.alloc(300_000, 'x'));
         near.end();
@@ -160,7 +160,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(farEvents.error).to.equal(null);
       });
 
-      it('tells close exactly once and last on both sides after destroy, never from within it', async () => {
+      it('emits close exactly once on both sides after destroy(), and never synchronously', async () => {
         const { near, nearEvents, farEvents } = await pair();
         near.destroy();
         near.destroy();
@@ -171,7 +171,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(farEvents.events).to.deep.equal(['close']);
       });
 
-      it('knows, where it tells that at all, when nothing leaves any more: at the latest as close is told', async () => {
+      it('returns true from the optional ended() no later than the close event', async () => {
         const { near, nearEvents, far } = await pair();
         expect(near.ended?.() ?? false).to.equal(false);
         far.destroy();
@@ -179,7 +179,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(near.ended?.() ?? true).to.equal(true);
       });
 
-      it('gives no bytes after destroy', async () => {
+      it('delivers no data after destroy()', async () => {
         const { near, far, farEvents } = await pair();
         far.destroy();
         near.write(Buffer.from('late'));
@@ -188,7 +188,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(farEvents.text).to.equal('');
       });
 
-      it('tells close with an error and never open when nobody listens', async () => {
+      it('emits close with an error, and no open, if nothing listens at the address', async () => {
         const listener = await listen(under.address, () => new Recorder());
         let free = false;
         listener.close(() => {
@@ -203,7 +203,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(events.error).to.be.instanceOf(Error);
       });
 
-      it('tells close when it is destroyed before it is connected, and never open', async () => {
+      it('emits close, and no open, if the socket is destroyed before it connects', async () => {
         const listener = await listen(under.address, () => new Recorder());
         const events = new Recorder();
         env.network.connect(listener.address, events).destroy();
@@ -212,7 +212,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(events.events).to.deep.equal(['close']);
       });
 
-      it('holds the writer back while the reader pauses, and loses nothing', async () => {
+      it('applies backpressure to the writer while the reader is paused, and loses no data', async () => {
         const { near, nearEvents, far, farEvents } = await pair();
         far.pause();
         const piece = Buffer.alloc(1 << 20, 'x');
@@ -236,7 +236,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         await under.until(() => farEvents.chunks.reduce((sum, chunk) => sum + chunk.length, 0) === written);
       });
 
-      it('refuses to listen where another listens', async () => {
+      it('fails to listen with EADDRINUSE if the address is in use', async () => {
         const listener = await listen(under.address, () => new Recorder());
         const outcome: { error?: Error | null; listener?: Listener | null } = {};
         env.network.listen(
@@ -250,7 +250,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(outcome.listener).to.equal(null);
       });
 
-      it('frees the port at once when a listener closes, and keeps the connections', async () => {
+      it('frees the port when a listener closes, and keeps its connections open', async () => {
         const { near, farEvents, listener } = await pair();
         let free = false;
         listener.close(() => {
@@ -262,7 +262,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         await under.until(() => farEvents.text === 'still here');
       });
 
-      it('names both ends', async () => {
+      it('reports the remote address on both ends', async () => {
         const { near, far, listener } = await pair();
         expect(near.remote).to.equal(listener.address);
         expect(far.remote).to.match(/:\d+$/);
@@ -270,7 +270,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
     });
 
     describe('scheduler', () => {
-      it('runs timers in the order of their times, none early, and none that was cancelled', async () => {
+      it('fires timers in deadline order, never early, and skips cancelled timers', async () => {
         const { scheduler } = env;
         const start = scheduler.now();
         const ran: [number, number][] = [];
@@ -283,7 +283,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         cancelled.cancel();
       });
 
-      it('never runs a timer or a deferred task from within the call', async () => {
+      it('never runs a timer or a deferred task synchronously', async () => {
         const { scheduler } = env;
         const ran: string[] = [];
         scheduler.after(0, () => ran.push('after'));
@@ -299,7 +299,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
         expect(ran).to.deep.equal([0, 1, 2, 3, 4]);
       });
 
-      it('never goes back', async () => {
+      it('has a monotonic clock', async () => {
         let last = env.scheduler.now();
         for (let i = 0; i < 10; i++) {
           await settle();
@@ -310,7 +310,7 @@ export function envCompliance(name: string, make: () => EnvUnderTest): void {
     });
 
     describe('random', () => {
-      it('gives integers below 2^32 that differ', () => {
+      it('returns varied 32-bit unsigned integers from the whole range', () => {
         const drawn = Array.from({ length: 2000 }, () => env.random.uint32());
         for (const one of drawn) expect(one).to.equal(one >>> 0);
         expect(new Set(drawn).size).to.be.above(1900);

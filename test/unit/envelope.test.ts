@@ -85,8 +85,8 @@ function longForm(value: unknown): Buffer {
   return Buffer.concat([out.subarray(0, 5), bytes]);
 }
 
-describe('envelope', () => {
-  it('is byte for byte what msgpack-lite writes', () => {
+describe('command envelope', () => {
+  it('encodes to the same bytes as msgpack-lite', () => {
     fc.assert(
       fc.property(someEnvelope, (e) => {
         expect(encodeEnvelope(e).toString('hex')).to.equal(Buffer.from(msgpack.encode(asArray(e))).toString('hex'));
@@ -95,7 +95,7 @@ describe('envelope', () => {
     );
   });
 
-  it('comes back as it went', () => {
+  it('round-trips through encode and decode', () => {
     fc.assert(
       fc.property(someEnvelope, (e) => {
         expect(decodeEnvelope(encodeEnvelope(e))).to.deep.equal(e);
@@ -103,7 +103,7 @@ describe('envelope', () => {
     );
   });
 
-  it('is read in the long forms of other encoders too', () => {
+  it('decodes the longer MessagePack formats that other encoders can produce', () => {
     fc.assert(
       fc.property(someEnvelope, (e) => {
         const head = Buffer.from([0xdd, 0, 0, 0, 11]);
@@ -113,7 +113,7 @@ describe('envelope', () => {
     );
   });
 
-  it('is read by hand exactly as the codec reads it, also when it is damaged', () => {
+  it('decodes corrupt bytes with the same result as the general codec', () => {
     const damage = fc.array(fc.tuple(fc.nat(60), fc.integer({ min: 0, max: 255 })), { maxLength: 3 });
     fc.assert(
       fc.property(someEnvelope, damage, (e, changes) => {
@@ -125,7 +125,7 @@ describe('envelope', () => {
     );
   });
 
-  it('is read by hand exactly as the codec reads it when an item is another one', () => {
+  it('decodes an envelope with an arbitrary value in one field with the same result as the general codec', () => {
     const other = fc.oneof(
       fc.double(),
       fc.integer(),
@@ -144,7 +144,7 @@ describe('envelope', () => {
     );
   });
 
-  it('is refused when cut anywhere, and with a byte too many', () => {
+  it('rejects truncated input and input with a trailing byte', () => {
     fc.assert(
       fc.property(someEnvelope, (e) => {
         const bytes = encodeEnvelope(e).subarray(0, 300);
@@ -156,7 +156,7 @@ describe('envelope', () => {
     );
   });
 
-  it('is refused in another version and in another length', () => {
+  it('rejects an unknown version or a wrong number of fields', () => {
     const good = { group: 's0', session: 1, lane: 1, confirmed: 0, deadline_ms: 1, name: '', fence: '', principal: '' };
     const items = asArray({ ...good, operation: 16, body: encode([]) });
     expect(decodeQuickly(encode(items))).to.not.equal('refused');
@@ -166,7 +166,7 @@ describe('envelope', () => {
     expect(decodeQuickly(encode({ items }))).to.equal('refused');
   });
 
-  it('shares the memory of the bytes with its body and with nothing else', () => {
+  it('decodes the body as a view of the input buffer, and copies the other fields', () => {
     const e = { group: 's0', session: 1, lane: 1, confirmed: 0, deadline_ms: 1, name: 'n', fence: '', principal: '' };
     const bytes = encodeEnvelope({ ...e, operation: 16, body: Buffer.from('abc') });
     const read = decodeEnvelope(bytes);
@@ -175,7 +175,7 @@ describe('envelope', () => {
     expect(read.group).to.equal('s0');
   });
 
-  it('is not written with a field out of its bounds', () => {
+  it('throws when encoding a field that is out of range', () => {
     const e = { group: 's0', session: 1, lane: 1, confirmed: 0, deadline_ms: 1, name: '', fence: '', principal: '' };
     const good: Envelope = { ...e, operation: 16, body: Buffer.alloc(0) };
     const bad: Partial<Envelope>[] = [
@@ -193,7 +193,7 @@ describe('envelope', () => {
     }
   });
 
-  it('fits a command message at its largest', () => {
+  it('fits into one command frame at its maximum size', () => {
     const e = { group: 'x'.repeat(16), session: 2 ** 53 - 1, lane: 2 ** 53 - 1, confirmed: 2 ** 53 - 1 };
     const wide = '€'.repeat(LIMITS.name_length_max);
     const rest = {

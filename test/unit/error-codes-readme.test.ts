@@ -36,7 +36,7 @@ describe('protocol/docs/error-codes.md', () => {
   });
 });
 
-describe('the default messages that state machines store', () => {
+describe('default error messages that state machines store', () => {
   // A cached response counts towards session_bytes_max and lane_bytes_max with its message. With another length,
   // replicas of different releases could disagree on whether a command is rejected with WINDOW_FULL.
   it('have the same length in bytes as in release 0.2.0', () => {

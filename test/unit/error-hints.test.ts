@@ -8,7 +8,7 @@ import { cliHint } from '../../tui/session/execute.js';
 const CLI_ONLY: readonly string[] = ['USAGE', 'UNKNOWN_WORD', 'CONFIRM'];
 
 describe('error hints', () => {
-  it('name no CLI flag or command in an error of the library', () => {
+  it("mentions no CLI flag or command in the library's hints", () => {
     for (const code of Object.keys(CODES).filter((one) => !CLI_ONLY.includes(one))) {
       const { hint } = new ConcordError(code as ErrorCode);
       const withoutOptions = hint.replace(/`(\w+_ms|secret|\.+)`|`docs\/notes.txt`|`\/`/g, '');
@@ -16,13 +16,13 @@ describe('error hints', () => {
     }
   });
 
-  it('name the flag in the CLI and the option in the library', () => {
+  it("names the flag in the CLI's hint and the option in the library's hint", () => {
     const error = new ConcordError('LOCK_TIMEOUT');
     expect(error.hint).to.contain('wait_ms');
     expect(cliHint(error)).to.contain('--wait');
   });
 
-  it('state in the CLI too that a command had no effect, if its code is usually indefinite', () => {
+  it("states in the CLI's hint that the command had no effect if a usually indefinite error is definite", () => {
     expect(cliHint(new ConcordError('CLOSED', 'closed', { definite: true }))).to.contain('did not happen');
   });
 });
@@ -33,7 +33,7 @@ describe('instanceof ConcordError', () => {
       expect((value as unknown) instanceof ConcordError).to.equal(false);
   });
 
-  it('still distinguishes a subclass', () => {
+  it('distinguishes a subclass from its base class', () => {
     class Retryable extends ConcordError {}
     expect(new Retryable('RETRY')).to.be.instanceOf(Retryable).and.instanceOf(ConcordError);
     expect(new ConcordError('RETRY')).to.not.be.instanceOf(Retryable);

@@ -44,18 +44,18 @@ class Client {
   /** Holds what a number came to now against all that it came to before; true when it is the first news of an outcome. */
   hears(lane: number, came: unknown): boolean {
     if (came === 'LANE_GAP') {
-      expect(lane, 'only what is not next meets a gap').to.be.above(this.last + 1);
+      expect(lane, 'LANE_GAP only if a sequence number was skipped').to.be.above(this.last + 1);
       return false;
     }
-    expect(lane, 'no number runs before its turn').to.be.at.most(this.last + 1);
+    expect(lane, 'commands run in sequence order').to.be.at.most(this.last + 1);
     this.last = Math.max(this.last, lane);
     const forgotten = this.waited.has(lane) ? this.confirmed.has(lane) : lane <= this.watermark;
-    expect(came === 'LANE_FORGOTTEN', 'forgotten when it was confirmed, and only then').to.equal(forgotten);
+    expect(came === 'LANE_FORGOTTEN', 'LANE_FORGOTTEN if and only if the response was confirmed').to.equal(forgotten);
     if (forgotten) return false;
-    if (came === 'VOID') expect(this.voided.has(lane), 'closed only by a void').to.equal(true);
+    if (came === 'VOID') expect(this.voided.has(lane), 'VOID only after a lane.void').to.equal(true);
     const before = this.answers.get(lane);
     if (before !== undefined && before.came !== 'PENDING') {
-      expect(came, 'the same answer again').to.deep.equal(before.came);
+      expect(came, 'a retry gets the same response').to.deep.equal(before.came);
       return false;
     }
     if (came === 'PENDING') this.waited.add(lane);
@@ -90,7 +90,7 @@ class Account {
     const client = this.clients.find((one) => one.session === session) as Client;
     if (!client.hears(lane, came)) return;
     if (typeof came === 'number') {
-      expect(this.sent.has(came), 'no id is given twice').to.equal(false);
+      expect(this.sent.has(came), 'no message ID is assigned twice').to.equal(false);
       this.sent.add(came);
     }
     if (Array.isArray(came)) this.take(came[0]);
@@ -130,8 +130,8 @@ const steps = fc.array(
 /** What a client's numbers stand for, again and again. */
 const script = fc.array(fc.constantFrom('enqueue', 'dequeue', 'wait'), { minLength: 1, maxLength: 7 });
 
-describe('clients that repeat, reorder, void and confirm as they like', () => {
-  it('see each command run at most once, in order, with one answer for good, and no message lost or doubled', () => {
+describe('clients that randomly retry, reorder, cancel and confirm commands', () => {
+  it('runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message', () => {
     fc.assert(
       fc.property(steps, script, (list, kinds) => {
         const s0 = new Replica(shardMachine('s0'));

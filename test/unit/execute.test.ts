@@ -23,8 +23,8 @@ import {
   untilGivenUp,
 } from './terminal-fakes.js';
 
-describe('the words of the queue', () => {
-  it('enqueue puts a value in, and the reply says where it stands', async () => {
+describe('CLI queue commands', () => {
+  it('enqueues a value, and replies with its message ID and log position', async () => {
     const cluster = new FakeCluster({ 'queue.enqueue': 12 });
     expect(await reply(contextOf(cluster), 'enqueue({a: [1, "x"]})')).to.deep.equal({
       command: 'enqueue({a: [1, "x"]})',
@@ -41,7 +41,7 @@ describe('the words of the queue', () => {
     expect(cluster.asked.map(bodyOf)).to.deep.equal([{ a: [1, 'x'] }]);
   });
 
-  it('enqueue takes the bytes of a file, up to the limit', async () => {
+  it('enqueues the bytes of a file with --file, and rejects an oversized or missing file', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'concord-words-'));
     try {
       const cluster = new FakeCluster({ 'queue.enqueue': 1 });
@@ -58,13 +58,13 @@ describe('the words of the queue', () => {
     }
   });
 
-  it('enqueue refuses a body beyond the limit before anything is sent', async () => {
+  it('rejects an oversized enqueue body before sending any request', async () => {
     const cluster = new FakeCluster({ 'queue.enqueue': 1 });
     expect(await code(contextOf(cluster), `enqueue ${'x'.repeat(LIMITS.body_bytes_max)}`)).to.equal('TOO_BIG');
     expect(cluster.asked).to.be.empty;
   });
 
-  it('dequeue gives the bare value, and tells an empty queue from a null in it', async () => {
+  it('returns the bare value from dequeue, and distinguishes an empty queue from a null message', async () => {
     const dequeued = (value: unknown) => reply(contextOf(new FakeCluster({ 'queue.dequeue': value })), 'dequeue');
     expect(await dequeued([4, encode('hello')]))
       .to.include({ result: 'hello', ok: true })
@@ -76,14 +76,14 @@ describe('the words of the queue', () => {
     expect(await dequeued([4, encode(Buffer.from('hi'))])).to.deep.include({ result: Buffer.from('hi') });
   });
 
-  it('dequeue waits as told, on top of the time allowed', async () => {
+  it('adds the --wait duration of dequeue to the request timeout', async () => {
     const cluster = new FakeCluster({ 'queue.dequeue': null });
     await result(contextOf(cluster), 'dequeue --wait 2s --timeout 1s');
     expect(cluster.asked[0]).to.deep.include({ argument: [2000] });
     expect(cluster.asked[0]?.options).to.include({ timeout_ms: 3000 });
   });
 
-  it('size is a number, of the queue default or another one', async () => {
+  it('returns the size of the default queue or of a named queue', async () => {
     const cluster = new FakeCluster({ 'queue.size': 3 });
     const context = contextOf(cluster);
     for (const line of ['size', 'size default', 'size jobs']) expect(await result(context, line)).to.equal(3);
@@ -91,8 +91,8 @@ describe('the words of the queue', () => {
   });
 });
 
-describe('the words about the cluster', () => {
-  it('nodes has a row for each member, also for one that is down', async () => {
+describe('CLI cluster commands', () => {
+  it('lists every member in `nodes`, including a member that is down', async () => {
     const keeper = new FakeKeeper();
     keeper.become('n3', { state: 'killed', pid: null });
     const context = contextOf(new FakeCluster({ status: statusBut('n3') }), keeper);
@@ -116,7 +116,7 @@ describe('the words about the cluster', () => {
     expect(await code(context, 'node n9')).to.equal('UNKNOWN_NODE');
   });
 
-  it('nodes does not wait for one that its keeper knows to be frozen or gone', async () => {
+  it('skips querying a node in `nodes` if the supervisor knows that it is paused or stopped', async () => {
     const keeper = new FakeKeeper();
     keeper.become('n2', { state: 'paused' });
     keeper.become('n3', { state: 'stopped', pid: null });
@@ -126,7 +126,7 @@ describe('the words about the cluster', () => {
     expect(cluster.asked.map((asked) => asked.options?.node)).to.deep.equal(['n1']);
   });
 
-  it('nodes shows the group in focus, or the one named', async () => {
+  it('shows the focused Raft group in `nodes`, or the one given by --group', async () => {
     const told = nodeState('n1', { groups: { s0: groupState({ term: 3 }), c: groupState({ term: 8 }) } });
     const context = contextOf(new FakeCluster({ status: told }));
     const terms = async (line: string) => ((await result(context, line)) as { term: number }[]).map((row) => row.term);
@@ -136,7 +136,7 @@ describe('the words about the cluster', () => {
     expect(await terms('nodes')).to.deep.equal([8, 8, 8]);
   });
 
-  it('groups has a row for each group, as its leader tells', async () => {
+  it('lists each Raft group in `groups`, as reported by its leader', async () => {
     const context = contextOf(new FakeCluster({ status: statusBut() }));
     const replicas = { replicas: ['n1', 'n2', 'n3'], learners: [], leader: 'n1' };
     const row = { ...replicas, term: 3, commit: 40, applied: 40, bytes: null, doing: null };
@@ -148,7 +148,7 @@ describe('the words about the cluster', () => {
     expect(await code(context, 'groups s9')).to.equal('NO_SUCH_GROUP');
   });
 
-  it('status has it all on one page and names what would stop', async () => {
+  it('summarizes the cluster in `status`, and warns which services one more failure would stop', async () => {
     const context = contextOf(new FakeCluster({ status: statusBut('n3') }));
     const page = (await result(context, 'status')) as Record<string, unknown>;
     expect(Object.keys(page)).to.deep.equal(['cluster', 'quorum', 'groups', 'nodes', 'warnings', 'tolerance']);
@@ -159,7 +159,7 @@ describe('the words about the cluster', () => {
     });
   });
 
-  it('health is true only when every node is up, in touch and led', async () => {
+  it('reports healthy only if all nodes are up and connected and every Raft group has a leader', async () => {
     const healthOf = (status: unknown) => result(contextOf(new FakeCluster({ status })), 'health');
     expect(await healthOf(statusBut())).to.deep.equal({ healthy: true, problems: [] });
     expect(await healthOf(statusBut('n2', 'n3'))).to.deep.equal({
@@ -189,7 +189,7 @@ describe('the words about the cluster', () => {
     });
   });
 
-  it('health names the node whose clock is wrong, or those that do not agree', async () => {
+  it('names the node with a wrong clock in `health`, or the nodes whose clocks disagree', async () => {
     const clocks = {
       n1: { agreed: false, ahead_ms: { n2: -7_200_000 } },
       n3: { agreed: true, ahead_ms: { n1: 31_536_000_000 } },
@@ -212,7 +212,7 @@ describe('the words about the cluster', () => {
     });
   });
 
-  it('health names the node whose certificate ends soon', async () => {
+  it('names the node whose certificate expires soon in `health`', async () => {
     const told = ({ options }: { options?: { node?: string } }) =>
       nodeState(options?.node ?? '', options?.node === 'n2' ? { certificate_ends: Date.UTC(2027, 0, 2) } : {});
     expect(await result(contextOf(new FakeCluster({ status: told })), 'health')).to.deep.equal({
@@ -221,7 +221,7 @@ describe('the words about the cluster', () => {
     });
   });
 
-  it('nodes, status and health tell of a node that has no vote, of one that gets a snapshot, and what that puts at risk', async () => {
+  it('reports a resyncing node, a node that is receiving a snapshot and the resulting risk in `nodes`, `status` and `health`', async () => {
     const repair = { unheard: ['n2'], damaged: [{ part: 'log', aside: 'log.damaged-1' }] } as const;
     const broken = groupState({ leader: '', repairing: true, last: 5 });
     const told = (id: string) => {
@@ -248,13 +248,13 @@ describe('the words about the cluster', () => {
     expect(await result(context, 'status')).to.deep.include({ warnings: problems });
   });
 
-  it('a cluster of which nobody answers is not reachable', async () => {
+  it('fails with UNREACHABLE if no node responds', async () => {
     const context = contextOf(new FakeCluster({ status: statusBut('n1', 'n2', 'n3') }));
     for (const line of ['nodes', 'status', 'health', 'groups'])
       expect(await code(context, line)).to.equal('UNREACHABLE');
   });
 
-  it('log asks the leader of the group in focus, or the node named', async () => {
+  it('sends `log` to the leader of the focused Raft group, or to the node given by @node', async () => {
     const rows = [{ index: 1, term: 1, kind: 'noop', session: null, command: '', bytes: 0, on: ['n1'] }];
     const cluster = new FakeCluster({ log: rows, status: statusBut() });
     const context = contextOf(cluster);
@@ -274,7 +274,7 @@ describe('the words about the cluster', () => {
     expect(logs.map((asked) => asked.options?.node)).to.deep.equal(['n1', 'n2']);
   });
 
-  it('transfer is an order for the leader, of one group or of all', async () => {
+  it('sends `transfer` to the leader of one Raft group, or of every Raft group with --all', async () => {
     const answer = ({ argument }: { argument: unknown }) => ({ ...(argument as object), from: 'n1', term: 4 });
     const cluster = new FakeCluster({ transfer: answer, status: statusBut() });
     const context = contextOf(cluster);
@@ -289,7 +289,7 @@ describe('the words about the cluster', () => {
     expect(orders.map((asked) => asked.options?.node)).to.deep.equal(['n1', 'n1', 'n1']);
   });
 
-  it('sessions lists them, session shows one and ends it with a yes', async () => {
+  it('lists sessions, shows one session, and kills a session only with --yes', async () => {
     const told = [{ id: 14, client: 'client01', node: 'n1', ttl: 10_000, age: 5, locks: 0, inflight: 0, more: 1 }];
     const cluster = new FakeCluster({ sessions: told, 'session.close': true });
     const context = contextOf(cluster);
@@ -313,7 +313,7 @@ describe('the words about the cluster', () => {
     expect(cluster.asked.at(-1)).to.deep.include({ name: 'session.close', argument: [14] });
   });
 
-  it('sessions lists all that a node tells, page by page, or once where it knows no pages', async () => {
+  it('fetches all pages of `sessions`, and stops if the node does not support pagination', async () => {
     const told = Array.from({ length: 2500 }, (_, i) => ({ id: i + 1 }));
     const pages = ({ argument }: Asked) => {
       const { after } = argument as { after: number };
@@ -326,8 +326,8 @@ describe('the words about the cluster', () => {
   });
 });
 
-describe('the words about local nodes', () => {
-  it('are orders to the keeper', async () => {
+describe('CLI commands for local nodes', () => {
+  it('forwards kill, start, stop, restart, pause and resume to the supervisor', async () => {
     const keeper = new FakeKeeper();
     const context = contextOf(new FakeCluster(), keeper);
     expect(await result(context, 'kill n2')).to.deep.equal({ node: 'n2', state: 'killed', pid: null });
@@ -335,18 +335,18 @@ describe('the words about local nodes', () => {
     expect(keeper.orders.map(([verb]) => verb)).to.deep.equal(['kill', 'start', 'stop', 'restart', 'pause', 'resume']);
   });
 
-  it('need a keeper and one of its nodes', async () => {
+  it('fails without a supervisor, or for a node that the supervisor does not manage', async () => {
     expect(await code(contextOf(new FakeCluster()), 'kill n1')).to.equal('NO_KEEPER');
     const { error } = await reply(contextOf(new FakeCluster(), new FakeKeeper()), 'kill m1');
     expect(error).to.deep.include({ code: 'UNKNOWN_NODE', details: { node: 'm1', suggestion: 'n1' } });
   });
 
-  it('do not need the cluster', async () => {
+  it('works while the cluster is unreachable', async () => {
     const context = contextOf(new ConcordError('UNREACHABLE'), new FakeKeeper());
     expect(await result(context, 'restart n1')).to.deep.include({ node: 'n1' });
   });
 
-  it('can be given up, and then nobody knows what came of it', async () => {
+  it('fails with an indefinite CANCELLED error if aborted, and with TIMEOUT if the supervisor does not respond', async () => {
     const keeper = new FakeKeeper();
     keeper.order = () => new Promise(() => {});
     const giveUp = new AbortController();
@@ -359,8 +359,8 @@ describe('the words about local nodes', () => {
   });
 });
 
-describe('the words about the terminal', () => {
-  it('use sends what follows to a node, @node what it ends', async () => {
+describe('CLI commands that control the REPL', () => {
+  it('routes all later commands to a node with `use`, and a single command with @node', async () => {
     const cluster = new FakeCluster({ 'queue.size': 3 });
     const context = contextOf(cluster);
     expect(await reply(context, 'use n2')).to.deep.include({ result: { node: 'n2' }, ms: null });
@@ -371,7 +371,7 @@ describe('the words about the terminal', () => {
     expect(context.view.use).to.equal('auto');
   });
 
-  it('focus takes a group, a name that lives in one, or auto, and tells whoever looks', async () => {
+  it('accepts a Raft group, a queue name or `auto` in `focus`, and notifies listeners', async () => {
     const context = contextOf(new FakeCluster({ status: statusBut() }));
     const seen: string[] = [];
     context.view.onChange(() => seen.push(context.view.focus));
@@ -382,7 +382,7 @@ describe('the words about the terminal', () => {
     expect(seen).to.deep.equal(['c', 's0', 'auto']);
   });
 
-  it('help answers without a cluster', async () => {
+  it('shows `help` without a reachable cluster', async () => {
     const context = contextOf(new ConcordError('UNREACHABLE'));
     expect(await result(context, 'help')).to.include({ word: null, usage: 'help [command]' });
     expect(await result(context, 'help quit')).to.include({ word: 'exit', usage: 'exit' });
@@ -391,8 +391,8 @@ describe('the words about the terminal', () => {
   });
 });
 
-describe('a reply', () => {
-  it('comes whatever goes wrong, with the code and what is known of where', async () => {
+describe('CLI error replies', () => {
+  it('returns every failure as a reply with its error code and any known node, Raft group and term', async () => {
     const refusal = new ConcordError('NOT_LEADER', 'n2 leads', {
       details: { leader: 'n2', node: 'n1', group: 's0', term: 4 },
     });
@@ -423,7 +423,7 @@ describe('a reply', () => {
     expect(await code(contextOf(new FakeCluster()), 'size --nonsense')).to.equal('USAGE');
   });
 
-  it('comes soon after the command was given up', async () => {
+  it('returns an indefinite CANCELLED error promptly if a waiting command is aborted', async () => {
     const giveUp = new AbortController();
     const pending = execute(
       'dequeue --wait 1h',
@@ -434,7 +434,7 @@ describe('a reply', () => {
     expect((await pending).error).to.include({ code: 'CANCELLED', definite: false });
   });
 
-  it('to a command given up before there was a cluster says that it did not happen', async () => {
+  it('returns a definite CANCELLED error if the command is aborted before the cluster is connected', async () => {
     const context = { ...contextOf(new FakeCluster()), cluster: () => new Promise<never>(() => {}) };
     const giveUp = new AbortController();
     const pending = execute('enqueue 5', context, giveUp.signal);
@@ -442,7 +442,7 @@ describe('a reply', () => {
     expect((await pending).error).to.include({ code: 'CANCELLED', definite: true });
   });
 
-  it('refuses what changes anything in a terminal that only reads', async () => {
+  it('rejects commands that modify state with NOT_ALLOWED in read-only mode', async () => {
     const cluster = new FakeCluster({ 'queue.size': 0 });
     const context = contextOf(cluster, new FakeKeeper(), true);
     for (const line of ['enqueue 5', 'dequeue', 'transfer n2', 'kill n1', 'session 4 kill --yes'])

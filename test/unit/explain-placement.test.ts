@@ -5,8 +5,8 @@ import { explain } from '../../node/shards/explain.js';
 import { makeRing, nodesBehind } from '../../node/shards/ring.js';
 import { founded, NINE, plan, someNodes } from './placed.js';
 
-describe('the explanation of a place', () => {
-  it('leads from the name over its hash and the ring to its nodes', () => {
+describe('placement explanation', () => {
+  it('traces a name through its hash, its shard and the hash ring to its nodes', () => {
     const nodes = NINE.slice(0, 5);
     const placements = plan(founded(32, nodes), nodes);
     expect(explain('images', placements, nodes)).to.deep.equal({
@@ -23,7 +23,7 @@ describe('the explanation of a place', () => {
     });
   });
 
-  it('is after a first start that a node was near on the ring, or that those nearer are full', () => {
+  it('shows that each node on the ring was either chosen or full, directly after bootstrap', () => {
     fc.assert(
       fc.property(someNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
         const placements = plan(founded(shards, nodes), nodes);
@@ -44,7 +44,7 @@ describe('the explanation of a place', () => {
     );
   });
 
-  it('is later also that a replica is where it was before, though a nearer node has room by now', () => {
+  it('shows a nearer node with free capacity if a replica has stayed on its previous node', () => {
     const placements = [
       { replicas: ['gone', 'n1'], leader: null },
       { replicas: ['n1'], leader: 'n1' },

@@ -26,7 +26,7 @@ import { envelopeOf, valueBytes } from './replica.js';
 const A = 11;
 const B = 12;
 
-describe('entries in words', () => {
+describe('log entry descriptions', () => {
   const inWords = (entry: Buffer): [string, number, string] => {
     const { kind, session, command } = explainEntry(entry);
     return [kind, session, command];
@@ -34,7 +34,7 @@ describe('entries in words', () => {
   const enqueued = (value: unknown): string =>
     inWords(commandEntry(envelopeOf('s0', A, 1, 'queue.enqueue', [encode(value)])))[2];
 
-  it('say what a command does', () => {
+  it('describes basic queue, session and lane commands', () => {
     expect(inWords(commandEntry(envelopeOf('s0', A, 1, 'queue.enqueue', [valueBytes(5)])))).to.deep.equal([
       'command',
       A,
@@ -57,7 +57,7 @@ describe('entries in words', () => {
     expect(inWords(commandEntry(envelopeOf('s0', A, 3, 'lane.confirm', [[1, 2]])))[2]).to.equal('confirm 1 2');
   });
 
-  it('say of work queues what people would type', () => {
+  it('describes work queue commands in CLI syntax', () => {
     const said = <N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs') =>
       inWords(commandEntry(envelopeOf('s0', A, 1, operation, argument, { name })))[2];
     const job = valueBytes({ id: 7 });
@@ -75,7 +75,7 @@ describe('entries in words', () => {
     expect(said('queue.purge', ['gone'] as never)).to.equal('jobs: queue.purge (malformed)');
   });
 
-  it('say of lines of the cache what their declaration says', () => {
+  it('describes cache commands in the format that their operations declare', () => {
     const said = <N extends OperationName>(operation: N, argument: ArgumentOf<N>, fence = '') =>
       inWords(commandEntry(envelopeOf('s0', A, 2, operation, argument, { name: 'city', fence })))[2];
     expect(said('line.take', [TAKE.X, 0])).to.equal('take city X');
@@ -89,7 +89,7 @@ describe('entries in words', () => {
     expect(said('line.write', ['not bytes'] as never)).to.equal('city: line.write (malformed)');
   });
 
-  it('say which queue a command is about, unless it is the default one', () => {
+  it('prefixes a command with its queue name, unless the queue is the default queue', () => {
     const said = (name: string) =>
       inWords(commandEntry(envelopeOf('s0', A, 2, 'queue.dequeue', [0], { name, fence: 'deploy:5' })))[2];
     expect(['', 'default', 'jobs', 'a\u001b[2J'].map(said)).to.deep.equal([
@@ -100,14 +100,14 @@ describe('entries in words', () => {
     ]);
   });
 
-  it('say under which fence a command goes', () => {
+  it("shows a command's fencing token", () => {
     const fenced = (name: 'queue.dequeue' | 'queue.size', argument: [number] | [], fence: string) =>
       inWords(commandEntry(envelopeOf('s0', A, 2, name, argument as [], { fence })))[2];
     expect(fenced('queue.size', [], 'deploy:5')).to.equal('queue.size --fence deploy:5');
     expect(fenced('queue.dequeue', [1000], 'a\u001b[2J:5')).to.equal('dequeue --wait 1s --fence a\ufffd[2J:5');
   });
 
-  it('say of locks and semaphores what was asked for, as it would be typed, and by which owner', () => {
+  it('describes lock and semaphore commands in CLI syntax, with their owner', () => {
     const said = <N extends OperationName>(name: N, argument: ArgumentOf<N>): string =>
       inWords(commandEntry(envelopeOf('c', A, 1, name, argument)))[2];
     expect(said('lock.acquire', [3, [['red', 3]], 30_000, 0, 0, 0, ''])).to.equal(
@@ -148,7 +148,7 @@ describe('entries in words', () => {
     }
   });
 
-  it('say who joins and leaves', () => {
+  it('describes member joins and leaves', () => {
     const said = <N extends OperationName>(name: N, argument: ArgumentOf<N>): string =>
       inWords(commandEntry(envelopeOf('c', A, 1, name, argument)))[2];
     expect(said('member.join', ['n4', '127.0.0.1:7104', 'a4'])).to.equal('join n4 at 127.0.0.1:7104');
@@ -157,7 +157,7 @@ describe('entries in words', () => {
     expect(said('shard.map', [])).to.equal('shard.map');
   });
 
-  it('say what a leader did by itself', () => {
+  it('describes the entries that a leader proposes without a client, such as sweeps and ticks', () => {
     expect(inWords(sweepEntry(50, [A, B]))).to.deep.equal(['sweep', 0, 'sweep 2 sessions ended by 50']);
     expect(inWords(expireEntry([A]))).to.deep.equal(['expire', 0, 'expire 1 session: 11']);
     expect(inWords(tickEntry())).to.deep.equal(['tick', 0, 'tick']);
@@ -179,7 +179,7 @@ describe('entries in words', () => {
     expect(inWords(Buffer.from([200]))).to.deep.equal(['unknown', 0, 'unknown entry of kind 200']);
   });
 
-  it('show values as they would be typed, and cut what is long', () => {
+  it('shows values in CLI syntax, and truncates long values', () => {
     expect(enqueued('resize:17')).to.equal('enqueue("resize:17")');
     expect(enqueued({ a: [1, Buffer.from([0, 255])] })).to.equal('enqueue({"a":[1,"hex:00ff"]})');
     expect([...enqueued('x'.repeat(500))].length).to.equal(80);
@@ -189,11 +189,11 @@ describe('entries in words', () => {
     );
   });
 
-  it('let no value move the cursor or hide', () => {
+  it('removes control and invisible characters from values', () => {
     expect(enqueued('\u001b[2J\u202e\u2066\u0085')).to.not.match(/[\p{Cc}\p{Cf}]/u);
   });
 
-  it('come back from bytes as they were written', () => {
+  it('decodes each kind of entry to the fields that were encoded', () => {
     const envelope = envelopeOf('s0', A, 1, 'queue.dequeue', [0]);
     expect(decodeEntry(firstCommandEntry(2 ** 47, envelope))).to.deep.include({ kind: 'firstCommand', alive: 2 ** 47 });
     expect(decodeEntry(fencesEntry(2 ** 40))).to.deep.equal({ kind: 'fences', floor: 2 ** 40 });
@@ -216,7 +216,7 @@ describe('entries in words', () => {
     expect(decodeEntry(tickEntry())).to.deep.equal({ kind: 'tick' });
   });
 
-  it('say something short and printable of any bytes', () => {
+  it('returns short, printable text for arbitrary bytes', () => {
     fc.assert(
       fc.property(fc.oneof(anyEntry('c'), anyEntry('s0')), (any) => {
         const { command: text, bytes: length } = explainEntry(any);

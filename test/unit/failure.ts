@@ -9,5 +9,5 @@ export function failureOf(task: () => unknown): ConcordError {
     if (error instanceof ConcordError) return error;
     throw error;
   }
-  throw new Error('it did not fail');
+  throw new Error('expected the task to throw');
 }

@@ -103,7 +103,7 @@ export class FakeFiles {
     this.written.push([node.id, name]);
     this.underWay_max = Math.max(this.underWay_max, ++this.#underWay);
     const bytes = Buffer.from(data);
-    if (!createHash('sha256').update(bytes).digest().equals(hash)) throw new Error('these bytes have another hash');
+    if (!createHash('sha256').update(bytes).digest().equals(hash)) throw new Error('the chunk does not match its hash');
     this.#after(() => {
       this.disk(node.id).set(name, bytes);
       if (this.cutOff.has(node.id)) {

@@ -55,7 +55,7 @@ export class FakeWorld implements Env {
     const end_ms = this.#time.now() + limit_ms;
     await settled();
     while (!condition()) {
-      if (!this.#step(end_ms)) throw new Error(`not within ${limit_ms} ms: ${condition.toString()}`);
+      if (!this.#step(end_ms)) throw new Error(`condition not met within ${limit_ms} ms: ${condition.toString()}`);
       await settled();
     }
   }

@@ -29,8 +29,8 @@ const steady = (id: string, more: Partial<GroupState> = {}) =>
 /** The new leader has won, and the other voters have not heard from it yet. */
 const transferring = (id: string) => steady(id, { leader: id === 'n1' ? 'n1' : '', since_ms: 2 });
 
-describe('health', () => {
-  it('ignores leadership transfers, even if every survey catches one', async () => {
+describe('health command', () => {
+  it('ignores leadership transfers, even if every status poll catches one', async () => {
     const context = contextWith((id, round) => ({
       groups: { c: (round % 2 ? steady : transferring)(id), s0: (round % 2 ? transferring : steady)(id) },
     }));
@@ -63,12 +63,12 @@ describe('health', () => {
       expect(notes?.[0]).to.contain(`${silent} is up, but this client cannot reach it`);
     });
 
-  it('reports a node that hung just before the survey, although its connections are open', async () => {
+  it('reports a node that hung just before the status poll, although its connections are open', async () => {
     const context = contextWith((id, round) => (id === 'n3' ? null : { responsive: round === 0 ? IDS : ['n2'] }));
     expect(await result(context, 'health')).to.have.nested.property('problems[0]', 'n3 is down');
   });
 
-  it('reports a lost quorum after one survey', async () => {
+  it('reports a lost quorum after a single status poll', async () => {
     const context = contextWith((id, round) => {
       expect(round).to.equal(0);
       return id === 'n2' ? { groups: { c: transferring(id), s0: transferring(id) } } : null;
@@ -77,7 +77,7 @@ describe('health', () => {
   });
 });
 
-describe('the advice of doctor', () => {
+describe('advice from `concord doctor`', () => {
   function surveyWithout(silent: readonly string[], cause: LinkFailure['cause']): Survey {
     const unreachable = { cause, address: 'host:1', message: 'details' };
     const members = IDS.map((id) => ({
@@ -97,7 +97,7 @@ describe('the advice of doctor', () => {
   const node = readOwnNode('', { CONCORD_NODE_ID: 'n3', CONCORD_NODE_LISTEN: '127.0.0.1:1' });
 
   for (const cause of ['dns', 'timeout', 'certificate', 'network'] as const)
-    it(`shows the cause ${cause}, and neither starts nor removes the peer`, () => {
+    it(`shows the connection failure cause "${cause}", and advises neither starting nor removing the peer`, () => {
       for (const silent of [['n3'], ['n2', 'n3']]) {
         const text = textOf(surveyWithout(silent, cause));
         expect(text.toLowerCase()).to.contain(`cannot connect to host:1 (${cause}: details)`);
@@ -112,7 +112,7 @@ describe('the advice of doctor', () => {
       .and.not.contain('remove');
   });
 
-  it('reports unknown availability, and advises no removal, if a group could not be checked', () => {
+  it('reports unknown availability, and advises no removal, if a Raft group could not be checked', () => {
     const found = surveyWithout(['n3'], 'refused');
     const members = found.members.map((member) =>
       member.id === 'n2' ? { ...member, state: null, condition: 'unreachable', isVouchedFor: true as const } : member,
@@ -122,7 +122,7 @@ describe('the advice of doctor', () => {
       .and.not.contain('--force');
   });
 
-  it('names a missing data directory if no node answers', () => {
+  it('names a missing data directory if no node responds', () => {
     const own = { node: { ...node, data: '/srv/n3' }, isRunning: false, isEmpty: true };
     expect(unreachableFinding('no answer', own).mend).to.contain('/srv/n3');
   });
@@ -137,7 +137,7 @@ describe('the advice of doctor', () => {
     expect(textOf(surveyWithout(['n2', 'n3'], 'certificate'))).not.to.contain('recover');
   });
 
-  it('starts the own node only if it has data and no process', () => {
+  it('advises starting the local node only if it has data and is not running', () => {
     const adviceIf = (isRunning: boolean, isEmpty: boolean) =>
       textOf(withOwnProcess(surveyWithout(['n3'], 'refused'), { node, isRunning, isEmpty }));
     expect(adviceIf(false, false)).to.contain('then start the node');

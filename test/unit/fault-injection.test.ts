@@ -37,7 +37,7 @@ describe('fault injection', () => {
 
   function make(faults: FaultInjection | null): Admin {
     const nothing = () => {
-      throw new Error('not asked for here');
+      throw new Error('unexpected call in this test');
     };
     return new Admin({
       invited: () => {},
@@ -86,18 +86,18 @@ describe('fault injection', () => {
 
   const cut = (peer: string, way: 'both' | 'out' | 'in') => ({ ...NONE, fault: 'partition', peer, way });
 
-  it('are shut on a node that was started without them', () => {
+  it('rejects every fault request on a node that was started without --faults', () => {
     admin = make(null);
     for (const word of FAULT_WORDS)
       expect(complaint(word, { peers: ['n2'], way: 'both' })).to.equal('FAULTS_OFF: n1 was started without --faults');
     expect(news).to.deep.equal([]);
   });
 
-  it('begin with nothing in force', () => {
+  it('starts with no active faults', () => {
     expect(inForce('faults')).to.deep.equal([]);
   });
 
-  it('cut links in either direction or both, one after the other', () => {
+  it('partitions links in one or both directions, and combines successive partitions', () => {
     expect(inForce('partition', { peers: ['n2'], way: 'out' })).to.deep.equal([cut('n2', 'out')]);
     expect(injection.links.of('n2')).to.include({ dropsOutgoing: true, dropsIncoming: false });
     expect(inForce('partition', { peers: ['n3'], way: 'in' })).to.deep.equal([cut('n2', 'out'), cut('n3', 'in')]);
@@ -106,7 +106,7 @@ describe('fault injection', () => {
     expect(inForce('partition', { peers: null, way: 'both' })).to.deep.equal([cut('n2', 'both'), cut('n3', 'both')]);
   });
 
-  it('slow links and syncs, and 0 ends it', () => {
+  it('slows down links and disk syncs, and removes the delay with 0 ms', () => {
     const slow = (peer: string | null, ms: number) => ({ ...NONE, fault: 'slow', peer, ms });
     expect(inForce('slow', { ms: 200, disk: false, peers: null })).to.deep.equal([slow('n2', 200), slow('n3', 200)]);
     expect(inForce('slow', { ms: 10, disk: true, peers: null })).to.deep.equal([
@@ -118,13 +118,13 @@ describe('fault injection', () => {
     expect(inForce('slow', { ms: 0, disk: true, peers: null })).to.deep.equal([slow('n3', 200)]);
   });
 
-  it('lose messages, and fill the disk', () => {
+  it('injects message loss and a full disk', () => {
     const lose = { ...NONE, fault: 'lose', peer: 'n3', percent: 2.5 };
     expect(inForce('lose', { percent: 2.5, peers: ['n3'] })).to.deep.equal([lose]);
     expect(inForce('fill')).to.deep.equal([lose, { ...NONE, fault: 'fill' }]);
   });
 
-  it('heal everything, or the links to some members only', () => {
+  it('heals all faults, or only the links to the given members', () => {
     ask('partition', { peers: null, way: 'both' });
     ask('slow', { ms: 5, disk: true, peers: null });
     ask('fill');
@@ -137,7 +137,7 @@ describe('fault injection', () => {
     expect(injection.links.isCut('n3')).to.equal(false);
   });
 
-  it('refuse what makes no sense, and then nothing has changed', () => {
+  it('rejects invalid arguments without changing the active faults', () => {
     expect(complaint('partition', { peers: ['n2', 'n9'], way: 'both' })).to.match(
       /^UNKNOWN_NODE: n9 is not a peer of this node/,
     );
@@ -152,18 +152,18 @@ describe('fault injection', () => {
     expect(inForce('faults')).to.deep.equal([]);
   });
 
-  it('tell the node of every word that was carried out', () => {
+  it('notifies the node of each successful fault request, but not of a rejected one', () => {
     ask('fill');
     ask('lose', { percent: 200 });
     ask('heal');
     expect(news).to.deep.equal(['fill', 'heal']);
   });
 
-  it('turn over a bit of a file in the data folder, and of no other', async () => {
+  it('flips a bit in a file inside the data directory, and rejects other paths and invalid positions', async () => {
     mkdirSync(join(data, 'log'));
     writeFileSync(join(data, 'log', 'a'), 'abc');
     const asked = ask('flip', { file: 'log/a', offset: 2, bit: 0 });
-    await until('it is flipped', () => client.said[asked] !== undefined);
+    await until('the bit is flipped', () => client.said[asked] !== undefined);
     expect(client.said[asked]).to.deep.equal({ file: 'log/a', offset: 2, before: 99, after: 98 });
     expect(readFileSync(join(data, 'log', 'a'), 'utf8')).to.equal('abb');
     for (const file of ['', '/etc/hosts', '../x', 'log/../../x'])
@@ -172,7 +172,7 @@ describe('fault injection', () => {
       );
     expect(complaint('flip', { file: 'log/a', offset: 0, bit: 8 })).to.match(/^INVALID: flip: bit must be 0 to 7/);
     const beyond = ask('flip', { file: 'log/a', offset: 3, bit: 0 });
-    await until('it is refused', () => client.failure(beyond) !== undefined);
+    await until('the request is rejected', () => client.failure(beyond) !== undefined);
     expect(client.failure(beyond)?.message).to.equal('flip: log/a, byte 3: the offset is past the end of the file');
   });
 });

@@ -16,13 +16,13 @@ after(() => {
   for (const folder of folders) rmSync(folder, { recursive: true, force: true });
 });
 
-filesCompliance('that can be broken', () => {
+filesCompliance('fault-injecting file system', () => {
   const folder = mkdtempSync(join(tmpdir(), 'concord-faulty-'));
   folders.push(folder);
   return { files: new FaultyFiles(realFiles, realWorld().scheduler), folder };
 });
 
-describe('files that can be broken', () => {
+describe('disk fault injection', () => {
   let time: VirtualTime;
   let files: FaultyFiles;
 
@@ -31,9 +31,9 @@ describe('files that can be broken', () => {
     files = new FaultyFiles(new SimulatedDisk(time).mount(), time);
   });
 
-  /** Makes a call and lets `ms` pass; the code of its error, 'none', or 'no answer' yet. */
+  /** Makes a call and lets `ms` pass; the code of its error, 'none', or 'no response' yet. */
   function within<T>(ms: number, make: (done: Done<T>) => void): string {
-    let outcome = 'no answer';
+    let outcome = 'no response';
     make((error) => {
       outcome = error?.code ?? 'none';
     });
@@ -52,7 +52,7 @@ describe('files that can be broken', () => {
   const write = (file: File, offset: number, text: string) =>
     within<void>(0, (done) => file.write(offset, Buffer.from(text), done));
 
-  it('are full: no file grows, what has its room can be written, and it ends', () => {
+  it('fails writes that grow a file with ENOSPC while the disk is full, and allows overwrites', () => {
     const file = opened('/a');
     expect(write(file, 0, 'hello')).to.equal('none');
     files.full = true;
@@ -64,7 +64,7 @@ describe('files that can be broken', () => {
     expect(write(file, 3, 'abc')).to.equal('none');
   });
 
-  it('are slow: a sync of a file or folder, or a durable write, takes at least so long', () => {
+  it('delays file syncs, directory syncs and durable writes by `sync_ms`', () => {
     const file = opened('/a');
     const durable = opened('/b', true);
     files.sync_ms = 10;
@@ -89,13 +89,13 @@ describe('files that can be broken', () => {
     expect(within<void>(0, (done) => file.sync(done))).to.equal('none');
   });
 
-  it('tell of a slow sync that fails', () => {
+  it('reports the error of a delayed sync that fails', () => {
     files.sync_ms = 10;
     expect(within<void>(10, (done) => files.syncFolder('/missing', done))).to.equal('ENOENT');
   });
 });
 
-describe('a bit of a file', () => {
+describe('bit flipping in a file', () => {
   let folder: string;
 
   beforeEach(() => {
@@ -103,7 +103,7 @@ describe('a bit of a file', () => {
     folders.push(folder);
   });
 
-  it('is turned over, and back', async () => {
+  it('flips one bit, and restores it on a second flip', async () => {
     const path = join(folder, 'a');
     const file = await call<File>((done) => realFiles.open(path, { create: true }, done));
     await call<void>((done) => file.write(0, Buffer.from('abc'), done));
@@ -114,7 +114,7 @@ describe('a bit of a file', () => {
     await call<void>((done) => file.close(done));
   });
 
-  it('has to be there', async () => {
+  it('fails if the file is missing or the offset is past its end', async () => {
     expect(await codeOf(call((done) => flipBit(realFiles, join(folder, 'b'), 0, 0, done)))).to.equal('ENOENT');
     const path = join(folder, 'a');
     const file = await call<File>((done) => realFiles.open(path, { create: true }, done));

@@ -13,7 +13,7 @@ const INTRODUCTION: Message = {
   recorded: '',
 };
 
-describe('the links of a node', () => {
+describe('link fault injection', () => {
   let time: VirtualTime;
   let links: FaultyLinks;
   let sent: string[];
@@ -28,15 +28,15 @@ describe('the links of a node', () => {
     links.pass(peer, message, () => sent.push(text));
   }
 
-  it('let everything through at once while nothing is in force', () => {
+  it('sends every message immediately while no fault is active', () => {
     say('a');
     say('b', 'n3');
-    say('c', 'a stranger');
+    say('c', 'unknown peer');
     expect(sent).to.deep.equal(['a', 'b', 'c']);
     expect([links.isCut('n2'), links.hears('n2')]).to.deep.equal([false, true]);
   });
 
-  it('drop what goes to a peer that shall not hear, and to no other', () => {
+  it('drops outgoing messages only to the partitioned peer, until its link is healed', () => {
     links.set('n2', { dropsOutgoing: true });
     say('a');
     say('b', 'n3');
@@ -47,14 +47,14 @@ describe('the links of a node', () => {
     expect(sent).to.deep.equal(['b', 'c']);
   });
 
-  it('hear nothing of a peer that shall be mute, and still speak to it', () => {
+  it('drops incoming messages from a peer while still sending to it', () => {
     links.set('n2', { dropsIncoming: true });
     say('a');
     expect(sent).to.deep.equal(['a']);
     expect([links.isCut('n2'), links.hears('n2'), links.hears('n3')]).to.deep.equal([true, false, true]);
   });
 
-  it('let messages leave late, in order', () => {
+  it('delays messages on a slow link, and keeps their order', () => {
     links.set('n2', { delay_ms: 200 });
     say('a');
     time.pass(100);
@@ -68,7 +68,7 @@ describe('the links of a node', () => {
     expect(sent).to.deep.equal(['c', 'a', 'b']);
   });
 
-  it('keep the order when a link gets slower, and faster, and whole', () => {
+  it("keeps message order when a link's delay increases, decreases or is removed", () => {
     links.set('n2', { delay_ms: 100 });
     say('a');
     links.set('n2', { delay_ms: 300 });
@@ -86,7 +86,7 @@ describe('the links of a node', () => {
     expect(sent).to.deep.equal(['a', 'b', 'c', 'd', 'e']);
   });
 
-  it('lose what is on its way when the link is cut', () => {
+  it('drops delayed messages when the link is partitioned', () => {
     links.set('n2', { delay_ms: 100 });
     say('a');
     links.set('n2', { dropsOutgoing: true });
@@ -95,7 +95,7 @@ describe('the links of a node', () => {
     expect(sent).to.deep.equal([]);
   });
 
-  it('lose about as much as they are told to', () => {
+  it('drops about the configured percentage of messages', () => {
     links.set('n2', { loss_percent: 30 });
     for (let i = 0; i < 10_000; i++) say(String(i));
     expect(sent.length).to.be.within(6800, 7200);
@@ -105,16 +105,16 @@ describe('the links of a node', () => {
     expect(sent).to.deep.equal([]);
   });
 
-  it('never lose an introduction by chance: it is said only once', () => {
+  it('exempts an introduction from random loss, because it is sent only once', () => {
     links.set('n2', { loss_percent: 100 });
-    say('who I am', 'n2', INTRODUCTION);
-    expect(sent).to.deep.equal(['who I am']);
+    say('introduction', 'n2', INTRODUCTION);
+    expect(sent).to.deep.equal(['introduction']);
     links.set('n2', { dropsOutgoing: true });
-    say('who I am', 'n2', INTRODUCTION);
+    say('introduction', 'n2', INTRODUCTION);
     expect(sent).to.have.length(1);
   });
 
-  it('hold a bounded number of messages', () => {
+  it('limits the number of delayed messages, and drops the excess', () => {
     links.set('n2', { delay_ms: 100 });
     for (let i = 0; i < WAITING_MAX + 10; i++) say(String(i));
     time.pass(100);

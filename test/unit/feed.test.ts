@@ -17,12 +17,12 @@ const led = (since_ms = 0) => [
   status('n3', { c: group({ term: 4, leader: 'n2' }), s0: group({ term: 8, leader: 'n2' }) }),
 ];
 
-describe('the feed', () => {
-  it('begins when every group has a leader', () => {
+describe('TUI event log', () => {
+  it('logs a first event when every Raft group has a leader', () => {
     expect(watched().feed()).to.deep.equal(['all 2 groups have a leader']);
   });
 
-  it('tells of a node that falls silent while the others have a lot to tell', () => {
+  it('logs a node that stops sending its status while the other nodes send frequent updates', () => {
     const { screen, news } = later();
     for (let commit = 1043; commit < 1093; commit++) {
       const s0 = { commit, applied: commit, last: commit };
@@ -37,17 +37,19 @@ describe('the feed', () => {
     expect(news()[0]).to.match(/^n3 /);
   });
 
-  it('tells of a node that went in one sentence: what became of its work, and how fast', () => {
+  it('logs a killed node in one line, and updates it with the new leader and the failover time', () => {
     const { screen, news } = later();
     screen.processes(['n1', 'killed'], ['n2'], ['n3']).tell(down('n1', 'ECONNRESET'));
     expect(news()).to.deep.equal(['n1 was killed. Electing new leaders for its 2 groups']);
     screen.pass(340).tell(...led(10));
     expect(news()).to.deep.equal(['n1 was killed. n2 took over its 2 groups within 0.4s']);
     screen.pass(5000).tell(...led(5000));
-    expect(news(), 'that stays true').to.deep.equal(['n1 was killed. n2 took over its 2 groups within 0.4s']);
+    expect(news(), 'the failover time does not change').to.deep.equal([
+      'n1 was killed. n2 took over its 2 groups within 0.4s',
+    ]);
   });
 
-  it('tells when it is back, and how long it took to have what it missed', () => {
+  it('logs a restarted node, and how long it took to catch up', () => {
     const { screen, news } = later();
     screen.processes(['n1'], ['n2'], ['n3', 'killed']).pass(3000);
     const [n1, n2] = [leading('n1', { commit: 9000 }), group({ commit: 9000 })];
@@ -62,13 +64,13 @@ describe('the feed', () => {
     expect(news()).to.deep.equal(['n3 was killed', 'n3 is back and caught up within 1.3s']);
   });
 
-  it('says that everything stands still when too few nodes are left', () => {
+  it('logs that the Raft groups have no quorum when too few nodes are left', () => {
     const { screen, news } = later();
     screen.processes(['n1', 'paused'], ['n2', 'paused'], ['n3']);
     expect(news()).to.deep.equal(['n1 was paused: 2 of 2 groups have no quorum', 'n2 was paused']);
   });
 
-  it('tells why a node cannot be reached, and of one that did not start', () => {
+  it('logs why a node is unreachable, and that a node failed to start', () => {
     const screen = watched().pass(1000);
     screen.tell(down('n3', 'ECONNRESET'), down('n3', 'ECONNREFUSED'));
     expect(screen.feed(1)).to.deep.equal(['n3 is unreachable (ECONNRESET)']);
@@ -77,7 +79,7 @@ describe('the feed', () => {
     ]);
   });
 
-  it('tells of leaders that change while all nodes are there, together if it is soon after each other', () => {
+  it('logs leader changes in a healthy cluster, and merges changes that are close in time', () => {
     const { screen, news } = later();
     screen.tell(status('n1', { c: group({ term: 4, leader: 'n2' }), s0: leading('n1') }));
     screen.tell(status('n2', { c: leading('n2', { term: 4 }), s0: group() }));
@@ -87,7 +89,7 @@ describe('the feed', () => {
     expect(news()).to.deep.equal(['n2 took over 2 groups']);
   });
 
-  it('tells of a node that is damaged, what it waits for, and that it votes again', () => {
+  it('logs a node with corrupt data, the peer that it waits for, and when it can vote again', () => {
     const { screen, news } = later();
     const damaged = [{ part: 'log', aside: 'log.damaged-1' }] as const;
     const broken = { c: group({ term: 3, repairing: true }), s0: group({ repairing: true }) };
@@ -100,7 +102,7 @@ describe('the feed', () => {
     expect(news()).to.deep.equal([found, 'n3 has resynced and can vote again']);
   });
 
-  it('tells of a node that was so far behind that it gets copies, and what they cost, once', () => {
+  it('logs once that a lagging node installed a snapshot, with its size and duration', () => {
     const { screen, news } = later();
     screen.tell(status('n3', { s0: group({ installing: true }) }));
     expect(screen.condition('n3')).to.equal('installing');
@@ -109,10 +111,10 @@ describe('the feed', () => {
     for (let times = 0; times < 2; times++) screen.tell(status('n3', { s0: group({ installed }) })).pass(4000);
     expect(news()).to.deep.equal(['n3 was far behind and installed a snapshot of 1 group: 1.2 MB in 0.4s']);
     const first = new Watched().tell(up('n3'), status('n3', { s0: group({ installed }) }));
-    expect(first.feed(), 'what was over before').to.deep.equal([]);
+    expect(first.feed(), 'a snapshot that completed before the TUI started is not logged').to.deep.equal([]);
   });
 
-  it('tells of a node that a fault cuts off as of one that went', () => {
+  it('logs a node that an injected partition isolates like a node that failed', () => {
     const { screen, news } = later();
     const cut = (node: string, ...peers: string[]) => {
       const faults = peers.map((peer) => ({ fault: 'partition', peer, way: 'both', ms: null, percent: null }) as const);
@@ -133,7 +135,7 @@ describe('the feed', () => {
     ]);
   });
 
-  it('tells of disks that fill up', () => {
+  it('logs when a disk is nearly full, is full, and has free space again', () => {
     const { screen, news } = later();
     for (const space of ['low', 'full', 'ok'] as const)
       screen.tell({ kind: 'status', node: 'n2', whole: false, state: { space } });
@@ -144,7 +146,7 @@ describe('the feed', () => {
     ]);
   });
 
-  it('tells who waits for a lock that this terminal holds', () => {
+  it('logs the clients that wait for a lock that this TUI holds', () => {
     const { screen, news } = later();
     const one = { mode: 'x', since_ms: 0, held: 1 } as const;
     const other = { ...one, name: 'build', holders: [{ session: 13, client: 'ci-8' }] };
@@ -158,7 +160,7 @@ describe('the feed', () => {
     };
     screen.store.dispatch({ kind: 'session', session: { id: 12, state: 'open' }, heldLocks: ['deploy'] });
     waited();
-    expect(news(), 'of that of another nothing').to.deep.equal([]);
+    expect(news(), "waiters for another client's lock are not logged").to.deep.equal([]);
     waited({ session: 13, client: 'ci-8' });
     expect(news()).to.deep.equal(['ci-8 is waiting for the lock deploy, which you hold']);
     for (let times = 0; times < 2; times++) {

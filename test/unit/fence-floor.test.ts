@@ -11,7 +11,7 @@ const LONG_MS = 1_000_000;
 /** Tokens of the locks in these tests begin behind it. */
 const FIRST = 1000;
 
-describe('the floor of fencing tokens', () => {
+describe('low-water mark of fencing tokens', () => {
   let world: GroupsWorld;
   /** The lowest token held, as each node's replica of `c` would tell it. */
   let lowest: Record<string, number>;
@@ -59,27 +59,27 @@ describe('the floor of fencing tokens', () => {
     return client.said[1];
   }
 
-  it('rises once enough has piled up, and what lies below is forgotten on every node', () => {
+  it('rises once enough tokens have accumulated, and every node discards the tokens below it', () => {
     use(FENCE_PILE + 1);
     for (const id of ['n1', 'n2', 'n3']) lowest[id] = FIRST + 500;
     world.pass(1000);
     for (const id of ['n1', 'n2', 'n3']) {
       expect(floor(id), id).to.equal(FIRST + 500);
       expect(marks(id), id).to.equal(FENCE_PILE + 1 - 500);
-      expect(shard(id).counts.proposalsRefused, `${id}, who leads or not`).to.equal(0);
+      expect(shard(id).counts.proposalsRefused, `rejected proposals on ${id}`).to.equal(0);
     }
     expect(ask(`lock-${FIRST}:${FIRST + 499}`)).to.equal('FENCED');
     expect(ask(`lock-${FIRST}:${FIRST + 500}`)).to.equal(0);
   });
 
-  it('stays where it is while little has piled up', () => {
+  it('does not rise while few tokens have accumulated', () => {
     use(FENCE_PILE);
     lowest['n1'] = FIRST + 500;
     world.pass(2000);
     expect([floor(), marks()]).to.deep.equal([0, FENCE_PILE]);
   });
 
-  it('brings no entry while there is nothing to forget', () => {
+  it('adds no log entry while no token can be discarded', () => {
     use(FENCE_PILE + 1);
     lowest['n1'] = FIRST;
     const { last } = shard().raft.log;
@@ -88,7 +88,7 @@ describe('the floor of fencing tokens', () => {
     expect(floor()).to.equal(0);
   });
 
-  it('is what the replica of c knows on the node that leads, however far that is behind', () => {
+  it("follows the shard leader's own replica of `c`, even if that replica lags, and never falls", () => {
     use(FENCE_PILE + 1);
     lowest = { n1: FIRST + 10, n2: FIRST + 900, n3: FIRST + 5 };
     world.pass(1000);
@@ -96,10 +96,10 @@ describe('the floor of fencing tokens', () => {
     world.lead('n3', 's0');
     use(50, FIRST + 2000);
     world.pass(1000);
-    expect(floor('n3'), 'it never falls').to.equal(FIRST + 10);
+    expect(floor('n3'), 'the low-water mark never falls').to.equal(FIRST + 10);
   });
 
-  it('is proposed again when it was not taken', () => {
+  it('is proposed again if the leader did not accept the first proposal', () => {
     use(FENCE_PILE + 1);
     // While it hands over, a leader takes nothing; its transfer target never hears of it.
     world.unreached.add('n3/s0');
@@ -112,7 +112,7 @@ describe('the floor of fencing tokens', () => {
     world.until(() => floor() === FIRST + 500);
   });
 
-  it('lets a large pile go in several entries', () => {
+  it('discards a large number of tokens over several log entries', () => {
     begin(['n1']);
     use(FORGOTTEN_MAX + FENCE_PILE + 10);
     lowest['n1'] = FIRST + FORGOTTEN_MAX + FENCE_PILE + 10;
@@ -121,7 +121,7 @@ describe('the floor of fencing tokens', () => {
     world.until(() => marks() === 0);
   });
 
-  it('is told by the group that keeps the locks: the lowest token held, or one that nobody has yet', () => {
+  it('is the lowest token held in the coordination group, or the next unissued token if no lock is held', () => {
     // The groups' own watcher, and real locks.
     world.onTurn = () => {};
     const c = world.replica('n1', 'c');
@@ -148,8 +148,8 @@ describe('the floor of fencing tokens', () => {
   });
 });
 
-describe('a fenced read', () => {
-  it('that is sent as a plain read is refused, with what to do instead', () => {
+describe('fenced read', () => {
+  it('is rejected if sent as a plain read, with a hint to send it as a command', () => {
     const world = new GroupsWorld();
     world.lead('n1', 's0');
     const client = new Listener();
@@ -161,8 +161,8 @@ describe('a fenced read', () => {
   });
 });
 
-describe('commands refused for their tokens', () => {
-  it('are counted where the group is led, those that waited among them', () => {
+describe('count of commands rejected with FENCED', () => {
+  it('is kept only by the leader, and includes commands that were waiting', () => {
     const world = new GroupsWorld(['n1', 'n2', 'n3']);
     world.lead('n1', 's0');
     world.lead('n1', 'c');

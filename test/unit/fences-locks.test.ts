@@ -76,7 +76,7 @@ class Keeper {
 
 const tokenIn = (outcome: unknown) => (outcome as [[string, number, number]])[0][2];
 
-describe('fences in the group that keeps the locks', () => {
+describe('fencing in the coordination group', () => {
   let keeper: Keeper;
   let a: number;
   let b: number;
@@ -90,7 +90,7 @@ describe('fences in the group that keeps the locks', () => {
   const acquired = (session: number, lock: string, fence = '') =>
     answer(keeper.acquire(session, [lock], X, { fence }).outcome);
 
-  it('take the token of a holder, and not that of one before it', () => {
+  it("accepts the current holder's token, and rejects a previous holder's token", () => {
     const first = tokenIn(acquired(a, 'guard'));
     expect(acquired(a, 'data', `guard:${first}`)).to.be.an('array');
     keeper.release(a, 'guard');
@@ -100,14 +100,14 @@ describe('fences in the group that keeps the locks', () => {
     expect(acquired(a, 'more', `guard:${first}`)).to.equal('FENCED');
   });
 
-  it('refuse a token below all that are held, though none of its lock was seen', () => {
+  it('rejects a token that is lower than all held tokens, even if no newer token of its lock was seen', () => {
     const first = tokenIn(acquired(a, 'guard'));
     keeper.release(a, 'guard');
     acquired(b, 'data');
     expect(acquired(a, 'more', `guard:${first}`)).to.equal('FENCED');
   });
 
-  it('let nobody have a lock because another one that was overtaken stopped waiting for it', () => {
+  it('rejects all waiters with a stale token together, so that removing one does not grant the lock to another', () => {
     const fenced = { wait_ms: 1000, fence: `guard:${tokenIn(acquired(a, 'guard'))}` };
     keeper.acquire(other, ['data'], S);
     // Both wait for `data` under the same fence: b only because it must not pass a.
@@ -123,7 +123,7 @@ describe('fences in the group that keeps the locks', () => {
     expect(keeper.held().filter(([, lock]) => lock === 'data')).to.have.length(1);
   });
 
-  it('make way for those who waited behind what is overtaken', () => {
+  it('grants the lock to the next waiter when a waiter with a stale token is rejected', () => {
     const fenced = { wait_ms: 1000, fence: `guard:${tokenIn(acquired(a, 'guard'))}` };
     keeper.acquire(other, ['data'], S);
     keeper.acquire(a, ['data'], X, fenced);
@@ -158,8 +158,8 @@ const deeds = fc.array(
   { maxLength: 60, size: 'max' },
 );
 
-describe('the floor that the locks tell', () => {
-  it('never refuses a token of somebody who holds a lock, however late it reaches a shard', () => {
+describe('token low-water mark computed by the lock service', () => {
+  it("never causes a shard to reject a current holder's token, however late the shard receives the mark", () => {
     let checked = 0;
     fc.assert(
       fc.property(deeds, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {

@@ -105,8 +105,8 @@ function isWhole({ values }: End): boolean {
   return values.every((value, i) => value === i);
 }
 
-describe('fenced holders of a lock', () => {
-  it('lose no update, however late, often or long after their time their commands arrive', () => {
+describe('successive lock holders that use fencing tokens', () => {
+  it('loses no update, even if commands arrive late, repeatedly or after the lock was lost', () => {
     let updates = 0;
     fc.assert(
       fc.property(deeds, (list) => {
@@ -121,10 +121,10 @@ describe('fenced holders of a lock', () => {
   });
 
   for (const [name, fenced] of [
-    ['they fence nothing', { reads: false, writes: false }],
-    ['their reads carry no fence', { reads: false, writes: true }],
+    ['no command is fenced', { reads: false, writes: false }],
+    ['reads are not fenced', { reads: false, writes: true }],
   ] as const)
-    it(`lose updates where ${name}: the check above would see it`, () => {
+    it(`detects lost updates if ${name}, which validates the property test`, () => {
       const found = fc.check(
         fc.property(deeds, (list) => isWhole(play(list, fenced))),
         { numRuns: 1000 },
@@ -132,7 +132,7 @@ describe('fenced holders of a lock', () => {
       expect(found.failed).to.equal(true);
     });
 
-  it('are not robbed by a predecessor that has waited since its own time', () => {
+  it('delivers no value to a former holder that is still blocked in a dequeue', () => {
     let tried = 0;
     fc.assert(
       fc.property(deeds, (list) => {

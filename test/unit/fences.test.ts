@@ -16,15 +16,15 @@ import { feedRows, rowsOf } from './strict-tables.js';
 const A = 11;
 const B = 12;
 
-describe('a fence', () => {
-  it('is a lock and a token; of several colons the last separates', () => {
+describe('fence syntax', () => {
+  it('parses "lock:token", splitting at the last colon', () => {
     expect(readFence('deploy:7')).to.deep.equal({ lock: 'deploy', token: 7 });
     expect(readFence('a:b:c:42')).to.deep.equal({ lock: 'a:b:c', token: 42 });
     expect(readFence('7:7')).to.deep.equal({ lock: '7', token: 7 });
     expect(readFence(`:${Number.MAX_SAFE_INTEGER}`)).to.equal(undefined);
   });
 
-  it('comes back from its text, whatever the lock is called', () => {
+  it('round-trips through its text form for any lock name', () => {
     const lock = fc.oneof(
       fc.string({ unit: 'binary', minLength: 1, maxLength: 20 }),
       fc.constant('x'.repeat(LIMITS.name_length_max)),
@@ -38,17 +38,17 @@ describe('a fence', () => {
     );
   });
 
-  it('is nothing else', () => {
+  it('rejects malformed text, an invalid token or an overlong lock name', () => {
     for (const text of ['', ':', 'deploy', 'deploy:', ':7', 'deploy:0', 'deploy:07', 'deploy:-7', 'deploy:+7'])
       expect(readFence(text), text).to.equal(undefined);
     for (const text of ['deploy: 7', 'deploy:7 ', 'deploy:7.0', 'deploy:1e3', 'deploy:0x7', 'deploy:٧'])
       expect(readFence(text), text).to.equal(undefined);
-    expect(readFence(`deploy:${2 ** 53}`), 'beyond what is exact').to.equal(undefined);
-    expect(readFence(`${'x'.repeat(LIMITS.name_length_max + 1)}:7`), 'no lock has such a name').to.equal(undefined);
+    expect(readFence(`deploy:${2 ** 53}`), 'token above the safe integer range').to.equal(undefined);
+    expect(readFence(`${'x'.repeat(LIMITS.name_length_max + 1)}:7`), 'lock name too long').to.equal(undefined);
   });
 });
 
-describe('a group that is sent fences', () => {
+describe('fenced commands in a Raft group', () => {
   let s0: Replica;
   let lanes: Map<number, number>;
 
@@ -67,7 +67,7 @@ describe('a group that is sent fences', () => {
     s0.run(session, next(session), 'queue.dequeue', [wait_ms], { fence });
   const size = (fence: string, session = A) => s0.ask(session, next(session), 'queue.size', [], { fence });
 
-  it('refuses a token that is less than one it has seen of that lock, and takes the same and greater ones', () => {
+  it('rejects a token below the highest seen for its lock, and accepts equal or higher tokens', () => {
     expect(enqueue('deploy:5')).to.equal(1);
     expect(enqueue('deploy:5', B)).to.equal(2);
     expect(enqueue('deploy:9', B)).to.equal(3);
@@ -76,7 +76,7 @@ describe('a group that is sent fences', () => {
     expect(enqueue('other:1'), 'another lock').to.equal(5);
   });
 
-  it('says what it has seen', () => {
+  it('reports the highest seen token in the FENCED error', () => {
     enqueue('deploy:9');
     const { outcome } = s0.run(A, next(A), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:5' });
     expect(outcome).to.deep.equal({
@@ -87,16 +87,18 @@ describe('a group that is sent fences', () => {
     });
   });
 
-  it('does nothing of what it refuses, and uses its number up', () => {
+  it('does not execute a rejected command, but consumes its sequence number', () => {
     enqueue('deploy:9');
     const refused = next(A);
     expect(s0.ask(A, refused, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:5' })).to.equal('FENCED');
     expect(s0.look('queue.size', [])).to.equal(1);
-    expect(s0.ask(A, refused, 'queue.enqueue', [valueBytes('x')]), 'again under its number').to.equal('FENCED');
+    expect(s0.ask(A, refused, 'queue.enqueue', [valueBytes('x')]), 'a retry with the same sequence number').to.equal(
+      'FENCED',
+    );
     expect(enqueue('')).to.equal(2);
   });
 
-  it('answers a repeat from the record, whatever was seen meanwhile', () => {
+  it('returns the cached response for a retry, even if a newer token has been seen since', () => {
     const [written, read] = [next(A), next(A)];
     const write = () => s0.ask(A, written, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:5' });
     const look = () => s0.ask(A, read, 'queue.size', [], { fence: 'deploy:5' });
@@ -106,7 +108,7 @@ describe('a group that is sent fences', () => {
     expect(s0.look('queue.size', [])).to.equal(2);
   });
 
-  it('answers a fenced read at its place in the log, and has seen its token like that of a write', () => {
+  it('serves a fenced read at its log position, and records its token as it does for a write', () => {
     enqueue('deploy:5');
     expect(size('deploy:9', B)).to.equal(1);
     expect(enqueue('deploy:5')).to.equal('FENCED');
@@ -114,25 +116,25 @@ describe('a group that is sent fences', () => {
     expect(size('deploy:9', B)).to.equal(1);
   });
 
-  it('takes reads for commands only when they are fenced', () => {
+  it('accepts a read as a command only if it has a fence', () => {
     expect(s0.ask(A, next(A), 'queue.size', [])).to.equal('INVALID');
-    expect(s0.ask(A, next(A), 'session.list', [], { fence: 'deploy:5' }), 'of another group').to.equal(
+    expect(s0.ask(A, next(A), 'session.list', [], { fence: 'deploy:5' }), 'a read of another Raft group').to.equal(
       'UNKNOWN_COMMAND',
     );
   });
 
-  it('refuses what is no fence, and does nothing of the command', () => {
+  it('rejects a malformed fence with INVALID without executing the command', () => {
     for (const fence of ['deploy', 'deploy:', ':5', 'deploy:0', 'deploy:x'])
       expect(enqueue(fence), fence).to.equal('INVALID');
     expect(s0.look('queue.size', [])).to.equal(0);
   });
 
-  it('has seen the token of a command that is refused for another reason', () => {
+  it('records the token of a command that is rejected for another reason', () => {
     s0.ask(B, next(B), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9', name: 'no-such-queue' });
     expect(enqueue('deploy:5')).to.equal('FENCED');
   });
 
-  it('has not seen the token of a command that did not come to its turn', () => {
+  it('does not record the token of a command that is rejected with LANE_GAP or RETRY', () => {
     enqueue('deploy:5');
     expect(s0.ask(B, 7, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9' })).to.equal('LANE_GAP');
     const dead = envelopeOf('s0', 13, 1, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9' });
@@ -141,14 +143,14 @@ describe('a group that is sent fences', () => {
     expect(enqueue('deploy:5')).to.equal(2);
   });
 
-  it('closes numbers and confirms outcomes under a fence, too', () => {
+  it('checks the fence of lane.confirm and lane.void too', () => {
     enqueue('deploy:9');
     expect(s0.ask(A, next(A), 'lane.confirm', [[1]], { fence: 'deploy:9' })).to.equal(null);
     expect(s0.ask(A, next(A), 'lane.confirm', [[1]], { fence: 'deploy:5' })).to.equal('FENCED');
     expect(s0.ask(A, next(A), 'lane.void', [], { fence: 'deploy:5' })).to.equal('FENCED');
   });
 
-  it('opens no session under a fence that is old or none', () => {
+  it('rejects session.open with a stale or malformed fence', () => {
     const c = new Replica(coordinationMachine().machine);
     const open = (fence: string) => c.ask(0, 0, 'session.open', ['cli-1', 10_000], { fence });
     expect(open('deploy')).to.equal('INVALID');
@@ -156,7 +158,7 @@ describe('a group that is sent fences', () => {
     expect(open('deploy:5')).to.equal('FENCED');
   });
 
-  it('goes on from its rows', () => {
+  it('restores seen tokens, the low-water mark and fenced waiters from stored rows', () => {
     const tables = new Tables();
     s0 = new Replica(shardMachine('s0', tables));
     enqueue('deploy:9');
@@ -169,25 +171,25 @@ describe('a group that is sent fences', () => {
     feedRows(rowsOf(tables), s0.machine);
     s0.machine.restored(0);
     expect(enqueue('deploy:8')).to.equal('FENCED');
-    expect(enqueue('third:3'), 'below the floor').to.equal('FENCED');
+    expect(enqueue('third:3'), 'below the low-water mark').to.equal('FENCED');
     const { settled } = s0.run(B, next(B), 'queue.size', [], { fence: 'build:7' });
     expect(settled.map(({ outcome }) => answer(outcome))).to.deep.equal(['FENCED']);
   });
 
-  describe('while fenced commands wait', () => {
+  describe('waiting commands', () => {
     const told = (settled: readonly { session: number; lane: number; outcome: unknown }[]) =>
       settled.map(({ session, lane, outcome }) => [session, lane, answer(outcome as Parameters<typeof answer>[0])]);
 
-    it('refuses those that a newer token overtakes, before the command that brought it is done', () => {
+    it('rejects a waiter with an older token before executing the command that has the newer token', () => {
       expect(answer(dequeue('deploy:5', 1000).outcome)).to.equal('PENDING');
       const { settled, outcome } = s0.run(B, next(B), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9' });
       expect(told(settled)).to.deep.equal([[A, 1, 'FENCED']]);
       expect(answer(outcome)).to.equal(1);
-      expect(size('deploy:9', B), 'what it put in is still there').to.equal(1);
-      expect(s0.ask(A, 1, 'queue.dequeue', [1000], { fence: 'deploy:5' }), 'a repeat').to.equal('FENCED');
+      expect(size('deploy:9', B), 'the enqueued message was not delivered to the stale waiter').to.equal(1);
+      expect(s0.ask(A, 1, 'queue.dequeue', [1000], { fence: 'deploy:5' }), 'a retry').to.equal('FENCED');
     });
 
-    it('lets those wait on whose tokens are as new, or of other locks, or that have none', () => {
+    it("keeps waiters that have the current token, another lock's token or no fence", () => {
       dequeue('deploy:9', 1000);
       dequeue('zeta:1', 1000);
       dequeue('alpha:1', 1000);
@@ -200,7 +202,7 @@ describe('a group that is sent fences', () => {
       }
     });
 
-    it('refuses all that are overtaken, by those that wait themselves, too', () => {
+    it('rejects all waiters with older tokens, even if the command with the newer token also waits', () => {
       dequeue('deploy:5', 1000, B);
       dequeue('deploy:5', 1000);
       dequeue('deploy:5', 1000);
@@ -213,7 +215,7 @@ describe('a group that is sent fences', () => {
       expect(answer(outcome)).to.equal('PENDING');
     });
 
-    it('leaves alone what has come to its end by then', () => {
+    it('does not affect commands that have already completed, timed out or been cancelled', () => {
       dequeue('deploy:5', 10);
       expect(told(s0.wait(10).settled)).to.deep.equal([[A, 1, null]]);
       dequeue('deploy:5', 1000);
@@ -227,7 +229,7 @@ describe('a group that is sent fences', () => {
       expect(s0.ask(A, 1, 'queue.dequeue', [10], { fence: 'deploy:5' })).to.equal(null);
     });
 
-    it('forgets them with their outcomes', () => {
+    it("drops a waiter's fence once the waiter has an outcome", () => {
       // Whatever the way out: what is left of two groups that saw the same tokens is the same.
       const plain = new Replica(shardMachine('s0'));
       for (const one of [s0, plain]) {
@@ -246,8 +248,8 @@ describe('a group that is sent fences', () => {
     });
   });
 
-  describe('and told a floor', () => {
-    it('refuses every token below it, and none from it on', () => {
+  describe('token low-water mark', () => {
+    it('rejects every token below the mark, and accepts tokens at or above it', () => {
       enqueue('deploy:5');
       s0.apply(fencesEntry(8));
       for (const fence of ['deploy:5', 'deploy:7', 'other:7', 'new:1'])
@@ -256,7 +258,7 @@ describe('a group that is sent fences', () => {
       expect(enqueue('other:9')).to.equal(3);
     });
 
-    it('says what it has seen of the lock, if it remembers', () => {
+    it("reports the mark in the FENCED error if the lock's own token was discarded", () => {
       enqueue('deploy:5');
       s0.apply(fencesEntry(8));
       const { outcome } = s0.run(A, next(A), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:7' });
@@ -266,29 +268,29 @@ describe('a group that is sent fences', () => {
       });
     });
 
-    it('forgets what lies below, and keeps what does not', () => {
+    it('discards the seen tokens below the mark, and keeps the others', () => {
       for (const fence of ['a:5', 'b:6', 'c:7', 'd:8']) enqueue(fence);
       expect(s0.machine.fences).to.include({ size: 4, lowest: 5 });
       s0.apply(fencesEntry(7));
       expect(s0.machine.fences).to.include({ size: 2, lowest: 7 });
-      expect(enqueue('d:7'), 'd has been seen with 8').to.equal('FENCED');
+      expect(enqueue('d:7'), 'lock d still has its token 8').to.equal('FENCED');
       expect(enqueue('c:7')).to.equal(5);
     });
 
-    it('never lowers it', () => {
+    it('ignores an entry that would lower the mark', () => {
       s0.apply(fencesEntry(8));
       s0.apply(fencesEntry(3));
       expect(enqueue('deploy:7')).to.equal('FENCED');
       expect(s0.machine.ignored).to.equal(0);
     });
 
-    it('leaves those who wait alone until a newer token of their lock comes', () => {
+    it('keeps waiters below the mark until a newer token of their lock arrives', () => {
       dequeue('deploy:5', 1000);
       expect(s0.apply(fencesEntry(8)).settled).to.deep.equal([]);
       expect(s0.run(B, next(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.have.length(1);
     });
 
-    it('does no more in one entry than it may', () => {
+    it('discards a limited number of tokens per log entry', () => {
       const fences = new Fences(new Tables());
       for (let i = 1; i <= FORGOTTEN_MAX + 5; i++) fences.see({ lock: `lock-${i}`, token: i }, 0);
       fences.raise(FORGOTTEN_MAX * 2);
@@ -300,20 +302,20 @@ describe('a group that is sent fences', () => {
       expect(fences.size).to.equal(0);
     });
 
-    it('takes no entry for one that holds anything else', () => {
+    it('ignores a malformed low-water mark entry', () => {
       for (const rest of [[], [0x90], [0x91, 0xa1, 0x35], [0x92, 5, 5], [0x91, 0xff]])
         s0.apply(Buffer.from([ENTRY_KINDS.fences, ...rest]));
       expect(s0.machine.ignored).to.equal(5);
     });
   });
 
-  describe('at its limit', () => {
+  describe('limit on tracked locks', () => {
     beforeEach(() => {
       s0 = new Replica(shardMachine('s0', new Tables(), { fence_marks_max: 3 }));
       for (const fence of ['a:5', 'b:6', 'c:7']) enqueue(fence);
     });
 
-    it('refuses fenced commands for further locks, and goes on with all others', () => {
+    it('rejects fenced commands for further locks with LOCK_LIMIT, and still runs other commands', () => {
       const before = s0.look('queue.size', []);
       expect(enqueue('d:8')).to.equal('LOCK_LIMIT');
       expect(s0.look('queue.size', [])).to.equal(before);
@@ -323,14 +325,14 @@ describe('a group that is sent fences', () => {
       expect(s0.machine.holdings().fence_marks).to.deep.equal({ held: 3, limit: 3 });
     });
 
-    it('has room again once the floor has passed one', () => {
+    it('accepts another lock once the low-water mark has passed a tracked token', () => {
       s0.apply(fencesEntry(6));
       expect(enqueue('d:8')).to.equal(4);
       expect(enqueue('e:9')).to.equal('LOCK_LIMIT');
     });
   });
 
-  describe('and keeps the locks itself', () => {
+  describe('Raft group that also stores the locks', () => {
     /** A group whose floor is its own, in which everything is fenced by locks of which the lowest token held is `floor`. */
     let floor: number;
     const own = (marks_max: number) => {
@@ -344,7 +346,7 @@ describe('a group that is sent fences', () => {
       own(3);
     });
 
-    it('refuses what is below its floor as it is at that entry', () => {
+    it("rejects a token below the low-water mark as of the command's log entry", () => {
       expect(enqueue('deploy:5')).to.equal(1);
       floor = 6;
       expect(enqueue('deploy:5')).to.equal('FENCED');
@@ -352,7 +354,7 @@ describe('a group that is sent fences', () => {
       expect(enqueue('build:4')).to.equal(2);
     });
 
-    it('makes room as its floor rises', () => {
+    it('frees capacity for further locks as the low-water mark rises', () => {
       for (const fence of ['a:5', 'b:6', 'c:7']) enqueue(fence);
       expect(enqueue('d:8')).to.equal('LOCK_LIMIT');
       floor = 7;
@@ -360,7 +362,7 @@ describe('a group that is sent fences', () => {
       expect(s0.machine.fences.size).to.equal(2);
     });
 
-    it('asks for the floor of the state before the entry', () => {
+    it('queries the low-water mark with the log index of the command being checked', () => {
       const asked: number[] = [];
       const fences = new Fences(new Tables(), 3, (index) => {
         asked.push(index);
@@ -372,7 +374,7 @@ describe('a group that is sent fences', () => {
     });
   });
 
-  it('takes no floor in the group that keeps the locks', () => {
+  it('ignores low-water mark entries in the coordination group', () => {
     const c = new Replica(coordinationMachine().machine);
     c.apply(openEntry('cli-1', 10_000));
     c.apply(fencesEntry(1000));

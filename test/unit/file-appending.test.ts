@@ -51,8 +51,8 @@ function versionOf(data: Buffer, hasState: boolean): Version {
   };
 }
 
-describe('a file that grows', () => {
-  it('is what it would be if all of it were put anew', () => {
+describe('server-side file append', () => {
+  it('produces the same chunks and hashes as uploading the whole file', () => {
     const size = fc.oneof(
       fc.constantFrom(0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, 2 * CHUNK_BYTES),
       fc.nat(3 * CHUNK_BYTES),
@@ -88,7 +88,7 @@ describe('a file that grows', () => {
     );
   });
 
-  it('has no more of it read, made or kept than what is added, but for its index', () => {
+  it("reads only the file's index, and writes only the appended bytes and one hash", () => {
     const chunks = new Chunks();
     const appending = appendingTo(chunks);
     let data = noise(3 * CHUNK_BYTES + 200_000);
@@ -107,7 +107,7 @@ describe('a file that grows', () => {
     expect(chunks.read_bytes).to.equal(9 * 4 * HASH_BYTES);
   });
 
-  it('and was put in one go is left to who can read all of it', () => {
+  it('returns null for a multi-chunk file without a stored hash state, so that the client appends instead', () => {
     const chunks = new Chunks();
     const data = noise(CHUNK_BYTES + 10);
     chunks.add(data);
@@ -116,7 +116,7 @@ describe('a file that grows', () => {
     );
   });
 
-  it('is not when its end cannot be had', () => {
+  it("fails with NO_COPY if the file's last chunk is unavailable", () => {
     appendingTo(new Chunks()).append(versionOf(noise(10), true), Buffer.from('x'), (error, appended) =>
       expect([error?.code, appended]).to.deep.equal(['NO_COPY', null]),
     );

@@ -33,8 +33,8 @@ function node() {
   return Object.assign(it, { ask });
 }
 
-describe('looking through all files', () => {
-  it('is not over before the names are there again that a snapshot replaces', () => {
+describe('file verification during a snapshot install', () => {
+  it('reports a full scan as unfinished until the file metadata is available again', () => {
     const files = node();
     const first = files.ask('verify');
     files.clock.step();
@@ -47,7 +47,7 @@ describe('looking through all files', () => {
     expect(then).to.deep.equal([{ checked: 2, bad: 0, repaired: 0, bytes: 10, done: true }]);
   });
 
-  it('of one path does not say meanwhile that there is no such file', () => {
+  it('rejects a request for one path with RETRY instead of NO_SUCH_FILE', () => {
     const files = node();
     files.names = null;
     expect([files.ask('verify', 'a'), files.ask('locate', 'a')]).to.deep.equal([['RETRY'], ['RETRY']]);

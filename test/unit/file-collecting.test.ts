@@ -9,8 +9,8 @@ import { VirtualTime } from './virtual-time.js';
 
 const KEEP_MS = 3000;
 
-describe('removal of chunks', () => {
-  it('ends when time has leapt: a file may have been put since that has some of them', () => {
+describe('chunk garbage collection', () => {
+  it('aborts a pass if cluster time jumps, because a file stored since then may reference the chunks', () => {
     const chunks = new Set(Array.from({ length: 5000 }, (_, i) => `${i}`.padStart(32, '-')));
     const store = {
       size: chunks.size,
@@ -35,7 +35,7 @@ describe('removal of chunks', () => {
     expect([ended[1], chunks.size]).to.deep.equal([left, 0]);
   });
 
-  it('waits after a start, also when the node has yet to hear of hours that have passed', () => {
+  it('waits for the grace period after a node starts, even if its cluster time then jumps far ahead', () => {
     const clock = new VirtualTime();
     const alarms = new Alarms(clock);
     let time = 0;

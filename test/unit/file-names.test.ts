@@ -16,8 +16,8 @@ import { feedRows, rowsOf } from './strict-tables.js';
 
 const HOUR = 3_600_000;
 
-describe('names of files', () => {
-  it('are put, found, listed and removed, and each change has a number of its own', () => {
+describe('file metadata', () => {
+  it('puts, finds, lists and removes files, and assigns a new version number to each change', () => {
     const c = new FileGroup();
     expect([c.put('a/x', 'one'), c.put('b', 'two'), c.put('a/y', 'three')]).to.deep.equal([[1], [2], [3]]);
     expect(c.find('a/x', 'one')).to.equal('version 1 of 3 bytes on n1 n2 n3');
@@ -29,7 +29,7 @@ describe('names of files', () => {
     expect(c.put('a/x', 'four')).to.deep.equal([5]);
   });
 
-  it('are shown to who looks on: those that were put last, and who lacks them', () => {
+  it('lists the most recently stored files with the nodes that lack them', () => {
     const c = new FileGroup();
     for (const path of ['a', 'b', 'c']) c.put(path, path);
     c.put('a', 'again', { on: ['n1', 'n2'] });
@@ -40,7 +40,7 @@ describe('names of files', () => {
     ]);
   });
 
-  it('keep the versions before the newest one, and lead back to them', () => {
+  it('keeps older versions up to the limit, and can revert to a kept version', () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, versions_max: 3 } });
     for (const text of ['1', '22', '333', '4444']) c.put('x', text);
     expect(c.versions('x')).to.deep.equal(['4 of 4 bytes', '3 of 3 bytes', '2 of 2 bytes']);
@@ -49,12 +49,12 @@ describe('names of files', () => {
     expect(c.find('x', '22')).to.equal('version 5 of 2 bytes on n1 n2 n3');
   });
 
-  it('keep what was said of a version for as long as that version, also in another place', () => {
+  it("keeps a version's content type and attributes for as long as the version exists, including after a move", () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, versions_max: 2, described_max: 4 } });
     c.put('x', 'one', { type: 'text/plain' });
     expect([c.said('x'), c.said('y')]).to.deep.equal(['text/plain by ada', undefined]);
     c.put('x', 'one, two', { iff: 1 });
-    expect(c.said('x'), 'put in the place of that version, as by an append').to.equal('text/plain by ada');
+    expect(c.said('x'), 'a conditional put, such as an append, inherits the description').to.equal('text/plain by ada');
     c.move('x', 'y');
     expect(c.said('y')).to.equal('text/plain by ada');
     c.put('x', 'three');
@@ -65,10 +65,10 @@ describe('names of files', () => {
       c.put('c', '', { type: 'a/b' }),
     ]).to.deep.equal([[6], [7], 'FILE_LIMIT']);
     c.put('x', 'four');
-    expect(c.put('c', '', { type: 'a/b' }), 'the oldest version of x is forgotten').to.deep.equal([9]);
+    expect(c.put('c', '', { type: 'a/b' }), 'dropping the oldest version of x frees a description').to.deep.equal([9]);
   });
 
-  it('can be brought back for a while after their removal, and are forgotten then', () => {
+  it('can restore a removed file during the retention period, and forgets it afterwards', () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, files_max: 1, removed_ms: HOUR } });
     c.put('x', 'one');
     c.remove('x');
@@ -83,11 +83,11 @@ describe('names of files', () => {
     expect([c.versions('x'), c.put('y', 'two')]).to.deep.equal([[], [5]]);
   });
 
-  it('get older while the cluster is stopped, and so do those that were removed', () => {
+  it("counts cluster downtime towards a file's age and a removed file's retention period", () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, removed_ms: 10 * HOUR } });
     const { group } = c.map;
     const clocks = (wall: number) => c.map.enter(dateEntry(wall, false));
-    c.put('old', 'put by a release that knew no dates');
+    c.put('old', 'stored by a release without timestamps');
     group.wait(HOUR);
     clocks(1000 * HOUR);
     c.put('x', 'one');
@@ -104,7 +104,7 @@ describe('names of files', () => {
     expect(c.versions('y')).to.deep.equal([]);
   });
 
-  it('move as one change, and leave at their old place what they were', () => {
+  it('moves a file atomically, and keeps its earlier versions at the old path', () => {
     const c = new FileGroup();
     c.put('x', 'one');
     c.put('y', 'two');
@@ -121,7 +121,7 @@ describe('names of files', () => {
     ]);
   });
 
-  it('are changed only as of the version that the client has seen, if it says so', () => {
+  it('applies a conditional put or remove only if the current version matches', () => {
     const c = new FileGroup();
     expect([c.put('x', 'one', { iff: 1 }), c.put('x', 'one', { iff: 0 })]).to.deep.equal(['CONFLICT', [1]]);
     expect([c.put('x', 'two', { iff: 0 }), c.remove('x', 2), c.remove('x', 1)]).to.deep.equal([
@@ -132,7 +132,7 @@ describe('names of files', () => {
     expect(c.put('x', 'two', { iff: 0 })).to.deep.equal([3]);
   });
 
-  it('stand for bytes that are on a majority, and were sent not long ago', () => {
+  it('rejects a put with RESTAGE unless its chunks were recently staged on a majority of nodes', () => {
     const c = new FileGroup();
     const staged_ms_max = FILES.limits.staged_ms_max.value;
     c.map.group.wait(staged_ms_max + 1);
@@ -147,7 +147,7 @@ describe('names of files', () => {
     expect([1, 2, 3, 4, 5].map(fileMajority)).to.deep.equal([1, 2, 2, 3, 3]);
   });
 
-  it('tell who has the bytes: as of the put, and from then on as the nodes say', () => {
+  it("reports the nodes that hold a version, first from the put and then from the nodes' own reports", () => {
     const c = new FileGroup();
     c.put('x', 'one', { on: ['n1', 'n2'] });
     c.put('y', 'two', { on: ['n1', 'n2'] });
@@ -161,7 +161,7 @@ describe('names of files', () => {
     expect([...c.files.behind(1)].map(({ number }) => number)).to.deep.equal([2]);
   });
 
-  it('tell whose bytes nobody needs any more: of a version too old to be kept, and of a removed file after a while', () => {
+  it("reports a version as garbage once it exceeds the version limit or its file's retention period ends", () => {
     const gone: number[] = [];
     const limits = { files: { ...FILE_LIMITS, versions_max: 2, removed_ms: HOUR } };
     const { machine } = coordinationMachine(new Tables(), limits, undefined, ({ number }) => gone.push(number));
@@ -176,13 +176,13 @@ describe('names of files', () => {
     expect(gone).to.deep.equal([1, 3, 2]);
   });
 
-  it('are paths that lead a client nowhere else', () => {
+  it('rejects absolute paths and paths that contain ".."', () => {
     const c = new FileGroup();
     c.put('x', 'one');
     expect([c.put('../x', 'one'), c.move('x', '/x')]).to.deep.equal(['BAD_PATH', 'BAD_PATH']);
   });
 
-  it('are the same on all replicas, whatever is asked for and however their tables came to be', () => {
+  it('is identical on all replicas after random changes, even if one is restored from stored rows', () => {
     const path = fc.constantFrom('a', 'b', 'a/b', '..');
     const condition = fc.constantFrom(null, ['version', 0], ['version', 3]);
     const change = fc.oneof(

@@ -4,8 +4,8 @@ import { describe, it } from 'mocha';
 import { Copies } from '../../node/files/copies.js';
 import { Spreading } from '../../node/files/spreading.js';
 
-describe('spreading of chunks', () => {
-  it('is left to other nodes, or for later, by one that has just been started and knows no members', () => {
+describe('chunk replication', () => {
+  it('fails with TOO_FEW_COPIES on a node that has just started and knows no members', () => {
     const host = {
       self: 'n1',
       members: () => [],
@@ -18,7 +18,7 @@ describe('spreading of chunks', () => {
     expect(told).to.deep.equal(['TOO_FEW_COPIES']);
   });
 
-  it('goes by what nodes have said for less than the time in which a file has to be put, however short that is', () => {
+  it("trusts a peer's report of a chunk for only a fraction of the grace period, even if that period is short", () => {
     const keep_ms = 3000;
     const copies = new Copies(keep_ms);
     copies.add('a', 'n1', 0);

@@ -9,8 +9,8 @@ import { VirtualTime } from './virtual-time.js';
 
 const MISSING_MAX = FILES.limits.missing_max.value;
 
-describe('upkeep of files', () => {
-  it('tells that versions are missing, also when they are more than fit an entry', () => {
+describe('file version reports of a node', () => {
+  it('reports as many missing versions as fit into one log entry if more are missing', () => {
     const time = new VirtualTime();
     const alarms = new Alarms(time);
     const last = 3 * MISSING_MAX;

@@ -19,7 +19,7 @@ export async function codeOf(result: Promise<unknown>): Promise<string | undefin
 
 /** Declares the suite. `make` gives fresh files and an empty folder to work in. */
 export function filesCompliance(name: string, make: () => { files: Files; folder: string }): void {
-  describe(`files, ${name}`, () => {
+  describe(`file system conformance: ${name}`, () => {
     let files: Files;
     let folder: string;
     const at = (path: string) => `${folder}/${path}`;
@@ -44,7 +44,7 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
       ({ files, folder } = make());
     });
 
-    it('gives back what was written, where it was written', async () => {
+    it('reads back written data at the offsets where it was written', async () => {
       const file = await create('a', 'hello world');
       await write(file, 6, 'W');
       expect((await read(file)).toString()).to.equal('hello World');
@@ -54,32 +54,32 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
       expect(await text('a')).to.equal('hello World');
     });
 
-    it('tells how much room there is', async () => {
+    it('reports the free disk space', async () => {
       expect(await call<number>((done) => files.room(folder, done))).to.be.above(0);
     });
 
-    it('reads less at the end of a file, and nothing behind it', async () => {
+    it('returns a short read at the end of a file, and no bytes beyond it', async () => {
       const file = await create('a', 'hello');
       expect((await read(file, 3, 100)).toString()).to.equal('lo');
       expect((await read(file, 5, 100)).length).to.equal(0);
       expect((await read(file, 99, 1)).length).to.equal(0);
     });
 
-    it('reads zeros where nothing was written', async () => {
+    it('reads zeros from a gap that was never written', async () => {
       const file = await create('a', 'x');
       await write(file, 5, 'y');
       expect(await call<number>((done) => file.size(done))).to.equal(6);
       expect((await read(file)).toString()).to.equal('x\0\0\0\0y');
     });
 
-    it('writes and reads large pieces whole', async () => {
+    it('writes and reads a 5 MiB buffer completely', async () => {
       const data = Buffer.alloc(5 << 20, 'concord!');
       const file = await create('a');
       await call<void>((done) => file.write(3, data, done));
       expect((await read(file, 3, data.length)).equals(data)).to.equal(true);
     });
 
-    it('writes durably to a file opened so, all else as to any other', async () => {
+    it('supports writes, reads and syncs on a file that is opened as durable', async () => {
       const data = Buffer.alloc(5 << 20, 'concord!');
       const file = await open('a', { exclusive: true, durable: true });
       await call<void>((done) => file.write(0, data, done));
@@ -92,19 +92,19 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
       expect((await read(await open('a', { durable: true }), 0, 3)).toString()).to.equal('cOn');
     });
 
-    it('serves several reads at once', async () => {
+    it('serves concurrent reads', async () => {
       const file = await create('a', '0123456789');
       const pieces = await Promise.all([5, 1, 9, 0].map((offset) => read(file, offset, 1)));
       expect(pieces.join('')).to.equal('5190');
     });
 
-    it('keeps the contents of a file that is opened again', async () => {
+    it('keeps the contents of an existing file that is opened with `create`', async () => {
       await create('a', 'kept');
       await open('a', { create: true });
       expect(await text('a')).to.equal('kept');
     });
 
-    it('opens a missing file only to create it, an existing one not exclusively', async () => {
+    it('fails with ENOENT for a missing file without `create`, and with EEXIST for an existing file with `exclusive`', async () => {
       expect(await codeOf(open('a'))).to.equal('ENOENT');
       await create('a', 'x');
       expect(await codeOf(open('a', { exclusive: true }))).to.equal('EEXIST');
@@ -112,12 +112,12 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
       expect(await codeOf(open('missing/b', { create: true }))).to.equal('ENOENT');
     });
 
-    it('hands out empty room in new files', async () => {
+    it('creates a new file with size 0', async () => {
       const file = await open('a', { create: true, exclusive: true });
       expect(await call<number>((done) => file.size(done))).to.equal(0);
     });
 
-    it('lists names in order, and those of folders too', async () => {
+    it('lists the files and subdirectories of a directory in sorted order', async () => {
       for (const name of ['b', 'c', 'a']) await create(name);
       await call<void>((done) => files.makeFolder(at('B/deep'), done));
       expect(await list(folder)).to.deep.equal(['B', 'a', 'b', 'c']);
@@ -125,13 +125,13 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
       expect(await codeOf(list(at('missing')))).to.equal('ENOENT');
     });
 
-    it('makes a folder that is there already without a word', async () => {
+    it('succeeds when creating a directory that already exists', async () => {
       await call<void>((done) => files.makeFolder(at('x/y'), done));
       await call<void>((done) => files.makeFolder(at('x/y'), done));
       expect(await list(at('x'))).to.deep.equal(['y']);
     });
 
-    it('renames over another file, which open files do not notice', async () => {
+    it('replaces a file by rename, while open handles still read the old contents', async () => {
       const old = await create('a', 'old');
       await create('b', 'new');
       await call<void>((done) => files.rename(at('b'), at('a'), done));
@@ -141,7 +141,7 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
       expect(await codeOf(call<void>((done) => files.rename(at('b'), at('c'), done)))).to.equal('ENOENT');
     });
 
-    it('renames a folder, with all that is in it', async () => {
+    it('renames a directory with all its contents', async () => {
       await call<void>((done) => files.makeFolder(at('x/y'), done));
       await create('x/y/a', 'deep');
       await call<void>((done) => files.syncFolder(at('x'), done));
@@ -154,7 +154,7 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
       expect([await list(at('x')), await list(at('z'))]).to.deep.equal([[], ['y']]);
     });
 
-    it('removes a name; an open file can still be read', async () => {
+    it('removes a file, while open handles can still read it', async () => {
       const file = await create('a', 'still');
       await call<void>((done) => files.remove(at('a'), done));
       expect(await list(folder)).to.deep.equal([]);
@@ -162,18 +162,18 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
       expect(await codeOf(call<void>((done) => files.remove(at('a'), done)))).to.equal('ENOENT');
     });
 
-    it('syncs a folder, and says when there is none', async () => {
+    it('syncs a directory, and fails with ENOENT if it does not exist', async () => {
       await call<void>((done) => files.syncFolder(folder, done));
       expect(await codeOf(call<void>((done) => files.syncFolder(at('missing'), done)))).to.equal('ENOENT');
     });
 
-    it('refuses a file that was closed', async () => {
+    it('fails with EBADF when reading a closed file', async () => {
       const file = await create('a', 'x');
       await call<void>((done) => file.close(done));
       expect(await codeOf(read(file))).to.equal('EBADF');
     });
 
-    it('never calls back inside the call', async () => {
+    it('never invokes a callback synchronously', async () => {
       let inside = true;
       const later = <T>(make: (done: Done<T>) => void): Promise<boolean> =>
         new Promise((resolve) => make(() => resolve(!inside)));

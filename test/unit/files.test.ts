@@ -24,8 +24,8 @@ filesCompliance('real', () => {
 
 filesCompliance('simulated', () => ({ files: new SimulatedDisk(realWorld().scheduler).mount(), folder: '' }));
 
-describe('a real file opened to be written durably', () => {
-  it('is one whose writes the system itself syncs, where it syncs them whole', async () => {
+describe('real file opened as durable', () => {
+  it('is opened with O_DSYNC on Linux, unlike a plain file', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-files-'));
     folders.push(folder);
     const syncs = async (name: string, durable: boolean) => {
@@ -43,13 +43,13 @@ describe('a real file opened to be written durably', () => {
   });
 });
 
-describe('real files, when no descriptor is left', () => {
+describe('real file system without free file descriptors', () => {
   const { open } = fs;
   afterEach(() => {
     Object.assign(fs, { open });
   });
 
-  it('are opened as soon as there is one; who makes a file is told', async () => {
+  it('retries opening an existing file after EMFILE, but reports the error when creating a file', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-files-'));
     folders.push(folder);
     const path = join(folder, 'file');
@@ -87,14 +87,14 @@ function opensOf(path: string): number[] {
   return flags;
 }
 
-describe('a simulated disk', () => {
+describe('simulated disk', () => {
   let time: VirtualTime;
   let disk: SimulatedDisk;
   let files: Files;
 
   /** Makes a call and lets it end; returns its value or the code of its error. */
   function now<T>(make: (done: Done<T>) => void): T | string | undefined {
-    let outcome: T | string | undefined = 'no answer';
+    let outcome: T | string | undefined = 'no response';
     make((error, value) => {
       outcome = error ? error.code : value;
     });
@@ -124,7 +124,7 @@ describe('a simulated disk', () => {
     files = disk.mount();
   });
 
-  it('keeps what was synced through a power cut and loses what was not', () => {
+  it('keeps synced writes after a power failure, and can lose unsynced writes', () => {
     const file = open('/a');
     syncFolder('/');
     write(file, 0, 'synced');
@@ -135,20 +135,20 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('synced');
   });
 
-  it('may keep what was not synced', () => {
+  it('can keep unsynced writes after a power failure', () => {
     const file = open('/a');
     write(file, 0, 'lucky');
     crash('kept');
     expect(disk.contents('/a').toString()).to.equal('lucky');
   });
 
-  it('keeps everything when only the process dies', () => {
+  it('keeps unsynced writes if only the process is killed', () => {
     write(open('/a'), 0, 'cached');
     disk.kill();
     expect(disk.contents('/a').toString()).to.equal('cached');
   });
 
-  it('tears writes at sectors, and nowhere else', () => {
+  it('tears writes only at sector boundaries', () => {
     const file = open('/a');
     write(file, 0, Buffer.alloc(20 * SECTOR_BYTES, 'a'));
     sync(file);
@@ -170,7 +170,7 @@ describe('a simulated disk', () => {
     expect(seen.size).to.be.greaterThan(20);
   });
 
-  it('does the same again for the same random numbers', () => {
+  it('produces the same crash result for the same random seed', () => {
     const run = () => {
       disk = new SimulatedDisk(time);
       files = disk.mount();
@@ -182,7 +182,7 @@ describe('a simulated disk', () => {
     expect(run()).to.deep.equal(run());
   });
 
-  it('forgets a name whose folder was not synced, though the file was', () => {
+  it('can lose a synced file if its directory was not synced', () => {
     const file = open('/a');
     write(file, 0, 'x');
     sync(file);
@@ -190,14 +190,14 @@ describe('a simulated disk', () => {
     expect(names('/')).to.deep.equal([]);
   });
 
-  it('remembers a name whose folder was synced, but not the bytes of a file that was not', () => {
+  it("keeps a file's directory entry but not its data if only the directory was synced", () => {
     write(open('/a'), 0, 'x');
     syncFolder('/');
     crash('lost');
     expect(disk.contents('/a').toString()).to.equal('');
   });
 
-  it('takes a rename back that was not synced, whole', () => {
+  it('rolls back an unsynced rename atomically', () => {
     for (const name of ['/a', '/b']) {
       const file = open(name);
       write(file, 0, name);
@@ -211,7 +211,7 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('/a');
   });
 
-  it('forgets a new folder with all that is in it until its parent is synced', () => {
+  it('can lose a new directory and its contents until its parent is synced', () => {
     now<void>((done) => files.makeFolder('/x/y', done));
     open('/x/y/a');
     syncFolder('/x/y');
@@ -220,7 +220,7 @@ describe('a simulated disk', () => {
     expect(names('/')).to.deep.equal([]);
   });
 
-  it('covers by a sync only writes that were over when it began', () => {
+  it('syncs only the writes that completed before the sync started', () => {
     const file = open('/a');
     syncFolder('/');
     file.write(0, Buffer.from('too late'), () => {});
@@ -229,7 +229,7 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('');
   });
 
-  it('loses what a sync is still busy with', () => {
+  it('can lose data whose sync is still in progress at a power failure', () => {
     const file = open('/a');
     syncFolder('/');
     write(file, 0, 'x');
@@ -245,7 +245,7 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('');
   });
 
-  it('keeps what was written durably through a power cut, once the write is over', () => {
+  it('keeps a durable write after a power failure only if the write has completed', () => {
     const file = open('/a', true);
     syncFolder('/');
     write(file, 0, 'synced');
@@ -256,7 +256,7 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('synced');
   });
 
-  it('fails a durable write whose sync fails, and never makes it durable', () => {
+  it('fails a durable write whose sync fails, and never persists its data', () => {
     const file = open('/a', true);
     syncFolder('/');
     disk.faults.fail({ operation: 'sync', code: 'EIO' });
@@ -266,7 +266,7 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('');
   });
 
-  it('makes slow calls wait for the time given', () => {
+  it('delays a call by the injected duration', () => {
     const file = open('/a');
     disk.faults.slow({ operation: 'sync', path: 'a', ms: 50 });
     let at = -1;
@@ -277,7 +277,7 @@ describe('a simulated disk', () => {
     expect(at).to.equal(50);
   });
 
-  it('fails the calls that were named, as often as ordered, and no others', () => {
+  it('fails only the calls that match an injected fault, for the configured number of times', () => {
     const file = open('/a');
     disk.faults.fail({ operation: 'write', path: 'a', code: 'EIO', skip: 1, times: 2 });
     expect(['1', '2', '3', '4'].map((text) => write(file, 0, text))).to.deep.equal([
@@ -289,7 +289,7 @@ describe('a simulated disk', () => {
     expect(write(open('/b'), 0, 'x')).to.equal(undefined);
   });
 
-  it('never makes durable what a failed sync was to cover', () => {
+  it('never persists data whose sync failed, even after a later successful sync', () => {
     const file = open('/a');
     syncFolder('/');
     write(file, 0, 'x');
@@ -300,7 +300,7 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('');
   });
 
-  it('never brings what a failed sync was to cover back over what was written and synced later', () => {
+  it('never lets data whose sync failed overwrite data that was synced later', () => {
     const file = open('/a');
     syncFolder('/');
     write(file, 0, 'old');
@@ -312,7 +312,7 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('new');
   });
 
-  it('makes durable by the next sync what a process that died was just writing', () => {
+  it("does not let a killed process's unfinished write overwrite data that was synced later", () => {
     const file = open('/a');
     syncFolder('/');
     file.write(0, Buffer.from('old'), () => {});
@@ -325,7 +325,7 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('new');
   });
 
-  it('is full after the room that was left, and not for what is there already', () => {
+  it('fails with ENOSPC once the free space is used up, but allows overwrites', () => {
     const file = open('/a');
     write(file, 0, 'there');
     disk.faults.leave(3);
@@ -336,13 +336,13 @@ describe('a simulated disk', () => {
     expect(write(open('/b'), 0, 'abcdef')).to.equal(undefined);
   });
 
-  it('flips the bit that it is told to', () => {
+  it('flips the specified bit of a file', () => {
     write(open('/a'), 0, 'aaa');
     disk.flip('/a', 8);
     expect(disk.contents('/a').toString()).to.equal('a`a');
   });
 
-  it('leads one write astray', () => {
+  it('misdirects one write to another offset', () => {
     const file = open('/a');
     write(file, 0, '0123456789');
     disk.faults.misdirect('/a', 4);
@@ -351,27 +351,27 @@ describe('a simulated disk', () => {
     expect(disk.contents('/a').toString()).to.equal('z123xy6789');
   });
 
-  it('answers nothing that belongs to a dead process', () => {
+  it('never completes calls from a killed process', () => {
     const file = open('/a');
     disk.kill();
-    expect(write(file, 0, 'ghost')).to.equal('no answer');
+    expect(write(file, 0, 'ghost')).to.equal('no response');
     expect(disk.contents('/a').toString()).to.equal('');
   });
 
-  it('notices when the buffer of a write is changed too early', () => {
+  it('throws if the buffer of a write is modified before the write completes', () => {
     const data = Buffer.from('mine');
     open('/a').write(0, data, () => {});
     data[0] = 0;
     expect(() => time.settle()).to.throw(/buffer of a write to \/a was changed/);
   });
 
-  it('notices when a file is closed during another call', () => {
+  it('throws if a file is closed while another call on it is in progress', () => {
     const file = open('/a');
     file.read(0, 1, () => {});
     expect(() => file.close(() => {})).to.throw(/\/a was closed during another call/);
   });
 
-  it('counts the files that are open', () => {
+  it('counts the open files', () => {
     const file = open('/a');
     open('/b');
     expect(disk.openFiles).to.equal(2);

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { contextOf, FakeCluster, FakeKeeper, reply } from './terminal-fakes.js';
 
-describe('a cluster that starts for the first time', () => {
+describe('CLI commands while a new cluster bootstraps', () => {
   /** Its nodes see their first term when they have been asked so often. */
   const startingFor = (looks: number) => {
     const cluster = new FakeCluster({
@@ -14,14 +14,14 @@ describe('a cluster that starts for the first time', () => {
   };
   const looksOf = ({ asked }: FakeCluster) => asked.filter(({ name }) => name === 'status').length;
 
-  it('has data words wait until it has begun', async () => {
+  it('delays a data command until the cluster has bootstrapped', async () => {
     const cluster = startingFor(6);
     expect(await reply(contextOf(cluster), 'enqueue 5')).to.include({ ok: true });
     expect(cluster.asked.at(-1)).to.include({ name: 'queue.enqueue' });
     expect(looksOf(cluster)).to.be.at.least(6);
   });
 
-  it('loses no node before: it would never begin', async () => {
+  it('delays killing a node until the cluster has bootstrapped, because bootstrap needs every node', async () => {
     const cluster = startingFor(6);
     const keeper = new FakeKeeper();
     await reply(contextOf(cluster, keeper), 'kill n1');
@@ -29,7 +29,7 @@ describe('a cluster that starts for the first time', () => {
     expect(keeper.orders).to.deep.equal([['kill', 'n1']]);
   });
 
-  it('can be looked at, and its nodes started', async () => {
+  it('starts a node without waiting for the bootstrap', async () => {
     const cluster = startingFor(Number.POSITIVE_INFINITY);
     const keeper = new FakeKeeper();
     await reply(contextOf(cluster, keeper), 'start n1');

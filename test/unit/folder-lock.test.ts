@@ -17,7 +17,7 @@ const TAKER = `
   setInterval(() => {}, 1000);
 `;
 
-describe('the lock of a folder', () => {
+describe('directory lock', () => {
   let home: string;
   let folder: string;
   const takers: ChildProcess[] = [];
@@ -54,17 +54,17 @@ describe('the lock of a folder', () => {
     rmSync(home, { recursive: true });
   });
 
-  it('lets one process in at a time, and the next one as soon as that is dead', async () => {
+  it('admits one process at a time, and the next process as soon as the holder is killed', async () => {
     expect(await isFolderLocked(folder, 'node')).to.equal(false);
     expect((await Promise.all([take(folder), take(folder), take(folder)])).sort()).to.deep.equal([false, false, true]);
     expect(await isFolderLocked(folder, 'node')).to.equal(true);
     await killAll();
     expect(await isFolderLocked(folder, 'node')).to.equal(false);
     expect(await take(folder)).to.equal(true);
-    expect(readdirSync(folder), 'nothing piles up').to.deep.equal(['node.2.lock']);
+    expect(readdirSync(folder), 'old lock files are removed').to.deep.equal(['node.2.lock']);
   });
 
-  it('holds while its process stands still, and under every name of the folder', async () => {
+  it('stays held while the holder is paused, even through a symlink or after a rename', async () => {
     expect(await take(folder)).to.equal(true);
     takers[0]?.kill('SIGSTOP');
     symlinkSync(folder, join(home, 'link'));
@@ -73,7 +73,7 @@ describe('the lock of a folder', () => {
     expect(await lockFolder(join(home, 'renamed'), 'node')).to.equal(false);
   });
 
-  it('is not copied with the folder, and leaves other locks of the folder alone', async () => {
+  it("is not copied with the directory, and is independent of the directory's other locks", async () => {
     const long = join(home, 'x'.repeat(150));
     expect(await take(folder)).to.equal(true);
     execFileSync('cp', ['-a', folder, long]);
@@ -82,7 +82,7 @@ describe('the lock of a folder', () => {
     expect(await lockFolder(folder, 'cluster')).to.equal(true);
   });
 
-  it('leaves a plain file, for tools that copy no sockets, when its process ends as it should', async () => {
+  it('leaves a regular file instead of a socket on a normal exit, so that the directory can be copied', async () => {
     const program = `const { lockFolder } = await import('${MODULE}');
       console.log(await lockFolder(process.argv[1], 'node'));
       process.exit(0);`;
@@ -91,20 +91,20 @@ describe('the lock of a folder', () => {
     const copy = join(home, 'copy');
     cpSync(folder, copy, { recursive: true });
     expect([take(folder), take(copy)]).to.deep.equal(['true\n', 'true\n']);
-    expect(readdirSync(copy), 'the number goes on').to.deep.equal(['node.2.lock']);
+    expect(readdirSync(copy), 'the lock number keeps increasing').to.deep.equal(['node.2.lock']);
   });
 
-  it('holds on macOS too, however long the path of the folder is', async () => {
+  it('works on macOS for directory paths of any length', async () => {
     for (const length of [1, 40, 150]) {
       const path = join(home, 'x'.repeat(length));
       mkdirSync(path);
       expect([await takeOn('darwin', path), await takeOn('darwin', path)], path).to.deep.equal(['true', 'false']);
       await killAll();
-      expect(await takeOn('darwin', path), 'after the end of the first').to.equal('true');
+      expect(await takeOn('darwin', path), 'after the first holder was killed').to.equal('true');
     }
   });
 
-  it('is refused on macOS where there is no way to make one', async function () {
+  it('fails with a clear error on macOS if no lock file can be created', async function () {
     // A disk with room for one file takes the guard, and no socket; a full one takes neither.
     const full = (files: number) => [
       'sh',
@@ -125,7 +125,7 @@ describe('the lock of a folder', () => {
     expect(await takeOn('darwin', folder, ...apart, ...full(1))).to.equal('true');
   });
 
-  it('holds in another container that mounts the folder elsewhere', async function () {
+  it('excludes a process in another container that mounts the directory at another path', async function () {
     const apart = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount', '--mount-proc'];
     try {
       execFileSync(apart[0] ?? '', [...apart.slice(1), 'true'], { stdio: 'ignore' });

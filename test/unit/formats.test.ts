@@ -12,24 +12,24 @@ import { answer, envelopeOf, valueBytes } from './replica.js';
 
 const { oldest, newest } = ROWS_VERSION;
 
-describe('the version of rows', () => {
+describe('row format version', () => {
   const headOf = (rows: number) => {
     const configuration = { voters: ['n1'], outgoing: [], learners: [] };
     return { space: 1, index: 9, term: 2, time: 0, configuration, rows };
   };
 
-  it('is read from the oldest to the newest that is known here', () => {
+  it('reads checkpoint metadata of every supported version', () => {
     for (let rows = oldest; rows <= newest; rows++)
       expect(decodeHead(encodeHead(headOf(rows)))).to.deep.equal(headOf(rows));
   });
 
-  it('is refused when it is newer, with what to run instead', () => {
+  it('rejects a newer version, and names the release to run instead', () => {
     expect(() => decodeHead(encodeHead(headOf(newest + 1)))).to.throw(
       `the checkpoint has rows of version ${newest + 1}, but this release reads versions ${oldest} to ${newest}. Run the version of Concord that wrote it, or a newer one`,
     );
   });
 
-  it('is the oldest that has all rows that are there: an earlier release reads what it could have written', () => {
+  it('is the oldest version that supports all stored rows, so that an earlier release can read them', () => {
     const tables = new Tables();
     const table = tables.open('new', stringKey, { ...numberRow, since: newest });
     expect(tables.version).to.equal(oldest);
@@ -40,10 +40,10 @@ describe('the version of rows', () => {
   });
 });
 
-describe('the version of entries', () => {
+describe('log entry format version', () => {
   const payload = Buffer.from('x');
 
-  it('is the oldest that has all entries of a run', () => {
+  it('is the oldest version that supports all entries of an entry batch', () => {
     const versionOf = (...versions: number[]) => {
       const run = encodeRun(
         's0',
@@ -62,12 +62,12 @@ describe('the version of entries', () => {
     expect(versionOf(1, 2, 1)).to.equal(2);
   });
 
-  it('is refused when it is newer, rather than applied differently', () => {
+  it('rejects an entry batch of a newer version instead of applying it differently', () => {
     const { bytes } = encodeRun('s0', 1, 1, 0, [{ kind: 16, payload, version: ENTRIES_VERSION + 1 }]);
     expect(() => decodeRun(bytes ?? Buffer.alloc(0))).to.throw('run a newer version of Concord');
   });
 
-  it('switches the rules of a group permanently at the first run of a newer version', () => {
+  it("switches a Raft group's rules permanently at the first entry of a newer version", () => {
     const machine = shardMachine('s0');
     const rulesAfter = (version: number, index: number) => {
       machine.applyEntry(tickEntry(), { index, term: 1, time: 0, version });
@@ -80,7 +80,7 @@ describe('the version of entries', () => {
     ]);
   });
 
-  it('makes an operation that its leader did not know unknown to everybody', () => {
+  it('rejects an operation with UNKNOWN_COMMAND on every replica if its entry has an older version than the operation', () => {
     const entry = firstCommandEntry(0, envelopeOf('s0', 1, 1, 'queue.enqueue', [valueBytes('x')]));
     const outcomeAt = (version: number) =>
       answer(shardMachine('s0').applyEntry(entry, { index: 1, term: 1, time: 0, version }).outcome);

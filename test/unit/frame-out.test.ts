@@ -51,8 +51,8 @@ async function shown(bytes: string, columns: number, rows: number): Promise<stri
   return Array.from({ length: rows }, (_, row) => active.getLine(row)?.translateToString(true).trimEnd() ?? '');
 }
 
-describe('FrameOut', () => {
-  it('paints the first frame on a cleared screen, later only the rows that changed', () => {
+describe('terminal frame painting', () => {
+  it('paints the first frame on a cleared screen, and afterwards only the changed rows', () => {
     const { paint } = started();
     expect(paint('one\ntwo\nthree')).to.include('\u001b[2J').and.include('one').and.include('three');
     const second = paint('one\nTWO\nthree');
@@ -62,14 +62,14 @@ describe('FrameOut', () => {
     expect(second).not.to.include('\u001b[2J');
   });
 
-  it('writes nothing for a frame that is shown already', () => {
+  it('writes nothing for a frame that is already displayed', () => {
     const { paint, terminal } = started();
     paint('same');
     paint('same');
     expect(terminal.writes).to.have.lengthOf(1);
   });
 
-  it('paints at most 30 times a second, and the newest frame', () => {
+  it('paints at most 30 times per second, and ends with the newest frame', () => {
     const { out, clock, terminal } = started();
     for (let nth = 0; nth < 1000; nth++) {
       out.write(`frame ${nth}`);
@@ -80,7 +80,7 @@ describe('FrameOut', () => {
     expect(terminal.writes.at(-1)).to.include('frame 999');
   });
 
-  it('paints the first key at once', () => {
+  it('paints immediately after an idle period', () => {
     const { out, clock, terminal, paint } = started();
     paint('a');
     clock.advance(500);
@@ -89,13 +89,13 @@ describe('FrameOut', () => {
     expect(terminal.writes).to.have.lengthOf(2);
   });
 
-  it('marks each paint as one, the cursor hidden meanwhile', () => {
+  it('wraps each paint in a synchronized update, with the cursor hidden', () => {
     const { paint } = started();
     expect(paint('x').startsWith('\u001b[?2026h\u001b[?25l')).to.equal(true);
     expect(paint('y').endsWith('\u001b[?2026l')).to.equal(true);
   });
 
-  it('puts the cursor where it belongs, also when nothing else changed', () => {
+  it('moves the cursor even if the frame has not changed', () => {
     const { out, clock, terminal, paint } = started();
     out.setCursor({ row: 2, column: 5 });
     expect(paint('x')).to.include('\u001b[3;6H').and.include('\u001b[?25h');
@@ -107,7 +107,7 @@ describe('FrameOut', () => {
     expect(terminal.writes.at(-1)).not.to.include('\u001b[?25h');
   });
 
-  it('paints everything again after a resize', () => {
+  it('repaints the whole screen after a resize', () => {
     const { out, terminal, clock, paint } = started();
     paint('one\ntwo');
     let told = 0;
@@ -126,7 +126,7 @@ describe('FrameOut', () => {
     expect(started(20, 3).paint('1\n2\n3\n4\n5')).not.to.include('4');
   });
 
-  it('waits for a terminal that does not keep up, then shows the newest', () => {
+  it('waits for a slow terminal to drain, then paints only the newest frame', () => {
     const { terminal, clock, out, paint } = started();
     terminal.full = true;
     paint('one');
@@ -142,7 +142,7 @@ describe('FrameOut', () => {
     expect(terminal.writes[1]).to.include('three');
   });
 
-  it('has a usable size before the terminal knows its own, and is silent when closed', () => {
+  it('defaults to 80x24 if the terminal size is unknown, and writes nothing after close', () => {
     const { out, terminal, clock } = started(0, 0);
     expect([out.columns, out.rows]).to.deep.equal([80, 24]);
     out.close();
@@ -151,7 +151,7 @@ describe('FrameOut', () => {
     expect([terminal.writes, clock.waiting, terminal.listenerCount('resize')]).to.deep.equal([[], 0, 0]);
   });
 
-  it('leaves the last frame on the terminal, whatever came before it', async () => {
+  it('leaves exactly the last frame on the screen after any sequence of frames', async () => {
     const row = fc
       .array(fc.constantFrom('a', 'B', '宽', ' ', '\u001b[31mr\u001b[0m', '━'), { maxLength: 8 })
       .map((parts) => parts.join(''));

@@ -35,7 +35,7 @@ function cut(bytes: Buffer, lengths: readonly number[]): Buffer[] {
 const bodies = fc.array(fc.uint8Array({ minLength: 1, maxLength: 300 }).map((bytes) => Buffer.from(bytes)));
 
 describe('frame decoder', () => {
-  it('gives the same bodies however the stream is cut', () => {
+  it('decodes the same bodies however the stream is split into chunks', () => {
     const lengths = fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1 });
     fc.assert(
       fc.property(bodies, lengths, (sent, cuts) => {
@@ -46,34 +46,34 @@ describe('frame decoder', () => {
     );
   });
 
-  it('gives the same bodies byte by byte', () => {
+  it('decodes the same bodies if the stream arrives one byte at a time', () => {
     const sent = [Buffer.from('a'), Buffer.alloc(999, 7), Buffer.from('end')];
     expect(take(cut(Buffer.concat(sent.map(frame)), [1])).bodies).to.deep.equal(sent);
   });
 
-  it('gives no body before its last byte', () => {
+  it('emits no body before its last byte has arrived', () => {
     const bytes = frame(Buffer.from('body'));
     for (let length = 0; length < bytes.length; length++)
       expect(take([bytes.subarray(0, length)]).bodies, `${length} bytes`).to.deep.equal([]);
     expect(take([bytes]).bodies).to.have.length(1);
   });
 
-  it('takes a body of exactly the limit and refuses one byte more by its head alone', () => {
+  it('accepts a body at the size limit, and rejects a larger frame from its header alone', () => {
     expect(take([frame(Buffer.alloc(1000))]).bodies).to.have.length(1);
     const over = take([head(1001)]);
     expect(over.fault?.code).to.equal('FRAME_TOO_BIG');
     expect(over.bodies).to.deep.equal([]);
   });
 
-  it('refuses a head byte by byte too', () => {
+  it('rejects an oversized frame whose header arrives one byte at a time', () => {
     expect(take(cut(head(0xffff_ffff), [1])).fault?.code).to.equal('FRAME_TOO_BIG');
   });
 
-  it('refuses a frame of length 0', () => {
+  it('rejects a frame of length 0', () => {
     expect(take([head(0)]).fault?.code).to.equal('BAD_FRAME');
   });
 
-  it('gives the bodies before the fault, none after it, and the same fault again', () => {
+  it('emits the bodies before an error, none after it, and returns the same error for later input', () => {
     const decoder = new FrameDecoder(10);
     const got: Buffer[] = [];
     const bytes = Buffer.concat([frame(Buffer.from('good')), head(11), frame(Buffer.from('late'))]);
@@ -83,7 +83,7 @@ describe('frame decoder', () => {
     expect(got.map(String)).to.deep.equal(['good']);
   });
 
-  it('applies a limit that is raised by a body to the next frame of the same chunk', () => {
+  it('applies a limit that the body handler raises to the next frame of the same chunk', () => {
     const decoder = new FrameDecoder(5);
     const got: number[] = [];
     const fault = decoder.push(Buffer.concat([frame(Buffer.alloc(5)), frame(Buffer.alloc(50))]), (body) => {
@@ -94,7 +94,7 @@ describe('frame decoder', () => {
     expect(got).to.deep.equal([5, 50]);
   });
 
-  it('never writes into a body that it has given', () => {
+  it('emits bodies that stay intact when the input buffer is reused', () => {
     fc.assert(
       fc.property(bodies, fc.integer({ min: 1, max: 40 }), (sent, length) => {
         const decoder = new FrameDecoder(1000);
@@ -109,7 +109,7 @@ describe('frame decoder', () => {
     );
   });
 
-  it('has a body that lies whole in a chunk read in place, where that is possible', () => {
+  it('offers a body that is entirely within one chunk to the in-place reader, and copies other bodies', () => {
     const bytes = Buffer.concat(['short', 'long one', 'last'].map((text) => frame(Buffer.from(text))));
     const events: string[] = [];
     const readInPlace = (chunk: Buffer, start: number, end: number) => {
@@ -124,7 +124,7 @@ describe('frame decoder', () => {
     expect(events).to.deep.equal(['in place: short', 'copied: long one', 'copied: last']);
   });
 
-  it('does not allocate what a head only claims', () => {
+  it('does not allocate the full length that a header claims before the data arrives', () => {
     const before = process.memoryUsage().arrayBuffers;
     const decoders = Array.from({ length: 64 }, () => new FrameDecoder(LIMITS.frame_bytes_max));
     for (const decoder of decoders)
@@ -133,7 +133,7 @@ describe('frame decoder', () => {
     expect(each).to.be.below(LIMITS.frame_bytes_max / 8);
   });
 
-  it('looks at no byte twice: a large body in tiny pieces is copied a few times at most', () => {
+  it('copies a large body that arrives in tiny chunks at most three times', () => {
     const body = Buffer.alloc(LIMITS.frame_bytes_max, 1);
     const decoder = new FrameDecoder(LIMITS.frame_bytes_max);
     let copied = 0;
@@ -153,7 +153,7 @@ describe('frame decoder', () => {
 });
 
 describe('frame writer', () => {
-  it('writes into the same memory again once it is told that nobody reads it', () => {
+  it('reuses its buffer only after reuse() is called', () => {
     const writer = new FrameWriter();
     const flush = (text: string) => {
       writer.add(Buffer.from(text));
@@ -170,7 +170,7 @@ describe('frame writer', () => {
     expect([third.buffer === second.buffer, third.buffer === first.buffer]).to.deep.equal([true, false]);
   });
 
-  it('keeps no hold on the memory of a large flush', () => {
+  it('does not keep the buffer of a large flush for itself', () => {
     const writer = new FrameWriter();
     writer.add(Buffer.alloc(10_000, 1));
     const large = writer.take();
@@ -179,7 +179,7 @@ describe('frame writer', () => {
     expect(writer.take()?.buffer).to.not.equal(large?.buffer);
   });
 
-  it('passes the memory of a larger flush on to another writer, once that flush has left', () => {
+  it('passes the buffer of a large flush to another writer after reuse()', () => {
     const flush = (fill: number, writer = new FrameWriter()) => {
       writer.add(Buffer.alloc(20_000, fill));
       return writer.take() as Buffer;
@@ -187,7 +187,9 @@ describe('frame writer', () => {
     const writer = new FrameWriter();
     const first = flush(1, writer);
     flush(2);
-    expect(first.equals(frame(Buffer.alloc(20_000, 1))), 'what has not left is as it was').to.equal(true);
+    expect(first.equals(frame(Buffer.alloc(20_000, 1))), 'a buffer that is still in flight is unchanged').to.equal(
+      true,
+    );
     writer.reuse();
     writer.reuse();
     const [second, third] = [flush(3), flush(4)];
@@ -195,7 +197,7 @@ describe('frame writer', () => {
     expect(second.equals(frame(Buffer.alloc(20_000, 3)))).to.equal(true);
   });
 
-  it('keeps the memory of few flushes, and of none that is very large', () => {
+  it('pools at most 8 large buffers, and no very large buffer', () => {
     const kept = (bytes: number) => {
       const writers = Array.from({ length: 20 }, () => new FrameWriter());
       const flush = (writer: FrameWriter) => {
@@ -209,7 +211,7 @@ describe('frame writer', () => {
     expect([kept(20_000), kept(100_000)]).to.deep.equal([8, 0]);
   });
 
-  it('puts several frames into one buffer, and the decoder takes them out', () => {
+  it('concatenates several length-prefixed frames into one buffer', () => {
     fc.assert(
       fc.property(bodies, (sent) => {
         const writer = new FrameWriter();
@@ -220,7 +222,7 @@ describe('frame writer', () => {
     );
   });
 
-  it('has nothing to take when nothing was added', () => {
+  it('returns null from take() if nothing was added', () => {
     const writer = new FrameWriter();
     expect(writer.take()).to.equal(null);
     writer.add(Buffer.from('x'));
@@ -230,7 +232,7 @@ describe('frame writer', () => {
     expect(writer.take()).to.equal(null);
   });
 
-  it('copies what is added and never writes into what was taken', () => {
+  it('copies added bodies, and does not overwrite a buffer that was taken', () => {
     const writer = new FrameWriter();
     const body = Buffer.from('first');
     writer.add(body);
@@ -241,7 +243,7 @@ describe('frame writer', () => {
     expect(first).to.deep.equal(frame(Buffer.from('first')));
   });
 
-  it('leaves long bytes where they are, in their place among the others', () => {
+  it('passes a large payload through without copying it, in order with the other frames', () => {
     const [before, after] = [Buffer.from('before'), Buffer.from('after')];
     for (const length of [1, 100_000]) {
       const writer = new FrameWriter();
@@ -258,7 +260,7 @@ describe('frame writer', () => {
     }
   });
 
-  it('refuses a frame over the limit and keeps the others', () => {
+  it('throws for a frame above the size limit, and keeps the other frames', () => {
     const writer = new FrameWriter();
     writer.add(Buffer.from('good'));
     expect(() => writer.add(Buffer.alloc(LIMITS.frame_bytes_max + 1)))

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { Gathering, type InHand } from '../../node/replicas/gathering.js';
 
-describe('a batch of commands', () => {
+describe('proposal batching', () => {
   let gathering: Gathering;
 
   /** True when so many commands wait at that time. Otherwise they leave. */
@@ -23,19 +23,19 @@ describe('a batch of commands', () => {
     gathering = new Gathering();
   });
 
-  it('leaves at once when its client is the only one', () => {
+  it('proposes immediately if there is only one client', () => {
     for (let now = 0; now < 10; now++) {
       expect(waits(1, now)).to.equal(false);
       gathering.answered(now + 0.9);
     }
   });
 
-  it('waits until all who were answered have asked again', () => {
+  it('delays a batch until all clients of the previous batch have sent their next command', () => {
     answered(10);
     expect([1, 34, 63, 64].map((commands) => waits(commands, 10.3))).to.deep.equal([true, true, true, false]);
   });
 
-  it('waits for a millisecond after the answers, and as long as they took, but four at most', () => {
+  it("delays a batch by 1 ms plus the previous batch's latency, and by at most 4 ms", () => {
     const ends = [0.5, 2, 30].map((took_ms) => {
       gathering = new Gathering();
       answered(100, took_ms);
@@ -47,14 +47,14 @@ describe('a batch of commands', () => {
     expect(ends).to.deep.equal([101.5, 103, 104]);
   });
 
-  it('does not wait for those who were answered long ago', () => {
+  it('does not wait for clients whose previous response was sent long ago', () => {
     answered(10);
     expect(waits(1, 50)).to.equal(false);
     gathering.answered(50.5);
     expect(waits(1, 50.6)).to.equal(false);
   });
 
-  it('waits for as long as the disk is busy with earlier commands, and then for their clients', () => {
+  it('delays a batch while the disk is writing earlier commands, and then waits for their clients', () => {
     expect(waits(8, 0)).to.equal(false);
     expect([1, 20].map((now) => waits(56, now, { earlier: 8, isSaving: true }))).to.deep.equal([true, true]);
     expect(waits(56, 21, { earlier: 8 })).to.equal(true);
@@ -62,17 +62,17 @@ describe('a batch of commands', () => {
     expect([56, 64].map((commands) => waits(commands, 23))).to.deep.equal([true, false]);
   });
 
-  it('does not wait for earlier commands that are on a long way', () => {
+  it('stops waiting for earlier commands that are slow to commit while the disk is idle', () => {
     expect(waits(8, 0)).to.equal(false);
     expect([5, 6].map((now) => waits(1, now, { earlier: 8 }))).to.deep.equal([true, false]);
   });
 
-  it('does not wait when it is large', () => {
+  it('proposes a large batch immediately', () => {
     answered(10);
     expect(waits(3, 10.1, { bytes: 256 << 10 })).to.equal(false);
   });
 
-  describe('that has waited in vain', () => {
+  describe('backoff after a delay that gathered no more commands', () => {
     /** Whether the first who asks again has to wait, round by round. `then`: what happens when he does. */
     function rounds(count: number, then: (now: number) => void): number[] {
       return Array.from({ length: count }, (_, round) => {
@@ -88,20 +88,20 @@ describe('a batch of commands', () => {
     const nobodyComes = (now: number) => waits(1, now + 5);
     const allCome = (now: number) => waits(64, now + 1);
 
-    it('is followed by more and more that leave at once, where nobody else comes', () => {
+    it('skips the delay for exponentially more batches while no further commands arrive', () => {
       const waited = rounds(1000, nobodyComes);
       expect(waited.slice(0, 12)).to.deep.equal([1, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0]);
       expect(waited.filter(Boolean).length).to.be.below(12);
     });
 
-    it('lets those leave at once who come by themselves while it is under way', () => {
+    it('proposes independent commands immediately while an earlier batch is in flight', () => {
       answered(10);
       expect([1, 64].map((commands) => waits(commands, 10.5))).to.deep.equal([true, false]);
       const underWay = { earlier: 64, isSaving: true };
       expect([8, 9].map((commands) => waits(commands, 11, underWay))).to.deep.equal([true, false]);
     });
 
-    it('is soon forgotten when waiting is worth it again', () => {
+    it('resets the backoff soon after delays become useful again', () => {
       rounds(1000, nobodyComes);
       expect(rounds(300, allCome).slice(-40)).to.not.include(0);
       expect(rounds(3, nobodyComes)).to.deep.equal([1, 0, 1]);

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { giveWay } from '../../node/storage/store-orders.js';
 
-describe('the thread that writes the state', () => {
+describe("priority of the state store's writer thread", () => {
   if (process.platform !== 'linux') return;
 
   /** A system as it is for others than root. Gives the priority that the thread has at the end. */
@@ -17,11 +17,11 @@ describe('the thread that writes the state', () => {
     return niceness;
   }
 
-  it('gives way to others', () => {
+  it('lowers its priority to niceness 10', () => {
     expect(priority(0)).to.equal(10);
   });
 
-  it('keeps what it was given by `nice -n 19`, and does without where it may not', () => {
+  it('keeps a niceness of 19, and continues unchanged if it may not set its priority', () => {
     expect(priority(19)).to.equal(19);
     expect(priority(0, false)).to.equal(0);
   });

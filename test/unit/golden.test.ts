@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { projectRoot } from '../mutations/source.js';
 import { perform } from './golden/script.js';
 
-describe('the core of Raft, as its golden traces say', () => {
+describe('Raft golden traces', () => {
   const folder = join(projectRoot(), 'test/golden/raft');
   const names = readdirSync(folder).filter((name) => name.endsWith('.txt'));
 
@@ -18,10 +18,10 @@ describe('the core of Raft, as its golden traces say', () => {
       else expect(now).to.equal(script);
     });
 
-  it('a script without its trace is none, nor one that differs from it', () => {
+  it("regenerates a script's trace if its output is missing or wrong", () => {
     const script = readFileSync(join(folder, names[0] ?? ''), 'utf8');
     const bare = script.replaceAll(/^ {4}.*\n/gm, '');
-    expect(perform(bare), 'commands without output get it').to.equal(script);
-    expect(perform(script.replace(/^ {4}\w/m, '    ?')), 'output that is wrong is put right').to.equal(script);
+    expect(perform(bare), 'missing output is added').to.equal(script);
+    expect(perform(script.replace(/^ {4}\w/m, '    ?')), 'wrong output is corrected').to.equal(script);
   });
 });

@@ -14,15 +14,15 @@ const fences = ({ asked }: FakeCluster) => asked.map(({ name, options }: Asked) 
 /** Runs a line and returns its reply. */
 const reply = (cluster: FakeCluster, line: string) => execute(line, contextOf(cluster), new AbortController().signal);
 
-describe('--fence', () => {
-  it('is a lock and a token of it, typed in any of the ways of a flag', () => {
+describe('--fence flag', () => {
+  it('parses "lock:token" in every flag syntax', () => {
     const fence = { lock: 'build', token: 118 };
     for (const line of ['size --fence build:118', 'size --fence=build:118', 'size() --fence "build:118" @n2'])
       expect(parse(line).flags, line).to.deep.equal({ fence });
     expect(parse('enqueue 5 --fence a:b:7').flags).to.deep.equal({ fence: { lock: 'a:b', token: 7 } });
   });
 
-  it('is refused as usage where it is something else, at the place', () => {
+  it('rejects a malformed fence with USAGE and its position', () => {
     for (const fence of ['build', 'build:', ':118', 'build:x', 'build:0', 'build:1.5', '{a:1}', '""']) {
       const { code, details } = failureOf(() => parse(`size --fence ${fence}`));
       expect([code, details['position']], fence).to.deep.equal(['USAGE', 13]);
@@ -30,7 +30,7 @@ describe('--fence', () => {
     expect(failureOf(() => parse('size --fence')).code).to.equal('USAGE');
   });
 
-  it('belongs to every word that a group serves, and is refused, with the reason, by all others', () => {
+  it('is accepted by every command that a Raft group serves, and rejected with an explanation by all others', () => {
     let taken = 0;
     for (const [name, word] of entries()) {
       // The command behind it takes one, or does not.
@@ -53,7 +53,7 @@ describe('--fence', () => {
       expect(entries().find(([one]) => one === name)?.[1].fenced, name).to.equal(undefined);
   });
 
-  it('travels with what the words of the queue ask, and nothing does without it', async () => {
+  it('is sent with the requests of queue commands only if it is given', async () => {
     const cluster = queueCluster();
     for (const line of ['enqueue 5', 'size', 'dequeue']) {
       expect(await reply(cluster, `${line} --fence build:118 --timeout 1s`)).to.include({ ok: true });
@@ -69,7 +69,7 @@ describe('--fence', () => {
     ]);
   });
 
-  it('stops a word that asks nodes before anything is asked', async () => {
+  it('makes a command that queries nodes fail before any request is sent', async () => {
     const cluster = queueCluster();
     const { ok, error } = await reply(cluster, 'status --fence build:118');
     expect(ok).to.equal(false);
@@ -77,7 +77,7 @@ describe('--fence', () => {
     expect(cluster.asked).to.be.empty;
   });
 
-  it('comes through a shell as it was typed', () => {
+  it('is passed through shell arguments unchanged', () => {
     for (const words of [
       ['enqueue', '5', '--fence', 'build:118'],
       ['enqueue', '5', '--fence=build:118'],
@@ -91,7 +91,7 @@ describe('--fence', () => {
     }
   });
 
-  it('takes its parts from variables of a batch, and the whole too', async () => {
+  it('accepts batch file variables for the lock, the token or the whole fence', async () => {
     const cluster = queueCluster();
     const { totals, lines } = await play(
       [

@@ -13,15 +13,15 @@ function offered(line: string): string[] {
   return complete(line.replace('|', ''), cursor, names).candidates.map((one) => one.text);
 }
 
-describe('completion', () => {
-  it('offers every word on an empty line, each with its help', () => {
+describe('command completion', () => {
+  it('offers every command with its help text on an empty line', () => {
     const { from, candidates } = complete('', 0, names);
     expect(from).to.equal(0);
     expect(candidates.map((one) => one.text)).to.deep.equal(entries().map(([name]) => name));
     expect(candidates.every((one) => one.help !== '')).to.equal(true);
   });
 
-  it('completes words, other spellings too', () => {
+  it('completes command names and their aliases', () => {
     expect(offered('enq')).to.deep.equal(['enqueue']);
     expect(offered('ses')).to.deep.equal(['sessions', 'session']);
     expect(offered('qui')).to.deep.equal(['quit']);
@@ -30,7 +30,7 @@ describe('completion', () => {
     expect(offered('xyz')).to.deep.equal([]);
   });
 
-  it('completes arguments by their kind, in both forms', () => {
+  it('completes arguments by their type, in both shell and call syntax', () => {
     expect(offered('transfer ')).to.deep.equal(['n1', 'n2', 'n3']);
     expect(offered('transfer(n')).to.deep.equal(['n1', 'n2', 'n3']);
     expect(offered('use a')).to.deep.equal(['auto']);
@@ -50,7 +50,7 @@ describe('completion', () => {
     expect(offered('transfer(n1 ')).to.deep.equal([]);
   });
 
-  it('completes two sides to the end of the line, naming nothing twice', () => {
+  it('completes both sides of a partition, and offers no node twice', () => {
     const at = (line: string) => complete(line, line.length, names).candidates.map((one) => one.text);
     expect(at('partition ')).to.deep.equal(['n1', 'n2', 'n3', '|']);
     expect(at('partition n1 | n2 ')).to.deep.equal(['n3']);
@@ -60,7 +60,7 @@ describe('completion', () => {
     expect(offered('lose n2 ')).to.deep.equal(['1%', '10%', '30%']);
   });
 
-  it('completes flags that are not there yet, and their values', () => {
+  it('completes flags that have not been given yet, and their values', () => {
     expect(offered('log --')).to.deep.equal(['--from', '--group', '--json', '--timeout']);
     expect(offered('log --from 3 --')).to.deep.equal(['--group', '--json', '--timeout']);
     expect(offered('log 5 ')).to.deep.equal(['--from', '--group']);
@@ -71,7 +71,7 @@ describe('completion', () => {
     expect(offered('log -- ')).to.deep.equal([]);
   });
 
-  it('offers --yes only where something is destroyed', () => {
+  it('offers --yes only for destructive commands', () => {
     expect(offered('dequeue --y')).to.deep.equal([]);
     expect(offered('revoke build --y')).to.deep.equal(['--yes']);
     expect(offered('session 4 --y')).to.deep.equal([]);
@@ -79,24 +79,24 @@ describe('completion', () => {
     expect(offered('session(4, kill) --y')).to.deep.equal(['--yes']);
   });
 
-  it('completes nodes after @', () => {
+  it('completes node IDs after @', () => {
     expect(offered('status @')).to.deep.equal(['@n1', '@n2', '@n3']);
     expect(offered('size() @n2')).to.deep.equal(['@n2']);
   });
 
-  it('offers nothing inside quotes, brackets and free values', () => {
+  it('offers nothing inside quotes, brackets and free-form values', () => {
     for (const line of ['enqueue ', 'enqueue "en', 'enqueue {a', 'enqueue(["', 'enqueue "a"', 'nonsense '])
       expect(offered(line), line).to.deep.equal([]);
   });
 
-  it('replaces what stands between the word start and the cursor', () => {
+  it('replaces the text from the start of the token to the cursor', () => {
     expect(complete('transfer n', 10, names).from).to.equal(9);
     expect(complete('transfer(n', 10, names).from).to.equal(9);
     expect(complete('log --f 5', 7, names)).to.deep.include({ from: 4 });
     expect(offered('lo|g 5')).to.deep.equal(['locks', 'lock', 'log', 'lose']);
   });
 
-  it('never throws and stays within the line', () => {
+  it('never throws, and returns a position within the line for any input', () => {
     const typed = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.constantFrom('log(', 'log (', 'enqueue {', 'x(,', '"', '-- @', '('),
@@ -110,7 +110,7 @@ describe('completion', () => {
     );
   });
 
-  it('offers only what parses', () => {
+  it('offers only candidates that parse', () => {
     for (const line of [
       'transfer ',
       'session 4 ',
@@ -126,8 +126,8 @@ describe('completion', () => {
   });
 });
 
-describe('signatures', () => {
-  it('show the word being typed in its form', () => {
+describe('command signatures', () => {
+  it('shows the signature of the command being typed, in the syntax being used', () => {
     expect(signature('log')).to.equal('log [n=20] [--from index] [--group group]');
     expect(signature('log(5')).to.equal('log([n=20]) [--from index] [--group group]');
     expect(signature('partition')).to.equal('partition n1 | n2 n3 [--one-way]');
@@ -143,14 +143,14 @@ describe('signatures', () => {
   });
 });
 
-describe('help', () => {
-  it('lists every word with its one line', () => {
+describe('command help', () => {
+  it('lists every command with its one-line summary', () => {
     const text = help();
     for (const [name, word] of entries())
       expect(text).to.match(new RegExp(`^  ${name}\\b.*${literal(word.help)}$`, 'm'));
   });
 
-  it('explains every word: usage, flags, result, and examples that parse', () => {
+  it("shows each command's usage, flags and result, with examples that parse", () => {
     for (const [name, word] of entries()) {
       const text = help(name);
       expect(text).to.contain(usage(name)).and.contain(word.help).and.contain(word.returns);
@@ -163,7 +163,7 @@ describe('help', () => {
     }
   });
 
-  it('keeps its prose to lines that fit the narrowest screen', () => {
+  it('wraps prose at 72 columns to fit the narrowest screen', () => {
     const texts = [help(), ...entries().map(([name]) => help(name).replace(usage(name), ''))];
     for (const line of texts.flatMap((text) => text.split('\n'))) {
       const isProse = !/^( |returns )/.test(line);
@@ -171,7 +171,7 @@ describe('help', () => {
     }
   });
 
-  it('begins a line with every paragraph, and breaks it only where the next word would not fit', () => {
+  it('starts each paragraph on a new line, and wraps only where the next word would not fit', () => {
     for (const [name, { text }] of entries()) {
       for (const paragraph of text.split('\n')) {
         const broken = paragraph.split(' ').map(literal).join('[ \n]');
@@ -184,11 +184,11 @@ describe('help', () => {
     }
   });
 
-  it('explains the exit codes where one leaves', () => {
+  it('lists the exit codes in the help for exit and quit', () => {
     expect(help('quit')).to.equal(help('exit')).and.contain('130');
   });
 
-  it('asks what was meant', () => {
+  it('suggests a command for a misspelled name', () => {
     const error = failureOf(() => help('dequeu'));
     expect(error.code).to.equal('UNKNOWN_WORD');
     expect(error.details).to.include({ suggestion: 'dequeue' });

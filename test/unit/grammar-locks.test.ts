@@ -22,8 +22,8 @@ function offered(line: string): string[] {
   return complete(line, line.length, names).candidates.map((one) => one.text);
 }
 
-describe('acquire and try', () => {
-  it('take one lock or several, in both forms, and flags anywhere', () => {
+describe('parsing of acquire and try', () => {
+  it('accepts one or more locks in shell or call syntax, with flags in any position', () => {
     expect(meaning('acquire(a, b) --mode s,x --wait 5s')).to.deep.equal(meaning('acquire --wait 5s a --mode s,x b'));
     expect(parse('acquire a b --mode s,x --hold 1m --delay 0 --note "at night"')).to.deep.include({
       arguments: { locks: ['a', 'b'] },
@@ -34,7 +34,7 @@ describe('acquire and try', () => {
     expect(parse('acquire -- --a').arguments).to.deep.equal({ locks: ['--a'] });
   });
 
-  it('refuse what is no lock, and say where', () => {
+  it('rejects invalid lock names, modes and notes, and reports the position', () => {
     expect(wrong('acquire')).to.deep.equal(['USAGE', 7]);
     expect(wrong('acquire a b a')).to.deep.equal(['USAGE', 12]);
     expect(wrong('acquire a {b: 1}')).to.deep.equal(['USAGE', 10]);
@@ -52,15 +52,15 @@ describe('acquire and try', () => {
   });
 });
 
-describe('a fence', () => {
-  it('is a lock and a token, with --fence on every word that a group serves', () => {
+describe('parsing of fences', () => {
+  it('parses "lock:token" as an argument, and as --fence on every command that a Raft group serves', () => {
     expect(parse('fence build:118').arguments).to.deep.equal({ fence: { lock: 'build', token: 118 } });
     expect(parse('fence a:b:7').arguments).to.deep.equal({ fence: { lock: 'a:b', token: 7 } });
     for (const line of ['enqueue 5', 'dequeue', 'size', 'acquire a', 'release a', 'locks', 'sem p', 'revoke a'])
       expect(parse(`${line} --fence build:118`).flags, line).to.deep.include({ fence: { lock: 'build', token: 118 } });
   });
 
-  it('is refused where nobody could check it', () => {
+  it('rejects --fence on commands that no Raft group serves', () => {
     for (const line of ['status', 'log', 'kill n1', 'help', 'sessions']) {
       const error = failureOf(() => parse(`${line} --fence build:118`));
       expect(error.code, line).to.equal('USAGE');
@@ -68,14 +68,14 @@ describe('a fence', () => {
     }
   });
 
-  it('is refused when it is none', () => {
+  it('rejects a malformed fence', () => {
     for (const text of ['build', 'build:', ':5', 'build:0', 'build:-1', 'build:1.5', 'build:x', '9007199254740993:'])
       expect(wrong(`fence ${text}`), text).to.deep.equal(['USAGE', 6]);
   });
 });
 
-describe('the other words of locks', () => {
-  it('say what running them does', () => {
+describe('parsing of other lock and semaphore commands', () => {
+  it('classifies each command as reading, changing or destructive', () => {
     const effect = (line: string) => parse(line).effect;
     expect(['release a', 'convert a x', 'sem p acquire', 'sem p set 3'].map(effect)).to.deep.equal(
       Array(4).fill('changes'),
@@ -86,7 +86,7 @@ describe('the other words of locks', () => {
     expect(effect('revoke a --after 10s')).to.equal('destroys');
   });
 
-  it('take a mode, a token, permits', () => {
+  it('parses lock modes, tokens and permit counts', () => {
     expect(parse('convert a u').arguments).to.deep.equal({ lock: 'a', mode: 'u' });
     expect(wrong('convert a')).to.deep.equal(['USAGE', 9]);
     expect(wrong('convert a X')).to.deep.equal(['USAGE', 10]);
@@ -97,7 +97,7 @@ describe('the other words of locks', () => {
     expect(wrong('sem p take')).to.deep.equal(['USAGE', 6]);
   });
 
-  it('are completed with the locks that are held, and with modes', () => {
+  it('completes the names of held locks, lock modes and semaphore actions', () => {
     expect(offered('release ')).to.deep.equal(['build', 'deploy']);
     expect(offered('convert b')).to.deep.equal(['build']);
     expect(offered('convert build ')).to.deep.equal(['x', 'u', 's']);
@@ -108,7 +108,7 @@ describe('the other words of locks', () => {
     expect(offered('status --f')).to.deep.equal([]);
   });
 
-  it('show their signatures', () => {
+  it('shows the signatures of acquire, convert, sem and fence', () => {
     expect(signature('acquire')).to.equal(
       'acquire lock... [--wait duration] [--mode mode] [--hold duration] [--delay duration] [--note text]',
     );

@@ -17,8 +17,8 @@ function wrong(line: string): unknown[] {
   return [error.code, position];
 }
 
-describe('a command line', () => {
-  it('means the same with and without parentheses', () => {
+describe('command line parser', () => {
+  it('parses a command identically with and without parentheses', () => {
     expect(meaning('enqueue(5)')).to.deep.equal(meaning('enqueue 5'));
     expect(meaning('dequeue() --wait 5s @n2')).to.deep.equal(meaning('dequeue --wait 5s @n2'));
     expect(meaning(' log( 50 ) --from 100 --json ')).to.deep.equal(meaning('log 50 --from=100 --json'));
@@ -26,15 +26,15 @@ describe('a command line', () => {
     expect(meaning('status')).to.deep.equal(meaning('status()'));
   });
 
-  it('keeps the line as typed', () => {
+  it('keeps the original text of the line', () => {
     expect(parse('  enqueue( 5 ) ').line).to.equal('  enqueue( 5 ) ');
   });
 
-  it('knows the other spellings of a word', () => {
+  it('resolves command aliases', () => {
     expect(['exit', 'quit', '-1'].map((line) => parse(line).word)).to.deep.equal(['exit', 'exit', 'exit']);
   });
 
-  it('names a node by its last token only, and not in quotes, parentheses or after --', () => {
+  it('treats a trailing @name as the target node, but not in quotes, in parentheses or after --', () => {
     expect(meaning('enqueue @home @n2'))
       .to.include({ node: 'n2' })
       .and.deep.include({ arguments: { x: '@home' } });
@@ -50,7 +50,7 @@ describe('a command line', () => {
     expect(wrong('enqueue @n2')).to.deep.equal(['USAGE', 11]);
   });
 
-  it('names a node in front of its flags, too, unless that is a value that the word needs', () => {
+  it('accepts @node before the flags, unless the command needs that token as a value', () => {
     expect(meaning('size @n2 --json')).to.deep.equal(meaning('size --json @n2'));
     expect(meaning('size() @n2 --json')).to.deep.equal(meaning('size --json @n2'));
     expect(meaning('write k v @n2 --expire 5s')).to.deep.equal(meaning('write k v --expire 5s @n2'));
@@ -61,20 +61,20 @@ describe('a command line', () => {
     });
   });
 
-  it('takes flags anywhere after the word, up to --', () => {
+  it('accepts flags anywhere between the command name and --', () => {
     expect(meaning('log --from 3 5')).to.deep.equal(meaning('log 5 --from 3'));
     expect(meaning('enqueue -- --json')).to.deep.include({ arguments: { x: '--json' }, flags: {} });
     expect(meaning('enqueue "--json"')).to.deep.include({ arguments: { x: '--json' }, flags: {} });
     expect(meaning('enqueue -5')).to.deep.include({ arguments: { x: -5 } });
   });
 
-  it('fills in defaults, and lets a flag stand in for an argument', () => {
+  it('fills in default arguments, and lets a flag replace an argument', () => {
     expect(meaning('log')).to.deep.include({ arguments: { n: 20 } });
     expect(meaning('enqueue --file "a b"')).to.deep.include({ arguments: {}, flags: { file: 'a b' } });
     expect(wrong('enqueue 5 --file x')).to.deep.equal(['USAGE', 8]);
   });
 
-  it('tells what running it does', () => {
+  it('classifies a command as having no effect, reading, changing or destructive', () => {
     const effect = (line: string) => parse(line).effect;
     expect(['help', 'status', 'enqueue 5', 'session 4', 'session 4 kill'].map(effect)).to.deep.equal([
       'none',
@@ -85,7 +85,7 @@ describe('a command line', () => {
     ]);
   });
 
-  it('refuses flags inside the parentheses and values after them', () => {
+  it('rejects flags inside the parentheses and values after them', () => {
     expect(wrong('enqueue(--json)')).to.deep.equal(['USAGE', 8]);
     expect(wrong('enqueue(5, --timeout 5s)')).to.deep.equal(['USAGE', 21]);
     expect(wrong('dequeue(@n2)')).to.deep.equal(['USAGE', 8]);
@@ -93,7 +93,7 @@ describe('a command line', () => {
     expect(wrong('enqueue(5)6')).to.deep.equal(['USAGE', 10]);
   });
 
-  it('says where parentheses are wrong', () => {
+  it('reports the position of unbalanced parentheses and misplaced commas', () => {
     expect(wrong('enqueue(')).to.deep.equal(['USAGE', 7]);
     expect(wrong('enqueue(5')).to.deep.equal(['USAGE', 7]);
     expect(wrong('enqueue(5,')).to.deep.equal(['USAGE', 7]);
@@ -103,7 +103,7 @@ describe('a command line', () => {
     expect(wrong('enqueue(f(x))')).to.deep.equal(['USAGE', 9]);
   });
 
-  it('refuses a second value for enqueue and names the quotes that make one of both', () => {
+  it('rejects a second value for enqueue, and suggests quoting', () => {
     for (const line of ['enqueue(jobs, 5)', 'enqueue jobs 5']) {
       const error = failureOf(() => parse(line));
       expect(error.code).to.equal('USAGE');
@@ -111,7 +111,7 @@ describe('a command line', () => {
     }
   });
 
-  it('names quotes that other programs have made', () => {
+  it('explains typographic quotes and quotes added by a spreadsheet export', () => {
     const message = (line: string) => failureOf(() => parse(line)).message;
     expect(message('enqueue “hello world”')).to.match(/^typographic quotes do not delimit a string/);
     expect(parse('write title “hello”').notes[0]).to.match(
@@ -122,7 +122,7 @@ describe('a command line', () => {
     );
   });
 
-  it('refuses what is missing, too much, unknown or given twice', () => {
+  it('rejects missing, extra, unknown, duplicate and invalid arguments or flags', () => {
     expect(wrong('transfer')).to.deep.equal(['USAGE', 8]);
     expect(wrong('status all')).to.deep.equal(['USAGE', 7]);
     expect(wrong('log --wait 5s')).to.deep.equal(['USAGE', 4]);
@@ -134,7 +134,7 @@ describe('a command line', () => {
     expect(wrong(`use ${'n'.repeat(33)}`)).to.deep.equal(['USAGE', 4]);
   });
 
-  it('says what is missing or expected as its usage shows it', () => {
+  it('names a missing or invalid argument as the usage text does', () => {
     const message = (line: string) => failureOf(() => parse(line)).message;
     expect(message('acquire')).to.match(/^missing argument <lock>; usage: acquire lock\.\.\./);
     expect(message('ack')).to.match(/^missing argument <receipt>; usage: ack receipt\.\.\./);
@@ -143,7 +143,7 @@ describe('a command line', () => {
     expect(message('queue jobs remove --yes')).to.equal('remove needs a message ID, as listed by `peek`');
   });
 
-  it('names two sides, with or without spaces around the bar', () => {
+  it('parses both sides of a partition, with or without spaces around the bar', () => {
     const sides = { arguments: { sides: { left: ['n1'], right: ['n2', 'n3'] } } };
     expect(meaning('partition n1 | n2 n3')).to.deep.include(sides);
     expect(meaning('partition n1|n2 n3')).to.deep.include(sides);
@@ -152,7 +152,7 @@ describe('a command line', () => {
     expect(meaning('partition --one-way "n1" | n2 n3')).to.deep.include({ ...sides, flags: { 'one-way': true } });
   });
 
-  it('says what is wrong with two sides, and where', () => {
+  it('reports the position of an error in the sides of a partition', () => {
     expect(wrong('partition')).to.deep.equal(['USAGE', 9]);
     expect(wrong('partition n1 n2')).to.deep.equal(['USAGE', 15]);
     expect(wrong('partition n1 |')).to.deep.equal(['USAGE', 14]);
@@ -163,7 +163,7 @@ describe('a command line', () => {
     expect(wrong(`partition n1 | ${'n'.repeat(33)}`)).to.deep.equal(['USAGE', 15]);
   });
 
-  it('asks what was meant', () => {
+  it('suggests a correction for a misspelled command, flag or keyword', () => {
     const meant = (line: string) => {
       const { suggestion } = failureOf(() => parse(line)).details;
       return suggestion;
@@ -178,13 +178,13 @@ describe('a command line', () => {
     expect(meant('xyzzy')).to.equal(undefined);
   });
 
-  it('asks for nothing when it is empty or a comment', () => {
+  it('treats an empty line or a comment as blank', () => {
     expect(['', '   ', '# enqueue(5)', '  #x'].map(isBlank)).to.deep.equal([true, true, true, true]);
     expect(isBlank('size # 5')).to.equal(false);
     expect(wrong('# x')).to.deep.equal(['USAGE', 0]);
   });
 
-  it('may be as long as 1 MiB, and no longer', () => {
+  it('accepts lines of up to 1 MiB and rejects longer lines', () => {
     const line = `enqueue "${'x'.repeat(LINE_BYTES_MAX - 10)}"`;
     expect(meaning(line)).to.deep.include({ arguments: { x: 'x'.repeat(LINE_BYTES_MAX - 10) } });
     expect(wrong(`${line} `)).to.deep.equal(['USAGE', 0]);
@@ -193,7 +193,7 @@ describe('a command line', () => {
     expect(wrong(`enqueue -- ${'a '.repeat(500_000)}`)).to.deep.equal(['USAGE', 13]);
   });
 
-  it('ends in a command or a ConcordError, whatever is typed', () => {
+  it('returns a command or throws a ConcordError with a position for any input', () => {
     const pieces = fc.constantFrom(
       'enqueue',
       'log',
@@ -242,8 +242,8 @@ describe('a command line', () => {
   });
 });
 
-describe("a shell's arguments", () => {
-  it('each stay one token', () => {
+describe('conversion of shell arguments to a command line', () => {
+  it('keeps each shell argument as one token', () => {
     const value = (...words: string[]) => (parse(lineOf(words)).arguments as { x: unknown }).x;
     expect(value('enqueue', '5')).to.equal(5);
     expect(value('enqueue', '"5"')).to.equal('5');

@@ -19,21 +19,21 @@ function positionOf(line: string): unknown {
   return position;
 }
 
-describe('a part of a whole', () => {
+describe('percentage arguments', () => {
   const part = (text: string) => (parse(`lose n2 ${text}`).arguments as { part: number }).part;
 
-  it('is typed in percent', () => {
+  it('accepts 0% to 100%, including fractions', () => {
     expect(['0%', '10%', '2.5%', '100%'].map(part)).to.deep.equal([0, 10, 2.5, 100]);
   });
 
-  it('is nothing else', () => {
+  it('rejects a value that is out of range, quoted or lacks a single percent sign', () => {
     for (const text of ['10', '101%', '-1%', '%', '1e1%', '"10%"', '10%%'])
       expect(positionOf(`lose n2 ${text}`), text).to.equal(8);
   });
 });
 
-describe('values', () => {
-  it('takes a token that is JSON as that value', () => {
+describe('parsing of values', () => {
+  it('parses a token that is valid JSON as that value', () => {
     expect(valueIn('41')).to.equal(41);
     expect(valueIn('-5')).to.equal(-5);
     expect(valueIn('1.5e3')).to.equal(1500);
@@ -44,7 +44,7 @@ describe('values', () => {
     expect(valueIn('"a \\"b\\", (c) \\u00e9"')).to.equal('a "b", (c) é');
   });
 
-  it('takes for a text what looks like a number and would lose letters as one', () => {
+  it('keeps a numeric-looking token as a string if parsing it as a number would lose characters', () => {
     for (const text of [
       '72225e2',
       '1E5',
@@ -56,10 +56,10 @@ describe('values', () => {
       '1e-400',
     ])
       expect(valueIn(text), text).to.equal(text);
-    expect([valueIn('1e-7'), valueIn('1e+21')], 'as replies write them').to.deep.equal([1e-7, 1e21]);
+    expect([valueIn('1e-7'), valueIn('1e+21')], 'exponent notation as used in replies').to.deep.equal([1e-7, 1e21]);
   });
 
-  it('says which numbers come back in other letters', () => {
+  it('adds a note if a number will be printed differently than it was typed', () => {
     const notes = (line: string) => parse(line).notes;
     expect(notes('write v 3.10')).to.deep.equal([
       '3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
@@ -70,7 +70,7 @@ describe('values', () => {
       expect(notes(`write v ${text}`), text).to.deep.equal([]);
   });
 
-  it('takes any other token as itself', () => {
+  it('parses any token that is not JSON as a string', () => {
     for (const text of [
       'abc',
       '007',
@@ -90,7 +90,7 @@ describe('values', () => {
       expect(valueIn(text)).to.equal(text);
   });
 
-  it('runs brackets to the matching one, and needs no quotes around keys', () => {
+  it('parses nested objects and arrays, with or without quotes around keys', () => {
     expect(valueIn('{a: 1, "b c": [true, null, "x ) , }"], tag-1: {}}')).to.deep.equal({
       a: 1,
       'b c': [true, null, 'x ) , }'],
@@ -100,7 +100,7 @@ describe('values', () => {
     expect(valueIn('[[1,2],[3]]')).to.deep.equal([[1, 2], [3]]);
   });
 
-  it('keeps every JSON value as it is', () => {
+  it('parses every JSON value unchanged', () => {
     fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 4 }), (value) => {
         const text = JSON.stringify(value);
@@ -110,7 +110,7 @@ describe('values', () => {
     );
   });
 
-  it('takes hex: as bytes, and only in pairs of digits', () => {
+  it('parses `hex:` followed by pairs of hex digits as bytes, and rejects other digits', () => {
     expect(valueIn('hex:00fF')).to.deep.equal(Buffer.from([0, 255]));
     expect(valueIn('hex:')).to.deep.equal(Buffer.alloc(0));
     expect(valueIn('"hex:00ff"')).to.equal('hex:00ff');
@@ -118,7 +118,7 @@ describe('values', () => {
     expect(positionOf('enqueue hex:zz')).to.equal(8);
   });
 
-  it('refuses within brackets, where text has quotes, what would be rounded, and nothing else', () => {
+  it('rejects a number inside an array or object only if it would be rounded or overflow', () => {
     expect(valueIn('9007199254740991')).to.equal(Number.MAX_SAFE_INTEGER);
     expect(valueIn('[1e21, -1.5e300, 1000000000000000000000, 72225e2, 0.10000000000000001]')).to.deep.equal([
       1e21, -1.5e300, 1e21, 7222500, 0.1,
@@ -128,7 +128,7 @@ describe('values', () => {
     expect(positionOf('enqueue [1e400]')).to.equal(9);
   });
 
-  it('says where brackets and quotes are wrong', () => {
+  it('reports the position of malformed brackets and quotes', () => {
     expect(positionOf('enqueue "abc')).to.equal(8);
     expect(positionOf('enqueue {a: 1')).to.equal(8);
     expect(positionOf('enqueue {a 1}')).to.equal(11);
@@ -141,20 +141,20 @@ describe('values', () => {
     expect(positionOf('enqueue "\\x"')).to.equal(8);
   });
 
-  it('bounds how deep brackets nest', () => {
+  it('limits nesting to 32 levels', () => {
     expect(valueIn(`${'['.repeat(32)}${']'.repeat(32)}`)).to.be.an('array');
     expect(positionOf(`enqueue ${'['.repeat(33)}${']'.repeat(33)}`)).to.equal(40);
     expect(positionOf(`enqueue ${'['.repeat(500_000)}`)).to.equal(40);
   });
 
-  it('reads durations in ms, s, m, h, d, and 0', () => {
+  it('parses durations with the units ms, s, m, h and d, and a bare 0', () => {
     const wait = (text: string) => (parse(`dequeue --wait ${text}`).flags as { wait: number }).wait;
     expect(['200ms', '5s', '2m', '1h', '0'].map(wait)).to.deep.equal([200, 5000, 120_000, 3_600_000, 0]);
     for (const text of ['5', '5 s', '1.5s', '-1s', '"5s"', '5w', '99999999999999999999d', '[1]'])
       expect(positionOf(`dequeue --wait ${text}`), text).to.equal(15);
   });
 
-  it('takes months and years for what is kept, and no more than a timer holds for what is waited for', () => {
+  it('accepts long durations for expiry and delay, and caps waits at the maximum timer duration', () => {
     const day = 86_400_000;
     expect(parse('write k v --expire 30d').flags).to.include({ expire: 30 * day });
     expect(parse('produce q v --delay 720h --every 365d').flags).to.include({ delay: 30 * day, every: 365 * day });
@@ -167,8 +167,8 @@ describe('values', () => {
   });
 });
 
-describe('values as text', () => {
-  it('are what would be typed', () => {
+describe('formatting of values', () => {
+  it('formats values as they would be typed', () => {
     expect(write(5)).to.equal('5');
     expect(write('abc')).to.equal('abc');
     expect(write('5')).to.equal('"5"');
@@ -179,12 +179,12 @@ describe('values as text', () => {
     expect(write(null)).to.equal('null');
   });
 
-  it('hide no control character and no direction mark', () => {
+  it('escapes control characters and bidirectional overrides', () => {
     expect(write('a\u001b[2Jb\u009b')).to.equal('"a\\u001b[2Jb\\u009b"');
     expect(write({ k: '\u202egnp.exe' })).to.equal('{"k":"\\u202egnp.exe"}');
   });
 
-  it('read back as the same value, in both forms', () => {
+  it('produces text that parses back to the same value, in shell and call syntax', () => {
     const text = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.string({ unit: 'grapheme' }),
@@ -199,7 +199,7 @@ describe('values as text', () => {
     );
   });
 
-  it('give bytes as {"$bytes": base64} in JSON, however deep', () => {
+  it('converts bytes to {"$bytes": base64} in JSON output at any depth', () => {
     expect(toJson({ a: [Buffer.from([0, 255])] })).to.deep.equal({ a: [{ $bytes: 'AP8=' }] });
   });
 });

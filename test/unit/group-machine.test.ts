@@ -22,8 +22,8 @@ const B = 12;
 
 const shard = () => new Replica(shardMachine('s0'));
 
-describe('a group machine', () => {
-  it('runs a command once, however often its entry is in the log', () => {
+describe('Raft group state machine', () => {
+  it('executes a command once, even if the log contains it several times', () => {
     const s0 = shard();
     for (let i = 0; i < 3; i++) expect(s0.ask(A, 1, 'queue.enqueue', [valueBytes('x')])).to.equal(1);
     expect(s0.look('queue.size', [])).to.equal(1);
@@ -31,7 +31,7 @@ describe('a group machine', () => {
     expect(s0.ask(B, 2, 'queue.dequeue', [0])).to.equal(null);
   });
 
-  it('tells whose command it was', () => {
+  it('returns the session and sequence number of the applied command', () => {
     expect(shard().run(A, 1, 'queue.enqueue', [valueBytes('x')])).to.deep.include({
       session: A,
       lane: 1,
@@ -40,14 +40,14 @@ describe('a group machine', () => {
     });
   });
 
-  it('keeps a refusal by a service as the reply of its number', () => {
+  it("caches a service's rejection as the response to that sequence number", () => {
     const s0 = shard();
     expect(s0.ask(A, 1, 'queue.enqueue', [valueBytes('x')], { name: 'no\nname' })).to.equal('INVALID');
     expect(s0.ask(A, 1, 'queue.enqueue', [valueBytes('x')])).to.equal('INVALID');
     expect(s0.ask(A, 2, 'queue.enqueue', [valueBytes('x')])).to.equal(1);
   });
 
-  it('does not know what is served elsewhere', () => {
+  it('rejects operations of another Raft group, reads sent as commands, and commands sent as reads', () => {
     const s0 = shard();
     expect(s0.ask(A, 1, 'session.close', [A])).to.equal('UNKNOWN_COMMAND');
     expect(s0.look('session.list', [])).to.equal('UNKNOWN_COMMAND');
@@ -56,29 +56,29 @@ describe('a group machine', () => {
     expect(s0.ask(0, 0, 'session.open', ['cli-1', 10_000])).to.equal('INVALID');
   });
 
-  it('does not run a command of another group, nor touch its lane', () => {
+  it('rejects a command addressed to another Raft group without creating a lane', () => {
     const s0 = shard();
     expect(s0.ask(A, 1, 'queue.enqueue', [valueBytes('x')], { group: 's1' })).to.equal('INVALID');
     expect(s0.machine.hasLane(A)).to.equal(false);
   });
 
-  it('has no lane number 0', () => {
+  it('rejects sequence number 0', () => {
     const s0 = shard();
     expect(s0.ask(A, 0, 'queue.enqueue', [valueBytes('x')])).to.equal('INVALID');
     expect(s0.machine.outcome(A, 0)).to.equal(undefined);
   });
 
-  it('closes the number of a command that never came, and answers one that ran', () => {
+  it('cancels a command that has not arrived on lane.void, and returns the response of one that has run', () => {
     const s0 = shard();
     expect(s0.ask(A, 1, 'lane.void', [])).to.equal('VOID');
-    expect(s0.ask(A, 1, 'queue.enqueue', [valueBytes('late')]), 'a late copy').to.equal('VOID');
+    expect(s0.ask(A, 1, 'queue.enqueue', [valueBytes('late')]), 'a late duplicate').to.equal('VOID');
     expect(s0.ask(A, 2, 'queue.enqueue', [valueBytes('x')])).to.equal(1);
     expect(s0.ask(A, 2, 'lane.void', [])).to.equal(1);
     expect(s0.ask(A, 4, 'lane.void', [])).to.equal('LANE_GAP');
     expect(s0.look('queue.size', [])).to.equal(1);
   });
 
-  it('confirms and voids even when the session is over its limit of bytes', () => {
+  it('runs lane.confirm and lane.void even if the session exceeds its byte limit', () => {
     const tables = new Tables();
     const s0 = new Replica(shardMachine('s0', tables, { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }));
     expect(s0.ask(A, 1, 'queue.dequeue', [1000])).to.equal('PENDING');
@@ -89,7 +89,7 @@ describe('a group machine', () => {
     expect(s0.ask(A, 4, 'queue.dequeue', [0])).to.equal(null);
   });
 
-  it('refuses the wait of a session that cannot take a message, and keeps the message', () => {
+  it('rejects a waiting dequeue with WAIT_LIMIT if its session exceeds its byte limit, and keeps the message', () => {
     const s0 = new Replica(shardMachine('s0', new Tables(), { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }));
     s0.run(A, 1, 'queue.dequeue', [1000]);
     s0.run(A, 2, 'queue.dequeue', [1000]);
@@ -99,7 +99,7 @@ describe('a group machine', () => {
     expect(s0.look('queue.size', [])).to.equal(1);
   });
 
-  it('lets a session wait for so many things at once', () => {
+  it('limits a session to 1,024 waiting commands with unconfirmed outcomes', () => {
     const s0 = shard();
     for (let lane = 1; lane <= 1024; lane++) s0.run(A, lane, 'queue.dequeue', [1000], { confirmed: lane - 1 });
     expect(s0.ask(A, 1025, 'queue.dequeue', [1000], { confirmed: 1024 })).to.equal('WAIT_LIMIT');
@@ -109,7 +109,7 @@ describe('a group machine', () => {
     expect(s0.ask(A, 1028, 'queue.dequeue', [1000], { confirmed: 1027 })).to.equal('PENDING');
   });
 
-  it('counts what it ignores, and lets time pass all the same', () => {
+  it('ignores and counts malformed entries, but still advances time for them', () => {
     const s0 = shard();
     const bad = [
       Buffer.alloc(0),
@@ -135,7 +135,7 @@ describe('a group machine', () => {
     expect(s0.apply(Buffer.from([255])).settled).to.have.length(1);
   });
 
-  it('reports as settled only what was pending', () => {
+  it("ignores a service's attempt to settle a command that is not pending", () => {
     const declaration = {
       home: 'shard',
       operations: { 'queue.dequeue': QUEUES.operations['queue.dequeue'] },
@@ -156,7 +156,7 @@ describe('a group machine', () => {
     expect(s0.run(A, 1, 'queue.dequeue', [0])).to.deep.include({ outcome: PENDING, settled: [] });
   });
 
-  it('goes on from its rows', () => {
+  it('restores lanes, waiters and message IDs from stored rows', () => {
     const tables = new Tables();
     const before = new Replica(shardMachine('s0', tables));
     before.run(A, 1, 'queue.enqueue', [valueBytes('x')]);
@@ -180,23 +180,23 @@ describe('a group machine', () => {
   });
 });
 
-describe('a shard', () => {
+describe('session lanes in a shard', () => {
   const enqueue = (lane: number) => envelopeOf('s0', A, lane, 'queue.enqueue', [valueBytes(lane)]);
 
-  it('takes a session for dead that has no lane, unless it was seen alive', () => {
+  it('treats a session without a lane as expired, unless the entry states that the session was alive', () => {
     const s0 = shard();
     expect(answer(s0.apply(commandEntry(enqueue(1))).outcome)).to.equal('SESSION_EXPIRED');
     expect(answer(s0.apply(firstCommandEntry(20, enqueue(1))).outcome)).to.equal(1);
     expect(answer(s0.apply(commandEntry(enqueue(2))).outcome)).to.equal(2);
   });
 
-  it('begins a lane with its first number only', () => {
+  it('creates a lane only for sequence number 1', () => {
     const s0 = shard();
     expect(answer(s0.apply(firstCommandEntry(20, enqueue(2))).outcome)).to.equal('LANE_GAP');
     expect(s0.machine.hasLane(A)).to.equal(false);
   });
 
-  it('asks to look again when the session was seen before the latest sweep', () => {
+  it('responds with RETRY if the session was last seen alive before the latest sweep', () => {
     const s0 = shard();
     s0.apply(sweepEntry(50, []));
     expect(answer(s0.apply(firstCommandEntry(49, enqueue(1))).outcome)).to.equal('RETRY');
@@ -204,7 +204,7 @@ describe('a shard', () => {
     expect(answer(s0.apply(firstCommandEntry(50, enqueue(1))).outcome)).to.equal(1);
   });
 
-  it('does not look at the horizon where there is a lane', () => {
+  it('skips the sweep horizon check for a session that already has a lane', () => {
     const s0 = shard();
     s0.apply(firstCommandEntry(20, enqueue(1)));
     s0.apply(sweepEntry(50, []));
@@ -212,7 +212,7 @@ describe('a shard', () => {
     expect(answer(s0.apply(commandEntry(enqueue(3))).outcome)).to.equal(3);
   });
 
-  it('never brings a swept lane back, whatever copies of its commands come late', () => {
+  it('never recreates a swept lane from late duplicates of its commands', () => {
     const s0 = shard();
     const late = [1, 2, 3].flatMap((lane) => [commandEntry(enqueue(lane)), firstCommandEntry(20, enqueue(lane))]);
     s0.apply(firstCommandEntry(20, enqueue(1)));
@@ -223,7 +223,7 @@ describe('a shard', () => {
     expect([...s0.machine.sessions()]).to.deep.equal([]);
   });
 
-  it('hands no message to a session that was swept', () => {
+  it('delivers no message to a session that was swept', () => {
     const s0 = shard();
     s0.run(A, 1, 'queue.dequeue', [1000]);
     s0.run(B, 1, 'queue.dequeue', [1000]);
@@ -233,17 +233,17 @@ describe('a shard', () => {
     expect(s0.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('sweeps whom it has, once, and nobody opened since', () => {
+  it('sweeps each listed session once, and skips unknown sessions and those opened since the horizon', () => {
     const s0 = shard();
     s0.run(A, 1, 'queue.dequeue', [0]);
     s0.run(50, 1, 'queue.dequeue', [0]);
     expect(s0.apply(sweepEntry(50, [A, A, B, 50])).ended).to.deep.equal([A]);
     expect([...s0.machine.sessions()]).to.deep.equal([50]);
     expect(s0.apply(sweepEntry(49, [])).ended).to.deep.equal([]);
-    expect(s0.machine.horizon, 'never falls').to.equal(50);
+    expect(s0.machine.horizon, 'the sweep horizon never decreases').to.equal(50);
   });
 
-  it('puts off new sessions while it has as many lanes as it may', () => {
+  it('rejects new sessions with RETRY while it is at its lane limit', () => {
     const s0 = new Replica(shardMachine('s0', new Tables(), { lanes: { ...LANE_LIMITS, lanes_max: 1 } }));
     s0.run(A, 1, 'queue.dequeue', [0]);
     expect(s0.ask(B, 1, 'queue.dequeue', [0])).to.equal('RETRY');
@@ -252,7 +252,7 @@ describe('a shard', () => {
     expect(s0.ask(B, 1, 'queue.dequeue', [0])).to.equal(null);
   });
 
-  it('has no sessions to expire', () => {
+  it('ignores session expiry entries, which apply only to the coordination group', () => {
     const s0 = shard();
     s0.run(A, 1, 'queue.dequeue', [0]);
     expect(s0.apply(expireEntry([A])).ended).to.deep.equal([]);

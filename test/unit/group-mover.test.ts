@@ -7,8 +7,8 @@ import { MapGroup } from './map-words.js';
 
 const voting = (...voters: string[]): Configuration => ({ voters, outgoing: [], learners: [] });
 
-describe('the leader of a shard that moves', () => {
-  it('finds out by itself that the last configuration is committed, and tells it until the map says so', () => {
+describe("shard move on the shard's leader", () => {
+  it('detects the committed final configuration by polling, and reports it until the cluster map records the move', () => {
     const c = new MapGroup().found(1);
     c.join('n4');
     c.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
@@ -46,7 +46,7 @@ describe('the leader of a shard that moves', () => {
     next();
     expect(told).to.deep.equal([[['s0', 2]]]);
     next();
-    expect(told, 'word of it may have been lost').to.have.length(2);
+    expect(told, 'the first report may have been lost').to.have.length(2);
     c.settle('s0', 2);
     next();
     expect([next(), told.length]).to.deep.equal([Number.POSITIVE_INFINITY, 2]);

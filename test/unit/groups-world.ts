@@ -177,7 +177,7 @@ export class GroupsWorld {
   /** Lets time pass until the condition holds. */
   until(condition: () => boolean, limit_ms = ELECTION_MS_MAX): void {
     for (const end = this.now + limit_ms; !condition(); this.pass(STEP_MS))
-      if (this.now >= end) throw new Error(`not within ${limit_ms} ms: ${condition}`);
+      if (this.now >= end) throw new Error(`condition not met within ${limit_ms} ms: ${condition}`);
   }
 
   /** Makes `id` the leader of a group, settled. */

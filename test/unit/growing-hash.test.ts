@@ -7,8 +7,8 @@ import { GrowingHash } from '../../protocol/client/files/sha256.js';
 
 const BLOCK = 64;
 
-describe('growing hash', () => {
-  it('is SHA-256, however often it is put down and taken up again', () => {
+describe('resumable SHA-256', () => {
+  it('matches the standard SHA-256 digest regardless of how often its state is saved and restored', () => {
     fc.assert(
       fc.property(
         fc.array(fc.integer({ min: 0, max: 5 }), { maxLength: 5 }),

@@ -14,12 +14,12 @@ function successor(...stopping: readonly string[]): string | undefined {
   return IDS.find((id) => world.replica(id, 'c').raft.leads);
 }
 
-describe('a node that stops', () => {
-  it('hands its groups to a member that stays', () => {
+describe('leadership transfer at shutdown', () => {
+  it('chooses a member that is not shutting down', () => {
     expect([successor('n2'), successor('n3')]).to.deep.equal(['n3', 'n2']);
   });
 
-  it('hands them to any member when all stop: the last ones may still have something to write', () => {
+  it('chooses any member if all are shutting down, because the last nodes may still have pending writes', () => {
     expect(successor('n2', 'n3')).to.be.oneOf(['n2', 'n3']);
   });
 });

@@ -5,7 +5,7 @@ import { readBytes, readInteger, writeInteger, writeMessage } from '../../node/s
 import { decode, encode } from '../../protocol/codec.js';
 import { anyValue } from './replica.js';
 
-describe('values written by hand', () => {
+describe('fast-path value encoding', () => {
   const integer = fc.oneof(
     fc.constantFrom(0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32 - 1, 2 ** 32, Number.MAX_SAFE_INTEGER),
     fc.maxSafeNat(),
@@ -13,7 +13,7 @@ describe('values written by hand', () => {
   );
   const length = fc.oneof(fc.constantFrom(0, 254, 255, 256, 65_535, 65_536, 70_000), fc.nat(600));
 
-  it('are the bytes of the codec', () => {
+  it('writes the same bytes as the general codec', () => {
     fc.assert(
       fc.property(integer, length, (id, bytes) => {
         const body = Buffer.alloc(bytes, 3);
@@ -23,7 +23,7 @@ describe('values written by hand', () => {
     );
   });
 
-  it('read back what the codec wrote', () => {
+  it('decodes values that the general codec encoded', () => {
     fc.assert(
       fc.property(fc.nat(2 ** 32 - 1), length, (wait_ms, bytes) => {
         const body = Buffer.alloc(bytes, 3);
@@ -33,7 +33,7 @@ describe('values written by hand', () => {
     );
   });
 
-  it('are left to the codec when they are anything else', () => {
+  it('either declines arbitrary input or decodes it like the general codec', () => {
     const other = fc.oneof(
       fc.uint8Array({ maxLength: 12 }).map((bytes) => Buffer.from(bytes)),
       fc.uint8Array({ maxLength: 8 }).map((bytes) => Buffer.from([0x91, ...bytes])),

@@ -8,8 +8,8 @@ import { hashOfText } from './file-words.js';
 const chunks = (from: number, to: number) =>
   Array.from({ length: to - from }, (_, i) => hashText(hashOfText(`${from + i}`)));
 
-describe('a set of chunks in little memory', () => {
-  it('knows each that is in it, and takes few others for one, not the same ones each time', () => {
+describe('Bloom filters of chunk hashes', () => {
+  it('contains every added chunk and has few false positives, which differ between differently seeded filters', () => {
     const others = [0, 3].map((from) => {
       const filter = new HashFilter(1 << 13, from);
       for (const chunk of chunks(0, 1000)) filter.add(chunk);
@@ -21,7 +21,7 @@ describe('a set of chunks in little memory', () => {
     expect(some.filter((chunk) => more.includes(chunk)).length).to.be.below(50);
   });
 
-  it('tells for how long each has to stay after it was touched last', () => {
+  it('retains each chunk for the grace period after its last use', () => {
     const touched = new Touched(3000);
     const [a = '', b = ''] = chunks(0, 2);
     for (let time = 500; time < 20_000; time += 100) {
@@ -32,6 +32,6 @@ describe('a set of chunks in little memory', () => {
       if (time >= 1500 && time < 4500) expect(touched.has(b, time), `b at ${time}`).to.equal(true);
     }
     expect([touched.has(a, 20_000), touched.has(b, 20_000)]).to.deep.equal([false, false]);
-    expect(touched.has('f'.repeat(32), 30_000), 'though nothing was touched since').to.equal(false);
+    expect(touched.has('f'.repeat(32), 30_000), 'expires even if no chunk was used later').to.equal(false);
   });
 });

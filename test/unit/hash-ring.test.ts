@@ -6,8 +6,8 @@ import { NINE, someNodes } from './placed.js';
 
 const keys = Array.from({ length: 2000 }, (_, i) => `key ${i}`);
 
-describe('the ring', () => {
-  it('names every node once for any key, in an order that does not depend on who was named first', () => {
+describe('hash ring', () => {
+  it('lists every node once for any key, regardless of the order in which the nodes were added', () => {
     fc.assert(
       fc.property(someNodes, fc.string(), (nodes, key) => {
         const order = nodesBehind(makeRing(nodes), key);
@@ -17,7 +17,7 @@ describe('the ring', () => {
     );
   });
 
-  it('begins with the node on whose point a key lies, and with the first by name when two have the same', () => {
+  it("starts with the node at the key's position, and breaks ties by node name", () => {
     const ring = makeRing(NINE);
     for (const node of NINE) expect(nodesBehind(ring, `${node}#0`)[0]).to.equal(node);
     for (const nodes of [
@@ -29,7 +29,7 @@ describe('the ring', () => {
     }
   });
 
-  it('keeps the order of all others when a node is lost', () => {
+  it('preserves the order of the remaining nodes when a node is removed', () => {
     fc.assert(
       fc.property(someNodes, fc.constantFrom(...NINE), fc.string(), (nodes, lost, key) => {
         const left = nodes.filter((node) => node !== lost);
@@ -40,7 +40,7 @@ describe('the ring', () => {
     );
   });
 
-  it('gives each of nine nodes its share of the keys, give or take a quarter', () => {
+  it('assigns each of nine nodes an equal share of the keys, within 25 %', () => {
     const ring = makeRing(NINE);
     const first = keys.map((key) => nodesBehind(ring, key)[0]);
     for (const node of NINE)
@@ -50,7 +50,7 @@ describe('the ring', () => {
       );
   });
 
-  it('is the same in every version, so that leaders of different versions make the same plans', () => {
+  it('produces a fixed order, so that leaders of different versions compute the same placement', () => {
     const ring = makeRing(['n1', 'n2', 'n3', 'n4', 'n5']);
     expect(['s0', 's1', 's7', 's31'].map((key) => nodesBehind(ring, key).join(' '))).to.deep.equal([
       'n2 n5 n1 n4 n3',
@@ -60,7 +60,7 @@ describe('the ring', () => {
     ]);
   });
 
-  it('has no nodes when it was given none', () => {
+  it('returns no nodes if the ring is empty', () => {
     expect(nodesBehind(makeRing([]), 'key')).to.deep.equal([]);
   });
 });

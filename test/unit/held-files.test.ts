@@ -27,7 +27,7 @@ filesCompliance('held back', () => {
   return { files: holdWrites(join(folder, 'aside')), folder: join(folder, 'data') };
 });
 
-describe('files held back', () => {
+describe('file system that buffers changes until a sync', () => {
   let home: string;
   let files: Files;
   const at = (path: string) => join(home, 'data', path);
@@ -51,7 +51,7 @@ describe('files held back', () => {
     files = holdWrites(join(home, 'aside'));
   });
 
-  it('are written when they are synced, whoever reads sees them before', async () => {
+  it('shows writes to readers immediately, but writes them to disk only on sync', async () => {
     const file = await open('old');
     const other = await open('old');
     await write(file, 4, 'HE');
@@ -64,7 +64,7 @@ describe('files held back', () => {
     expect(await read(file)).to.equal('was Hello');
   });
 
-  it('are written at once to a file opened to be written durably', async () => {
+  it('writes through to disk if the file was opened as durable', async () => {
     const file = await open('old', { durable: true });
     const other = await open('old');
     await write(other, 0, 'WAS');
@@ -73,7 +73,7 @@ describe('files held back', () => {
     expect(onDisk('old')).to.equal('WAS HERE');
   });
 
-  it('stay held when they are closed, and are synced by whoever opens them again', async () => {
+  it('keeps writes buffered after a close, and flushes them when the reopened file is synced', async () => {
     const file = await open('old');
     await write(file, 0, 'WAS');
     await close(file);
@@ -83,7 +83,7 @@ describe('files held back', () => {
     expect(onDisk('old')).to.equal('WAS here');
   });
 
-  it('read whole while a sync is under way, and what comes meanwhile waits for the next', async () => {
+  it('returns consistent reads during a sync, and defers concurrent writes to the next sync', async () => {
     const file = await open('old');
     for (let i = 0; i < 50; i++) {
       await write(file, 0, 'A'.repeat(1000));
@@ -97,7 +97,7 @@ describe('files held back', () => {
     }
   });
 
-  it('have names when their folder is synced, and only what was synced in them', async () => {
+  it('creates a file on disk when its directory is synced, with only the synced contents', async () => {
     const file = await open('new', { exclusive: true });
     await write(file, 0, 'durable');
     await sync(file);
@@ -109,7 +109,7 @@ describe('files held back', () => {
     expect(onDisk('new')).to.equal('changed');
   });
 
-  it('take another name, and go, when their folder is synced', async () => {
+  it('applies a rename or removal on disk when the directory is synced', async () => {
     const file = await open('new', { exclusive: true });
     await write(file, 0, 'new');
     await sync(file);
@@ -126,7 +126,7 @@ describe('files held back', () => {
     expect(names()).to.deep.equal([]);
   });
 
-  it('change names in the order in which it was asked for', async () => {
+  it('applies renames in the order of the calls', async () => {
     await rename('old', 'older');
     const fresh = await open('old', { exclusive: true });
     await write(fresh, 0, 'fresh');
@@ -136,7 +136,7 @@ describe('files held back', () => {
     expect([names(), onDisk('old'), onDisk('oldest')]).to.deep.equal([['old', 'oldest'], 'fresh', 'was here']);
   });
 
-  it('move into another folder when that is synced', async () => {
+  it('moves a file to another directory when the target directory is synced', async () => {
     await make('b');
     await syncFolder();
     const file = await open('new', { exclusive: true });
@@ -150,7 +150,7 @@ describe('files held back', () => {
     expect(onDisk('b/new')).to.equal('moved');
   });
 
-  it('are in a folder that takes another name when the one above is synced', async () => {
+  it('applies a directory rename when the parent directory is synced', async () => {
     await make('a');
     const file = await open('a/b', { exclusive: true });
     await write(file, 0, 'deep');
@@ -164,7 +164,7 @@ describe('files held back', () => {
     expect([names(), onDisk('aside/b'), names('a')]).to.deep.equal([['a', 'aside', 'old'], 'deep', []]);
   });
 
-  it('stand in folders that are there when what is above was synced', async () => {
+  it('creates nested directories on disk only when their parent directories are synced', async () => {
     await make('a/b');
     const file = await open('a/b/c', { create: true });
     await write(file, 0, 'deep');
@@ -177,7 +177,7 @@ describe('files held back', () => {
     expect(await read(await open('a/b/c'))).to.equal('deep');
   });
 
-  it('leave nothing aside for the next process', async () => {
+  it("removes the previous process's staged files at startup", async () => {
     await open('new', { exclusive: true });
     expect(readdirSync(join(home, 'aside'))).to.have.length(1);
     files = holdWrites(join(home, 'aside'));
@@ -185,7 +185,7 @@ describe('files held back', () => {
     expect(await call<string[]>((done) => files.list(at(''), done))).to.deep.equal(['old']);
   });
 
-  it('hold a bounded number of bytes', async () => {
+  it('fails with ENOBUFS when the buffered bytes reach the limit', async () => {
     const file = await open('old');
     const piece = Buffer.alloc(64 << 20);
     for (let held = 0; held + piece.length <= HELD_BYTES_MAX; held += piece.length)
@@ -195,7 +195,7 @@ describe('files held back', () => {
     expect(await codeOf(write(file, 0, 'x'))).to.equal('none');
   });
 
-  it('are lost with a process that is killed, but for what was synced', async () => {
+  it('keeps only synced data when the process is killed', async () => {
     const program = fileURLToPath(new URL('./held-writer.js', import.meta.url));
     const child = spawn(process.execPath, [program, home], { stdio: ['ignore', 'pipe', 'inherit'] });
     const said = await new Promise<string>((resolve) => child.stdout.once('data', (data) => resolve(String(data))));

@@ -40,12 +40,12 @@ class MortalKeeper implements AttachedKeeper {
   }
 }
 
-describe('a terminal whose keeper has ended', () => {
+describe('CLI after its supervisor exits', () => {
   const never = async () => {
-    throw new Error('nobody asked for a new keeper');
+    throw new Error('unexpected attempt to start a supervisor');
   };
 
-  it('attaches to the next one by itself, and shows its nodes', async () => {
+  it('attaches to the next supervisor automatically and reports its nodes', async () => {
     const [first, second] = [new MortalKeeper(1), new MortalKeeper(2)];
     let successor: MortalKeeper | null = null;
     const held = new HeldKeeper(first, { find: async () => successor, start: never }, 1);
@@ -65,7 +65,7 @@ describe('a terminal whose keeper has ended', () => {
     expect(second.left).to.equal(true);
   });
 
-  it('starts one for `start` and for no other order', async () => {
+  it('starts a new supervisor for the `start` command, but not for other commands', async () => {
     const [first, second] = [new MortalKeeper(1), new MortalKeeper(2)];
     const held = new HeldKeeper(first, { find: async () => null, start: async () => second });
     first.die();

@@ -26,8 +26,8 @@ function exact(all: readonly number[], q: number): number {
   return sorted[Math.max(1, Math.ceil(q * sorted.length)) - 1] ?? 0;
 }
 
-describe('a histogram', () => {
-  it('tells quantiles that are never too small, and too large by an eighth or one at most', () => {
+describe('histogram', () => {
+  it('never underestimates a quantile, and overestimates it by at most 12.5 % or 1', () => {
     fc.assert(
       fc.property(values, fc.double({ min: 0, max: 1, noNaN: true }), (all, q) => {
         const told = filled(all).quantile(q);
@@ -39,7 +39,7 @@ describe('a histogram', () => {
     );
   });
 
-  it('tells the greatest value, the count and the sum exactly', () => {
+  it('reports the exact maximum, count and sum', () => {
     fc.assert(
       fc.property(values, (all) => {
         const histogram = filled(all);
@@ -50,7 +50,7 @@ describe('a histogram', () => {
     );
   });
 
-  it('counts below each bound exactly what is not above it', () => {
+  it("counts in each bucket exactly the values up to the bucket's bound", () => {
     fc.assert(
       fc.property(values, (all) => {
         for (const [bound, count] of filled(all).buckets())
@@ -59,25 +59,25 @@ describe('a histogram', () => {
     );
   });
 
-  it('has the same bounds whatever it holds, ascending to Infinity', () => {
+  it('has fixed bucket bounds that ascend to Infinity', () => {
     const bounds = (histogram: Histogram) => histogram.buckets().map(([bound]) => bound);
     expect(bounds(filled([7, 1e6]))).to.deep.equal(bounds(new Histogram()));
     expect(bounds(new Histogram())).to.deep.equal([...Array.from({ length: 16 }, (_, i) => 4 ** i), Infinity]);
   });
 
-  it('is empty at first', () => {
+  it('reports 0 for count, sum and quantiles when empty', () => {
     const { count, sum } = new Histogram();
     expect({ count, sum }).to.deep.equal({ count: 0, sum: 0 });
     expect(new Histogram().quantile(0.5)).to.equal(0);
   });
 
-  it('takes what is below 0 for 0, what is too large for the largest, and parts for a whole', () => {
+  it('clamps negative and oversized values, and rounds fractions up', () => {
     expect(filled([-5]).quantile(1)).to.equal(0);
     expect(filled([2 ** 40, Number.POSITIVE_INFINITY]).quantile(0.5)).to.equal(2 ** 32 - 1);
     expect(filled([2.1]).quantile(1)).to.equal(3);
   });
 
-  it('of durations takes milliseconds and tells seconds', () => {
+  it('records durations in milliseconds and reports them in seconds', () => {
     const durations = new Durations();
     for (const ms of [0.5, 0.5, 2000]) durations.recordMs(ms);
     expect(durations.quantile(0.5)).to.equal(0.000512);

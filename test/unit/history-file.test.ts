@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { HISTORY_LINES_MAX, openHistory } from '../../tui/session/history-file.js';
 
-describe('the history file', () => {
+describe('command history file', () => {
   let folder: string;
   beforeEach(async () => {
     folder = await mkdtemp(join(tmpdir(), 'concord-history-'));
@@ -21,7 +21,7 @@ describe('the history file', () => {
     }
   }
 
-  it('keeps lines in the order they were typed, for the next session', async () => {
+  it('saves commands in input order for the next session', async () => {
     const file = join(folder, 'data', '.history');
     const history = openHistory(file);
     expect(await history.load()).to.deep.equal([]);
@@ -31,7 +31,7 @@ describe('the history file', () => {
     expect((await stat(file)).mode & 0o777).to.equal(0o600);
   });
 
-  it('is cut back, keeping the newest lines', async () => {
+  it('truncates the file to the newest commands at the size limit', async () => {
     const file = join(folder, '.history');
     const history = openHistory(file);
     const count = 2 * HISTORY_LINES_MAX + 1;
@@ -43,7 +43,7 @@ describe('the history file', () => {
     expect(await openHistory(file).load()).to.have.length(HISTORY_LINES_MAX);
   });
 
-  it('is no reason to fail, and of this session only without a file', async () => {
+  it('loads an empty history without failing if the path is unusable or null', async () => {
     const nowhere = openHistory(join(folder, 'x'.repeat(300)));
     nowhere.add('size');
     expect(await nowhere.load()).to.deep.equal([]);

@@ -91,8 +91,8 @@ function readSlowly(bytes: Buffer): Message | undefined {
   }
 }
 
-describe('messages by hand', () => {
-  it('are the bytes that the codec writes', () => {
+describe('fast-path message encoding', () => {
+  it('writes the same bytes as the general codec', () => {
     fc.assert(
       fc.property(fc.array(someHot, { minLength: 1, maxLength: 5 }), (messages) => {
         const writer = new FrameWriter();
@@ -103,7 +103,7 @@ describe('messages by hand', () => {
     );
   });
 
-  it('are read as the codec reads them', () => {
+  it('decodes the same messages as the general codec', () => {
     fc.assert(
       fc.property(someHot, (message) => {
         const bytes = Buffer.from(encodeMessage(message));
@@ -113,7 +113,7 @@ describe('messages by hand', () => {
     );
   });
 
-  it('are read in the midst of other bytes where they hold none themselves', () => {
+  it('decodes a message in place inside a larger buffer if the message has no binary fields', () => {
     fc.assert(
       fc.property(someHot, fc.uint8Array({ maxLength: 20 }), (message, around) => {
         const body = encodeMessage(message);
@@ -127,7 +127,7 @@ describe('messages by hand', () => {
     );
   });
 
-  it('give whatever is wrong with them, and all else, to the general way', () => {
+  it('leaves malformed messages and other message kinds to the general codec', () => {
     const change = fc.tuple(fc.nat(40), fc.nat(255), fc.integer({ min: -3, max: 3 }));
     fc.assert(
       fc.property(someHot, change, (message, [at, byte, longer]) => {
@@ -143,7 +143,7 @@ describe('messages by hand', () => {
     expect(readHot(Buffer.alloc(0))).to.equal(undefined);
   });
 
-  it('are as large as the limits of their fields, no larger', () => {
+  it('accepts fields up to their size limits, and no larger', () => {
     const command = (length: number) => ({ kind: 'command' as const, correlation: 1, envelope: Buffer.alloc(length) });
     const largest = Buffer.from(encodeMessage(command(LIMITS.envelope_bytes_max)));
     expect(readHot(largest)).to.have.property('kind', 'command');
@@ -153,7 +153,7 @@ describe('messages by hand', () => {
     expect(readHot(Buffer.from(encodeMessage(append(LIMITS.runs_per_append_max + 1))))).to.equal(undefined);
   });
 
-  it('add nothing to what is sent when they do not fit a frame', () => {
+  it('writes nothing if a message exceeds the frame size limit', () => {
     const writer = new FrameWriter();
     const reply = { kind: 'reply' as const, correlation: 1, group: 's0', term: 1, index: 1, ok: true };
     const tooBig = { ...reply, result: Buffer.alloc(LIMITS.frame_bytes_max) };
@@ -171,7 +171,7 @@ describe('messages by hand', () => {
     expect(writer.bytes).to.equal(0);
   });
 
-  it('may be read while their bytes are kept, one after another', () => {
+  it('leaves a decoded message intact when the next message is decoded', () => {
     const bytes = Buffer.from(encodeMessage({ kind: 'command', correlation: 1, envelope: Buffer.from('first') }));
     const first = readHot(bytes);
     readHot(Buffer.from(encodeMessage({ kind: 'command', correlation: 2, envelope: Buffer.from('second') })));

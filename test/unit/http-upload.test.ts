@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';
 import { begun, open } from '../../protocol/client/files/chunks.js';
 
-describe('an upload by HTTP', () => {
+describe('HTTP request body as a file source', () => {
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   let server: Server;
   /** What the server does with an upload: its status. */
@@ -39,7 +39,7 @@ describe('an upload by HTTP', () => {
     return response.statusCode;
   }
 
-  it('can be answered when all of it was read, some of it, or nothing', async () => {
+  it('lets the server respond after reading all, part or none of the body', async () => {
     const all = async ({ pieces }: Awaited<ReturnType<typeof open>>) => {
       let length = 0;
       for await (const piece of pieces) length += (piece as Buffer).length;
@@ -56,6 +56,6 @@ describe('an upload by HTTP', () => {
       statuses.push(await send(3_000_000));
     }
     expect(statuses).to.deep.equal([201, 413, 409, 201]);
-    expect(connections, 'one connection for all of them').to.equal(1);
+    expect(connections, 'all uploads share one connection').to.equal(1);
   });
 });

@@ -9,7 +9,7 @@ import { behind } from '../../node/observe/state.js';
 import { Durations } from '../../protocol/histogram.js';
 import { METRICS } from '../../protocol/metrics.js';
 
-describe('metrics as Prometheus reads them', () => {
+describe('Prometheus text format', () => {
   let metrics: Metrics;
   const text = () => [...exposition(metrics.series)].join('');
 
@@ -17,7 +17,7 @@ describe('metrics as Prometheus reads them', () => {
     metrics = new Metrics();
   });
 
-  it('say once what a metric is, whatever was added between its values', () => {
+  it('emits HELP and TYPE once per metric, even if its series were not added consecutively', () => {
     metrics.add('leads', { group: 'c' }, () => 1);
     metrics.add('up', {}, () => 1);
     metrics.add('leads', { group: 's0' }, () => 0);
@@ -28,7 +28,7 @@ describe('metrics as Prometheus reads them', () => {
     );
   });
 
-  it('have the buckets of a histogram, its sum and its count, and no quantiles', () => {
+  it("emits a histogram's buckets, sum and count, but no quantiles", () => {
     const times = new Durations();
     times.recordMs(1);
     times.recordMs(300);
@@ -44,7 +44,7 @@ describe('metrics as Prometheus reads them', () => {
     expect(text()).not.to.contain('quantile');
   });
 
-  it('have a limit as a metric of its own', () => {
+  it('emits a limit as a separate `_limit` metric', () => {
     metrics.limited('reads_waiting', { group: 'c' }, 100, () => 7);
     metrics.limited('reads_waiting', { group: 's0' }, 100, () => 8);
     const kinds = text().match(/^# TYPE .*$/gm);
@@ -52,29 +52,29 @@ describe('metrics as Prometheus reads them', () => {
     expect(text()).to.match(/_limit\{group="c"\} 100\nconcord_reads_waiting_limit\{group="s0"\} 100\n$/);
   });
 
-  it('escape what would end a label', () => {
+  it('escapes quotes, backslashes and newlines in label values', () => {
     metrics.add('member_up', { peer: 'a"b\\c\nd' }, () => 1);
     expect(text()).to.contain('concord_member_up{peer="a\\"b\\\\c\\nd"} 1\n');
   });
 
-  it('have no names that users chose', () => {
+  it('omits series that are labelled with user-chosen names', () => {
     metrics.named('lock_contended_seconds', 'lock', () => [[1, 'invoice-of-ann']]);
     metrics.add('up', {}, () => 1);
     expect(text()).to.contain('concord_up 1').and.not.contain('ann');
   });
 });
 
-describe('a node', () => {
+describe('node readiness', () => {
   const caughtUp = { group: 'c', applied: 7, told: 7, installing: false };
 
-  it('is ready when it has applied all that it has heard of', () => {
+  it('reports ready once the node has applied every entry that it knows to be committed', () => {
     expect(behind(false, [caughtUp])).to.equal(null);
     expect(behind(false, [caughtUp, { ...caughtUp, group: 's1', told: 8 }])).to.equal(
       'the node is catching up in Raft group s1',
     );
   });
 
-  it('is not while it has heard of nothing, is under repair or gets a snapshot', () => {
+  it('reports not ready before the node learns a commit index, during a repair, or during a snapshot install', () => {
     expect(behind(false, [{ ...caughtUp, applied: 0, told: 0 }, caughtUp])).to.equal(
       'the node is catching up in Raft group c',
     );
@@ -84,7 +84,7 @@ describe('a node', () => {
   });
 });
 
-describe('the HTTP port of a node', () => {
+describe('HTTP endpoints of a node', () => {
   let node: Watched | null;
   let unready: string | null;
   let failures: unknown[];
@@ -109,13 +109,13 @@ describe('the HTTP port of a node', () => {
     server.close();
   });
 
-  it('tells metrics, and whether the node is alive and ready', async () => {
+  it('serves metrics, liveness and readiness', async () => {
     expect(await ask('/metrics')).to.match(/^200 # HELP concord_up .*\n.*\nconcord_up 1\n$/);
     expect(await ask('/healthz')).to.equal('200 ok\n');
     expect(await ask('/readyz')).to.equal('200 ok\n');
     unready = 'the node is catching up in Raft group c';
     expect(await ask('/readyz?verbose')).to.equal('503 not ready: the node is catching up in Raft group c\n');
-    expect(await ask('/healthz'), 'to start it again would not help').to.equal('200 ok\n');
+    expect(await ask('/healthz'), 'a restart would not help, so the node counts as live').to.equal('200 ok\n');
   });
 
   it('fails only the scrape if reading a metric throws', async () => {
@@ -130,14 +130,14 @@ describe('the HTTP port of a node', () => {
     expect(await ask('/healthz')).to.equal('200 ok\n');
   });
 
-  it('answers while there is no node yet', async () => {
+  it('responds while the node is still starting', async () => {
     node = null;
     expect(await ask('/healthz')).to.equal('200 ok\n');
     expect(await ask('/readyz')).to.match(/^503 .*starting/);
     expect(await ask('/metrics')).to.match(/^503 .*starting/);
   });
 
-  it('has nothing else, and takes nothing', async () => {
+  it('rejects unknown paths and POST requests, but accepts HEAD', async () => {
     expect(await ask('/')).to.match(/^404 /);
     expect(await ask('/metrics', 'POST')).to.match(/^405 /);
     expect(await ask('/metrics', 'HEAD')).to.equal('200 ');

@@ -23,7 +23,7 @@ const second: Identity = {
   met: { n2: '7-00cc' },
 };
 
-describe('the identity of a node', () => {
+describe('node identity file', () => {
   let time: VirtualTime;
   let disk: SimulatedDisk;
   let files: Files;
@@ -82,17 +82,17 @@ describe('the identity of a node', () => {
 
   function refusal(): StorageError {
     const outcome = read();
-    if (!(outcome instanceof StorageError)) throw new Error(`not refused: ${JSON.stringify(outcome)}`);
+    if (!(outcome instanceof StorageError)) throw new Error(`not rejected: ${JSON.stringify(outcome)}`);
     return outcome;
   }
 
-  it('is nothing in a folder that is new or missing', () => {
+  it('reads as null if the data directory is new or missing', () => {
     expect(read()).to.equal(null);
     files = new SimulatedDisk(time).mount();
     expect(read()).to.equal(null);
   });
 
-  it('of a new folder is drawn, and kept with the folder before anybody hears of it', () => {
+  it('generates an identity for a new data directory, and persists both across a power failure', () => {
     mount(new SimulatedDisk(time));
     const data = '/data/n2';
     const own = () =>
@@ -104,10 +104,10 @@ describe('the identity of a node', () => {
     files = disk.mount();
     const found = own();
     expect(found?.stored).to.deep.equal(drawn?.identity);
-    expect(found?.identity.starts, 'each start has a name of its own').to.have.length(2);
+    expect(found?.identity.starts, 'each start has its own boot ID').to.have.length(2);
   });
 
-  it('of another node or cluster is a configuration error', () => {
+  it('fails with BAD_CONFIG if the identity belongs to another node or cluster', () => {
     write(first);
     for (const other of [
       { id: 'other', cluster: 'demo' },
@@ -122,7 +122,7 @@ describe('the identity of a node', () => {
     }
   });
 
-  it('gives back what was written last', () => {
+  it('returns the identity that was written last', () => {
     expect(write(first)).to.equal(null);
     expect(read()).to.deep.equal(first);
     expect(write(second)).to.equal(null);
@@ -130,7 +130,7 @@ describe('the identity of a node', () => {
     expect(disk.openFiles).to.equal(0);
   });
 
-  it('is JSON with its version first, and the names that its first release gave', () => {
+  it('stores JSON with the version first and the field names of the first release', () => {
     write(second);
     const { crc, starts_crc, ...stored } = JSON.parse(disk.contents(PATH).toString());
     const { bootstrapped: born, firstMembers: founders, ...others } = second;
@@ -140,7 +140,7 @@ describe('the identity of a node', () => {
     expect(starts_crc).to.be.a('number');
   });
 
-  it('is read as release b0681a1 wrote it, which knew no starts', () => {
+  it('reads the format of release b0681a1, which has no boot IDs', () => {
     write(second);
     const { starts, met, starts_crc, ...released } = JSON.parse(disk.contents(PATH).toString());
     files.remove(PATH, () => {});
@@ -148,7 +148,7 @@ describe('the identity of a node', () => {
     expect(read()).to.deep.equal({ ...second, starts: [], met: {} });
   });
 
-  it('is refused when any bit of what it says has rotted', () => {
+  it('detects any flipped bit that changes the contents', () => {
     const text = JSON.stringify(second);
     for (let bit = 0; bit < 8 * text.length; bit++) {
       write(second);
@@ -159,14 +159,14 @@ describe('the identity of a node', () => {
     }
   });
 
-  it('survives a power cut once it is written', () => {
+  it('survives a power failure after the write completes', () => {
     write(second);
     disk.crash({ random: seeded(1), fate: 'lost' });
     files = disk.mount();
     expect(read()).to.deep.equal(second);
   });
 
-  it('stays once it was read, even if its writer died before it was durable', () => {
+  it('makes an identity durable when reading it, even if the writer crashed before syncing', () => {
     write(first);
     disk.faults.fail({ operation: 'syncFolder', code: 'EIO' });
     expect(write(second)?.code).to.equal('EIO');
@@ -178,7 +178,7 @@ describe('the identity of a node', () => {
     expect(read()).to.deep.equal(second);
   });
 
-  it('is the old one or the new one after a power cut at any moment', () => {
+  it('contains either the old or the new identity after a power failure at any step of a write', () => {
     const seen = new Set<boolean>();
     for (let seed = 1; seed <= 20; seed++)
       for (let steps = 0; steps < 14; steps++) {
@@ -198,13 +198,13 @@ describe('the identity of a node', () => {
     expect([...seen].sort()).to.deep.equal([false, true]);
   });
 
-  it('reports a disk that fails', () => {
+  it('reports a disk error during a write', () => {
     disk.faults.fail({ operation: 'sync', code: 'EIO' });
     expect(write(first)?.code).to.equal('EIO');
     expect(read()).to.equal(null);
   });
 
-  it('refuses a version it does not know, and says what to do', () => {
+  it('rejects an unknown format version and suggests a remedy', () => {
     put(JSON.stringify({ ...first, version: 5 }));
     expect(refusal().code).to.equal('FORMAT');
     expect(refusal().message).to.match(/format 5.*Run the version of Concord that wrote it/);
@@ -212,17 +212,17 @@ describe('the identity of a node', () => {
 
   const garbage: [string, string][] = [
     ['an empty file', ''],
-    ['no JSON', '{"version":2,'],
-    ['JSON of another kind', '[1]'],
+    ['invalid JSON', '{"version":2,'],
+    ['JSON that is not an object', '[1]'],
     ['null', 'null'],
     ['a missing version', JSON.stringify(first)],
     ['a missing field', JSON.stringify({ version: 4, ...first, incarnation: undefined })],
-    ['a field of another type', JSON.stringify({ version: 4, ...first, born: 'yes' })],
-    ['members of another type', JSON.stringify({ version: 4, ...first, members: { n1: 7 } })],
-    ['no end', `${JSON.stringify({ version: 4, ...first })}${' '.repeat(1 << 17)}`],
+    ['a field of the wrong type', JSON.stringify({ version: 4, ...first, born: 'yes' })],
+    ['members of the wrong type', JSON.stringify({ version: 4, ...first, members: { n1: 7 } })],
+    ['an oversized file', `${JSON.stringify({ version: 4, ...first })}${' '.repeat(1 << 17)}`],
   ];
   for (const [name, text] of garbage)
-    it(`refuses ${name}`, () => {
+    it(`rejects as corrupt: ${name}`, () => {
       put(text);
       expect(refusal().code).to.equal('ROT');
       expect(refusal().path).to.equal(PATH);

@@ -118,37 +118,37 @@ function questionAbout(line: string) {
   return line.startsWith('kill') ? { text: 'sure?', line: `${line} --yes` } : null;
 }
 
-describe('keys on the screen', () => {
-  it('run a line and remember it', async () => {
+describe('TUI command entry', () => {
+  it('runs a command and adds it to the history', async () => {
     const typist = await new Typist().type('log', ENTER);
     expect([typist.ran, typist.remembered, typist.line]).to.deep.equal([['log'], ['log'], '']);
     expect(typist.output).to.deep.equal(['done log']);
     expect(typist.state.session.id).to.equal(12);
   });
 
-  it('run every line of a burst, in order, losing nothing', async () => {
+  it('processes a burst of input in order without losing keys', async () => {
     const typist = await new Typist().type(`hel`, `loabc${ENTER}second${BACKSPACE}${BACKSPACE}é👩‍💻${BACKSPACE}`);
     expect([typist.ran, typist.line]).to.deep.equal([['helloabc'], 'secoé']);
   });
 
-  it('run lines one after the other', async () => {
+  it('runs commands sequentially', async () => {
     const typist = await new Typist().type(`wait${ENTER}log${ENTER}nodes${ENTER}`);
     expect(typist.output).to.deep.equal(['running wait', 'queued log', 'queued nodes']);
     await typist.done();
     expect(typist.output).to.deep.equal(['done wait', 'done log', 'done nodes']);
   });
 
-  it('let a blank line be', async () => {
+  it('ignores a blank line', async () => {
     const typist = await new Typist().type(ENTER, '   ', ENTER);
     expect([typist.ran, typist.output, typist.remembered]).to.deep.equal([[], [], []]);
   });
 
-  it('let a comment be, as files and pipes do', async () => {
+  it('ignores a comment line, as batch files and pipes do', async () => {
     const typist = await new Typist().type(`# starts the three nodes${ENTER}`);
     expect([typist.ran, typist.output]).to.deep.equal([[], []]);
   });
 
-  it('refuse more waiting lines than there is room for', async () => {
+  it('rejects further commands when the command queue is full', async () => {
     const typist = await new Typist().type(`wait${ENTER}`, `log${ENTER}`.repeat(SCREEN_LIMITS.queued_lines_max + 5));
     await typist.type(CTRL_C);
     expect(typist.ran).to.deep.equal(['wait']);
@@ -156,8 +156,8 @@ describe('keys on the screen', () => {
   });
 });
 
-describe('lines that wait', () => {
-  it('stand in the output until they have their answers, however many there are', async () => {
+describe('queued TUI commands', () => {
+  it('keeps commands in the output until they complete, even beyond the output limit', async () => {
     const lines = SCREEN_LIMITS.output_entries_max + 100;
     const typist = await new Typist().type(`wait 1${ENTER}wait 2${ENTER}`, `log${ENTER}`.repeat(lines));
     await typist.done();
@@ -170,20 +170,23 @@ describe('lines that wait', () => {
     expect(typist.output).to.deep.equal(Array(SCREEN_LIMITS.output_entries_max).fill('done log'));
   });
 
-  it('are taken back by Up, the last one first', async () => {
+  it('moves the last queued command back to the input line on Up', async () => {
     const typist = await new Typist(['older']).type(`wait${ENTER}log${ENTER}nodes${ENTER}`, UP, UP);
-    expect([typist.line, typist.output], 'one, for an empty line').to.deep.equal([
+    expect([typist.line, typist.output], 'Up unqueues a command only if the input line is empty').to.deep.equal([
       'nodes',
       ['running wait', 'queued log'],
     ]);
     await typist.type(CTRL_U, UP, CTRL_U, UP);
-    expect([typist.line, typist.output], 'then what was run').to.deep.equal(['nodes', ['running wait']]);
+    expect([typist.line, typist.output], 'with no queued commands, Up recalls the history').to.deep.equal([
+      'nodes',
+      ['running wait'],
+    ]);
     await typist.done();
     expect(typist.ran).to.deep.equal(['wait']);
   });
 });
 
-describe('F9', () => {
+describe('rewind with F9', () => {
   const [F9, LEFT, RIGHT, HOME, END] = ['\u001b[20~', '\u001b[D', '\u001b[C', '\u001b[H', '\u001b[F'];
 
   /** Ten seconds in which n1 comes and goes. */
@@ -198,7 +201,7 @@ describe('F9', () => {
     return typist;
   }
 
-  it('has time stand still, arrows go through it, and what is being typed stays', async () => {
+  it('freezes the screen, navigates the recording with arrow keys, and keeps the input line', async () => {
     const typist = await later();
     const moments: (number | undefined)[] = [];
     for (const keys of [F9, LEFT, UP, UP, DOWN, LEFT + LEFT, RIGHT, HOME, DOWN]) {
@@ -207,10 +210,10 @@ describe('F9', () => {
     }
     expect(moments).to.deep.equal([11_000, 10_900, 7000, 5000, 7000, 6800, 6900, 2000, 5000]);
     expect(typist.line).to.equal('half a line');
-    expect(typist.recording.opens, 'who gets a copy sees this').to.equal(5000);
+    expect(typist.recording.opens, 'a saved recording opens at the current position').to.equal(5000);
   });
 
-  it('lets it go on again, and so do Esc, and the way to the present', async () => {
+  it('returns to the live view on F9, Esc, End or moving past the latest frame', async () => {
     const typist = await later();
     for (const keys of [F9, ESC, END, RIGHT]) {
       await typist.type(F9, UP);
@@ -220,33 +223,33 @@ describe('F9', () => {
     }
   });
 
-  it('leaves commas and full stops to a line, and takes them on an empty one', async () => {
+  it('navigates with comma and period only if the input line is empty', async () => {
     const typist = await later();
     await typist.type(F9, ',.', CTRL_U, ',');
     expect(typist.line).to.equal('');
-    expect(typist.state.past?.at, 'back to what was told last').to.equal(7000);
+    expect(typist.state.past?.at, 'jumps back to the last event').to.equal(7000);
     await typist.type('size', ENTER);
     expect([typist.ran, typist.state.past?.at], 'run now').to.deep.equal([['size'], 7000]);
   });
 });
 
-describe('copying', () => {
-  it('takes the newest answer, a text without its quotes', async () => {
+describe('copying with ^O', () => {
+  it('copies the latest result, without quotes if it is a string', async () => {
     const typist = await new Typist().type(`log${ENTER}`, CTRL_O, `dequeue${ENTER}`, CTRL_O);
     expect(typist.copied).to.deep.equal(['41', 'a b']);
     expect(typist.output.at(-1)).to.equal('sent 3 B to the clipboard (your terminal must allow OSC 52)');
   });
 });
 
-describe('^C', () => {
-  it('gives the running command up, and says which lines behind it are not run', async () => {
+describe('^C in the TUI', () => {
+  it('cancels the running command and reports the queued commands as dropped', async () => {
     const typist = await new Typist().type(`wait${ENTER}log${ENTER}half a line`, CTRL_C);
     expect(typist.ran).to.deep.equal(['wait']);
     expect(typist.output).to.deep.equal(['done wait', 'dropped log']);
     expect(typist.line).to.equal('half a line');
   });
 
-  it('keeps the last answer in sight of hundreds of lines that are not run', async () => {
+  it('summarizes hundreds of dropped commands, so that the last result stays visible', async () => {
     const typist = await new Typist().type(`nodes${ENTER}wait${ENTER}`, `log${ENTER}`.repeat(600), CTRL_C);
     expect(typist.output).to.deep.equal([
       'done nodes',
@@ -258,11 +261,11 @@ describe('^C', () => {
     ]);
   });
 
-  it('else clears the line', async () => {
+  it('clears the input line if no command is running', async () => {
     expect((await new Typist().type('half', CTRL_C)).line).to.equal('');
   });
 
-  it('says how to leave the second time on an empty line', async () => {
+  it('explains how to quit on the second press on an empty line', async () => {
     const typist = await new Typist().type(CTRL_C);
     expect(typist.output).to.deep.equal([]);
     await typist.type(CTRL_C);
@@ -271,14 +274,14 @@ describe('^C', () => {
   });
 });
 
-describe('leaving', () => {
-  it('is ^D on an empty line; elsewhere it deletes', async () => {
+describe('quitting the TUI', () => {
+  it('quits on ^D if the input line is empty, and otherwise deletes a character', async () => {
     const typist = await new Typist().type('ab', '\u0001', CTRL_D);
     expect([typist.line, typist.left]).to.deep.equal(['b', 0]);
     expect((await typist.type(BACKSPACE, '\u0005', BACKSPACE, CTRL_D)).left).to.equal(1);
   });
 
-  it('asks first when it stops the nodes under other programs', async () => {
+  it('asks for confirmation if quitting stops nodes that other clients are connected to', async () => {
     const typist = new Typist();
     typist.stops = ['n1', 'n2', 'n3'];
     const connected = (clients: number) => {
@@ -295,20 +298,20 @@ describe('leaving', () => {
     expect(typist.output).to.deep.equal(['dropped exit']);
     expect((await typist.type(CTRL_D, 'y')).left).to.equal(1);
     connected(1);
-    expect((await typist.type(CTRL_D)).left, 'only this terminal is connected').to.equal(2);
+    expect((await typist.type(CTRL_D)).left, 'only this TUI is connected').to.equal(2);
     connected(3);
     typist.stops = [];
-    expect((await typist.type(CTRL_D)).left, 'the nodes run on').to.equal(3);
+    expect((await typist.type(CTRL_D)).left, 'the nodes keep running').to.equal(3);
   });
 
-  it('is a word as well', async () => {
+  it('quits on the `exit` command', async () => {
     const typist = await new Typist().type(`exit${ENTER}`);
     expect([typist.left, typist.ran]).to.deep.equal([1, []]);
   });
 });
 
-describe('questions', () => {
-  it('come before what destroys, and y is a yes', async () => {
+describe('confirmation prompts', () => {
+  it('prompts before a destructive command, and runs it on y', async () => {
     const typist = await new Typist().type(`kill n1${ENTER}`);
     expect([typist.ran, typist.state.question?.text]).to.deep.equal([[], 'sure?']);
     await typist.type('y');
@@ -316,14 +319,14 @@ describe('questions', () => {
     expect(typist.output).to.deep.equal(['done kill n1']);
   });
 
-  it('leave everything as it is for n, Esc and ^C, with the lines behind', async () => {
+  it('drops the command on n, Esc or ^C', async () => {
     for (const no of ['n', ESC, CTRL_C]) {
       const typist = await new Typist().type(`kill n1${ENTER}`, no);
       expect([typist.ran, typist.output]).to.deep.equal([[], ['dropped kill n1']]);
     }
   });
 
-  it('come one after the other', async () => {
+  it('shows multiple prompts one at a time', async () => {
     const typist = await new Typist().type(`wait${ENTER}kill n1${ENTER}`, paste('log\nnodes'));
     await typist.done();
     expect(typist.state.question?.text).to.equal('Run 2 pasted lines?');
@@ -332,7 +335,7 @@ describe('questions', () => {
     expect((await typist.type('y')).ran).to.deep.equal(['wait', 'kill n1 --yes']);
   });
 
-  it('hold back the lines behind them', async () => {
+  it('blocks queued commands until the prompt is answered', async () => {
     const typist = await new Typist().type(`wait${ENTER}kill n1${ENTER}log${ENTER}`);
     await typist.done();
     expect(typist.output).to.deep.equal(['done wait', 'queued kill n1', 'queued log']);
@@ -342,55 +345,55 @@ describe('questions', () => {
 });
 
 describe('pasting', () => {
-  it('puts one line into the line, without running it', async () => {
+  it('inserts a single pasted line into the input without running it', async () => {
     const typist = await new Typist().type('enqueue(', paste('a\tb\n'), ')');
     expect([typist.line, typist.ran]).to.deep.equal(['enqueue(a b)', []]);
   });
 
-  it('asks before it runs several lines, then runs them in order', async () => {
+  it('asks for confirmation before running several pasted lines in order', async () => {
     const typist = await new Typist().type('en', paste('queue(1)\n\nlog\nnodes'));
     expect([typist.ran, typist.state.question?.text]).to.deep.equal([[], 'Run 3 pasted lines?']);
     await typist.type('y');
     expect([typist.ran, typist.line]).to.deep.equal([['enqueue(1)', 'log', 'nodes'], '']);
   });
 
-  it('runs nothing when the answer is no, and keeps what was typed', async () => {
+  it('runs nothing and keeps the typed text if the user declines', async () => {
     const typist = await new Typist().type('en', paste('queue(1)\nlog'), 'n');
     expect([typist.ran, typist.line]).to.deep.equal([[], 'en']);
   });
 
-  it('asks for each pasted line that destroys', async () => {
+  it('asks for separate confirmation of each destructive pasted command', async () => {
     const typist = await new Typist().type(paste('log\nkill n1\nnodes'), 'y');
     expect(typist.ran).to.deep.equal(['log']);
     expect((await typist.type('y')).ran).to.deep.equal(['log', 'kill n1 --yes', 'nodes']);
   });
 
-  it('survives a megabyte', async () => {
+  it('truncates a paste of one megabyte', async () => {
     const typist = await new Typist().type(paste('x'.repeat(1_000_000)));
     expect(typist.line).to.have.lengthOf(16_384);
     expect(typist.output.at(-1)).to.match(/^Input truncated/);
   });
 });
 
-describe('completion by keys', () => {
-  it('opens, chooses and takes without running', async () => {
+describe('tab completion', () => {
+  it('opens the candidate list, and accepts the selected candidate without running it', async () => {
     const typist = await new Typist().type('e', TAB);
     expect(typist.state.editor.completion?.candidates).to.have.lengthOf(2);
     await typist.type(TAB, TAB, ENTER);
     expect([typist.line, typist.ran, typist.state.editor.completion]).to.deep.equal(['exit', [], null]);
   });
 
-  it('runs the line when nothing was chosen', async () => {
+  it('runs the input line on Enter if no candidate is selected', async () => {
     expect((await new Typist().type('e', TAB, ENTER)).ran).to.deep.equal(['e']);
   });
 
-  it('filters while letters are typed, and closes for Esc', async () => {
+  it('filters candidates as the user types, and closes on Esc', async () => {
     const typist = await new Typist().type('e', TAB, 'x');
     expect(typist.state.editor.completion?.candidates.map((each) => each.text)).to.deep.equal(['exit']);
     expect((await typist.type(ESC)).state.editor.completion).to.equal(null);
   });
 
-  it('closes when the line is cleared, cut or left behind by the cursor', async () => {
+  it('closes when the input is cleared or shortened, or the cursor moves away', async () => {
     for (const key of [CTRL_U, BACKSPACE, CTRL_A]) {
       const typist = await new Typist().type('e', TAB, key);
       expect(typist.state.editor.completion, JSON.stringify(key)).to.equal(null);
@@ -398,28 +401,28 @@ describe('completion by keys', () => {
   });
 });
 
-describe('history and search by keys', () => {
-  it('walk with the draft kept', async () => {
+describe('command history navigation', () => {
+  it('restores the draft after browsing the history', async () => {
     const typist = await new Typist(['log 5', 'nodes']).type('lo', UP);
     expect(typist.line).to.equal('log 5');
     expect((await typist.type(DOWN)).line).to.equal('lo');
   });
 
-  it('run what was found', async () => {
+  it('runs the ^R search match on Enter, and restores the draft on ^C', async () => {
     expect((await new Typist(['log 5', 'nodes']).type(CTRL_R, 'lo', ENTER)).ran).to.deep.equal(['log 5']);
     expect((await new Typist(['log 5']).type('x', CTRL_R, 'lo', CTRL_C)).line).to.equal('x');
   });
 });
 
-describe('help and scrolling by keys', () => {
-  it('opens on ? in an empty line only, and closes', async () => {
+describe('help and scrolling keys', () => {
+  it('opens help on ? only if the input line is empty, and closes it on q', async () => {
     const typist = await new Typist().type('?');
     expect(typist.state.help).to.equal(true);
     expect((await typist.type('x', 'q')).state.help).to.equal(false);
     expect((await typist.type('a?')).line).to.equal('a?');
   });
 
-  it('scrolls by pages, not beyond the ends; a new line goes back to the end', async () => {
+  it('scrolls by pages within bounds, and returns to the bottom when a command is entered', async () => {
     const typist = await new Typist().type('\u001b[5~', '\u001b[5~', '\u001b[5~');
     expect(typist.state.scroll).to.equal(25);
     expect((await typist.type('\u001b[6~')).state.scroll).to.equal(15);

@@ -11,7 +11,7 @@ import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
 import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
 import { integrityProblems } from '../../tui/session/integrity.js';
 
-describe('the verdict of a comparison', () => {
+describe('replica comparison result', () => {
   /** One character for each of n1, n2, ...: the hash of its only table, or `-` if it is absent. */
   function compare(hashes: string, learners: readonly string[] = []) {
     const ids = [...hashes].map((_, i) => `n${i + 1}`);
@@ -23,27 +23,27 @@ describe('the verdict of a comparison', () => {
     });
   }
 
-  it('names the replicas outside of the majority, and the tables', () => {
+  it('names the replicas that differ from the majority, and the differing tables', () => {
     expect(compare('aab')).to.deep.include({ nodes: ['n3'], majority: ['n1', 'n2'], tables: ['table'] });
   });
 
-  it('finds no majority among two replicas that differ, nor with the help of learners', () => {
+  it('finds no majority if two replicas differ, and does not count learners', () => {
     expect(compare('ab-')).to.deep.include({ nodes: ['n1', 'n2'], majority: [], absent: ['n3'] });
     expect(compare('abcaa', ['n4', 'n5']).majority).to.deep.equal([]);
   });
 
-  it('keeps a replica under suspicion until it has been compared with another', () => {
+  it('keeps a differing replica flagged until it has been compared with another replica', () => {
     const known = differenceAfter(undefined, compare('aab'));
     expect(differenceAfter(known, compare('aa-'))?.nodes).to.deep.equal(['n3']);
     expect(differenceAfter(known, compare('--b'))?.nodes).to.deep.equal(['n3']);
     expect(differenceAfter(known, compare('-aa'))).to.equal(undefined);
   });
 
-  it('forgets a replica that has left the group', () => {
+  it('clears the flag of a replica that has left the Raft group', () => {
     expect(differenceAfter(compare('aab'), compare('aa'))).to.equal(undefined);
   });
 
-  it('allows a rebuild only if the same replica differs twice from a majority with the leader', () => {
+  it('allows a rebuild only if the same replica differs twice from a majority that includes the leader', () => {
     expect(replicaToRebuild('n1', compare('aab'), compare('aab'))).to.equal('n3');
     for (const [leader, first, second] of [
       ['n3', 'aab', 'aab'],
@@ -55,8 +55,8 @@ describe('the verdict of a comparison', () => {
   });
 });
 
-describe('skipped entries', () => {
-  it('take effect immediately, and count as durable once they are saved', () => {
+describe('list of skipped log entries', () => {
+  it('applies an addition immediately, and reports it as durable once it is saved', () => {
     const saves: (() => void)[] = [];
     const skipped = new SkippedEntries([], (_, done) => saves.push(done));
     skipped.add([['s0', 5, 2]], () => {});
@@ -69,7 +69,7 @@ describe('skipped entries', () => {
     expect(skipped.isDurable(['s0', 5, 2])).to.equal(true);
   });
 
-  it('lose the oldest entry of the largest group at the limit, and do not learn it again from a peer', () => {
+  it('evicts the oldest entry of the Raft group with the most entries at the limit, and does not re-add it from a peer', () => {
     const many = Array.from({ length: SKIPPED_ENTRIES_MAX }, (_, i): SkippedEntry => ['s0', i + 1, 1]);
     const skipped = new SkippedEntries(many, (_, done) => done());
     expect(skipped.add([['s1', 1, 1]], () => {})).to.have.length(1);
@@ -78,8 +78,8 @@ describe('skipped entries', () => {
   });
 });
 
-describe('an exception', () => {
-  it('is contained unless it comes from the disk or from a Raft invariant', () => {
+describe('exception containment', () => {
+  it('contains an exception unless it comes from the disk or from a Raft invariant', () => {
     const ofDisk = Object.assign(new Error('read failed'), { code: 'EIO' });
     const ofNode = Object.assign(new RangeError('offset'), { code: 'ERR_OUT_OF_RANGE' });
     expect([new TypeError(), new BadRow('a row'), ofNode, undefined].every(isContainable)).to.equal(true);
@@ -89,7 +89,7 @@ describe('an exception', () => {
   });
 });
 
-describe('health', () => {
+describe('integrity problems reported by `health`', () => {
   const stopped: ReplicaStop = { cause: 'entry', index: 9, term: 1, operation: 'queue.ack', error: 'a bug' };
   const problemsOf = (...states: readonly Partial<GroupState>[]) =>
     integrityProblems(
@@ -97,7 +97,7 @@ describe('health', () => {
       states.map((state, i) => ({ id: `n${i + 1}`, state: state as GroupState })),
     );
 
-  it('suggests `skip` only if every replica is stopped, and at an entry', () => {
+  it('suggests `skip` only if every replica is stopped because of a log entry', () => {
     expect(problemsOf({ stopped }, { stopped })[0]?.what).to.contain('`skip s3 9`');
     expect(problemsOf({ stopped }, {})[0]?.what).to.equal(
       's3 is stopped on n1: entry 9 (queue.ack) threw "a bug"; a rebuild is pending',
@@ -110,7 +110,7 @@ describe('health', () => {
     expect(problemsOf({ stopped, voters }, { stopped, voters })[0]?.what).to.match(/"a bug"; start n3 first$/);
   });
 
-  it('suggests a transfer only if the leader differs', () => {
+  it("suggests a leadership transfer only if the leader's state differs from the majority", () => {
     const differs = { index: 9, nodes: ['n1'], majority: ['n2', 'n3'], tables: ['messages'] };
     expect(problemsOf({ role: 'leader' }, { differs })[0]?.what).to.contain('`transfer n2 --group s3`');
     expect(problemsOf({}, { differs, role: 'leader' })[0]?.what).not.to.contain('transfer');

@@ -60,8 +60,8 @@ function rebuilt({ tables, replica }: Shard): Replica {
   return Object.assign(copy, { time: replica.time, index: replica.index });
 }
 
-describe('limits of job events', () => {
-  it('keeps long listen responses until the switch, and returns a page where they would not encode', () => {
+describe('job event limits', () => {
+  it('returns long listen responses before the switch to v4 rules, and one page if the response is too large to encode', () => {
     const jobs = keeping();
     for (let i = 0; i < 14; i++) complete(jobs, 1000);
     expect(listen(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);
@@ -73,7 +73,7 @@ describe('limits of job events', () => {
     expect(listen(jobs, 5, 0)).to.deep.equal([5, 0, 0]);
   });
 
-  it('omits a progress value that does not decode from the status', () => {
+  it('omits an undecodable progress value from the queue status', () => {
     const { produce, consume, ask, replica } = keeping();
     const values = [encode(40), Buffer.from([0xc1]), Buffer.from([0xd4, 0, 0]), Buffer.alloc(0)];
     for (const value of values) produce(value);
@@ -82,13 +82,13 @@ describe('limits of job events', () => {
     expect(replica.machine.service(Queues)?.recentQueues()[0]?.progress).to.deep.equal([40]);
   });
 
-  it('answers all listeners in one entry before the switch', () => {
+  it('responds to all listeners in one log entry before the switch to v4 rules', () => {
     const jobs = keeping();
     addListeners(jobs, 1100);
     expect(rounds(jobs.replica, finish(jobs, 60_000))).to.deep.equal([1100]);
   });
 
-  it('spreads large responses to many listeners over several entries, also on a rebuilt replica', () => {
+  it('spreads large responses to many listeners over several log entries, also on a restored replica', () => {
     const jobs = keeping();
     switchRules(jobs);
     addListeners(jobs, 40);
@@ -99,7 +99,7 @@ describe('limits of job events', () => {
     expect(copy.machine.fingerprint()).to.equal(jobs.replica.machine.fingerprint());
   });
 
-  it('spreads the timeouts of many listeners over several entries', () => {
+  it('spreads the timeouts of many listeners over several log entries', () => {
     const jobs = keeping();
     switchRules(jobs);
     addListeners(jobs, 1100);
@@ -108,7 +108,7 @@ describe('limits of job events', () => {
     expect(rounds(jobs.replica, first)).to.deep.equal([1000, 100]);
   });
 
-  it('wants no entry once the last listener with unread events has left', () => {
+  it('schedules no further log entry once the last listener with unread events has cancelled', () => {
     const jobs = keeping();
     switchRules(jobs);
     addListeners(jobs, 37);

@@ -19,7 +19,7 @@ const HOUR = 3_600_000;
 /** The session of whoever listens. */
 const EAR = 14;
 
-describe('what becomes of jobs', () => {
+describe('job events and results', () => {
   function keeping(limits = {}) {
     const jobs = shard(limits);
     jobs.ask(P, 'queue.keep', [HOUR]);
@@ -30,12 +30,12 @@ describe('what becomes of jobs', () => {
     return { ...jobs, heard };
   }
 
-  it('is told in order: progress, results, failures and why', () => {
+  it('reports progress, results and failure reasons in order', () => {
     const { produce, consume, ask, ack, nack, heard } = keeping();
     for (const value of ['a', 'b', 'c']) produce(value);
     consume(ANN, 3);
     expect(ask(ANN, 'queue.progress', [1, 1, encode(40)])).to.equal(true);
-    expect(ask(BEN, 'queue.progress', [1, 2, encode(50)]), 'nobody was given it twice').to.equal('NOT_FOUND');
+    expect(ask(BEN, 'queue.progress', [1, 2, encode(50)]), 'the job had no second delivery').to.equal('NOT_FOUND');
     expect(ask(ANN, 'queue.finish', [1, 1, encode({ bytes: 7 })])).to.deep.equal([0, 1]);
     ask(ANN, 'queue.fail', [2, 1, null, 'no file', '']);
     ask(ANN, 'queue.reject', [3, 1, 'no picture']);
@@ -53,7 +53,7 @@ describe('what becomes of jobs', () => {
     expect([ack(ANN, 2, 1), nack(ANN, 3, 1)]).to.have.length(2);
   });
 
-  it('is kept by no queue that was not told to, and by others for as long as they were', () => {
+  it('retains events only if the queue has a retention period, and only for that period', () => {
     const { produce, consume, ask, ack, replica, stop, heard } = keeping();
     ask(P, 'queue.enqueue', [encode(1)], 'other');
     expect(ask(EAR, 'queue.listen', [0, 1, 0], 'other')).to.equal('INVALID');
@@ -63,7 +63,7 @@ describe('what becomes of jobs', () => {
     expect(replica.look('queue.recall', [1], 'jobs')).to.deep.equal(['completed', 0, null]);
     stop(HOUR);
     expect(replica.look('queue.recall', [1], 'jobs')).to.equal(null);
-    expect(heard(0), 'whoever comes now is told that he has missed one').to.deep.equal({
+    expect(heard(0), 'a late listener learns that it missed one event').to.deep.equal({
       last: 1,
       missed: 1,
       told: [],
@@ -72,7 +72,7 @@ describe('what becomes of jobs', () => {
     expect(ask(EAR, 'queue.listen', [0, 1, 0])).to.equal('INVALID');
   });
 
-  it('is shown to people who look on: how far jobs are that are under way', () => {
+  it('includes the numeric progress of in-flight jobs in the queue status', () => {
     const { produce, consume, ask, ack, replica } = keeping();
     const shown = () => replica.machine.service(Queues)?.recentQueues()[0]?.progress;
     for (const value of ['a', 'b', 'c']) produce(value);
@@ -90,7 +90,7 @@ describe('what becomes of jobs', () => {
     expect(shown()).to.deep.equal([20]);
   });
 
-  it('is there after a restart, with those who wait for more', () => {
+  it('restores events and waiting listeners after a restart', () => {
     const { produce, consume, ask, replica, tables } = keeping();
     for (const value of ['a', 'b']) produce(value);
     consume(ANN, 2);
@@ -111,7 +111,7 @@ describe('what becomes of jobs', () => {
     expect(answer(told?.outcome)).to.deep.equal([2, 0, [[2, 'completed', 0, null]]]);
   });
 
-  it('makes room for what is new, and says how much was lost', () => {
+  it('evicts the oldest events at the limit, and reports how many a listener missed', () => {
     const { produce, consume, ack, heard } = keeping({ job_events_max: 3 });
     for (let id = 1; id <= 5; id++) {
       produce(id);
@@ -121,7 +121,7 @@ describe('what becomes of jobs', () => {
     expect(heard(1)).to.deep.equal({ last: 5, missed: 1, told: [3, 4, 5].map((id) => [id, 'completed', null]) });
   });
 
-  describe('by the library', () => {
+  describe('in the client library', () => {
     /** A client over that shard: its commands wait there. `lose`: the next answers to those who listen are lost. */
     function client() {
       const jobs = keeping();
@@ -180,7 +180,7 @@ describe('what becomes of jobs', () => {
       };
     }
 
-    it('is heard once for each job, also when answers are lost', async () => {
+    it("delivers each job's event exactly once, even if responses are lost", async () => {
       const { events, work, lose, world } = client();
       const heard: JobNews[] = [];
       const stop = await events.listen((news) => heard.push(news));
@@ -197,7 +197,7 @@ describe('what becomes of jobs', () => {
       expect(heard.length).to.equal(30);
     });
 
-    it('is known of a job that has ended, and waited for of one that has not', async () => {
+    it('returns the result of a finished job, and waits for the result of an unfinished job', async () => {
       const { events, work, world } = client();
       await work(1, 'done');
       expect(await events.result(1, undefined)).to.include({ kind: 'completed', value: 'done' });

@@ -51,7 +51,7 @@ function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
   };
 }
 
-describe('a full event store', () => {
+describe('full job event store', () => {
   it('evicts from the queue with the most events', () => {
     const { complete, page } = setUp({ job_events_max: 10 });
     complete('large', 1, 5000);
@@ -69,7 +69,7 @@ describe('a full event store', () => {
     expect(['many', 'busy', 'quiet'].map((name) => page(name)[2].length)).to.deep.equal([200, 70, 1]);
   });
 
-  it('chooses the same of several equal queues on a restored replica', () => {
+  it('breaks a tie between queues in the same way on a restored replica', () => {
     const { complete, produce, restore, replica, page } = setUp({ job_events_max: 6 });
     for (const name of ['c', 'a', 'b']) complete(name, 2);
     produce(0, { expire_ms: 10 });
@@ -79,7 +79,7 @@ describe('a full event store', () => {
     expect(page('a')[2]).to.have.length(1);
   });
 
-  it('evicts from the recording queue before the switch', () => {
+  it('evicts from the queue that records the new event, before the switch to v4 rules', () => {
     const { complete, page } = setUp({ job_events_max: 5 }, false);
     complete('busy', 5);
     complete('quiet', 1);
@@ -87,7 +87,7 @@ describe('a full event store', () => {
   });
 });
 
-describe('job events', () => {
+describe('job lifecycle events', () => {
   function endInEveryWay({ ask, produce, consume, confirm, nack, end, replica }: ReturnType<typeof setUp>): void {
     for (let i = 0; i < 6; i++) produce(i);
     ask(P, 'queue.remove', [1]);
@@ -106,7 +106,7 @@ describe('job events', () => {
     replica.wait(5);
   }
 
-  it('are recorded for every way in which a job ends or restarts', () => {
+  it('records an event for every way in which a job ends or restarts', () => {
     const jobs = setUp();
     endInEveryWay(jobs);
     expect(jobs.events()).to.deep.equal([
@@ -115,13 +115,13 @@ describe('job events', () => {
     ]);
   });
 
-  it('are those of release 0.2.0 before the switch', () => {
+  it('records only the event kinds of release 0.2.0 before the switch to v4 rules', () => {
     const jobs = setUp({}, false);
     endInEveryWay(jobs);
     expect(jobs.events()).to.deep.equal(['4 dead']);
   });
 
-  it('of newer kinds are hidden from the operations of release 0.2.0', () => {
+  it('hides newer event kinds from the operations of release 0.2.0', () => {
     const jobs = setUp();
     endInEveryWay(jobs);
     const [last, missed, events] = jobs.ask(EAR, 'queue.listen', [0, 100, 0]) as ResultOf<'queue.listen'>;
@@ -129,7 +129,7 @@ describe('job events', () => {
     for (const id of [1, 4, 6, 7]) expect(jobs.replica.look('queue.recall', [id], 'jobs')).to.equal(null);
   });
 
-  it('cover a large purge with one event per 1,024 ids, and only the purged jobs', () => {
+  it('records a large purge as one event per 1,024 IDs, listing only the purged jobs', () => {
     const { ask, page, lastOf, restore } = setUp();
     const products = Array.from({ length: 1000 }, (_, i) => [encode(0), i % 2 === 0 ? 0 : HOUR_MS, 4, '', 0] as const);
     for (let i = 0; i < 3; i++) ask(P, 'queue.produce', [products, 0]);
@@ -142,7 +142,7 @@ describe('job events', () => {
     expect(restore().look('queue.report', [2048], 'jobs')).to.deep.equal([true, ['purged', 0, null]]);
   });
 
-  it('report the latest of several deaths, redrives and a purge', () => {
+  it('reports the latest event of a job that is repeatedly dead-lettered and redriven, then purged', () => {
     const { ask, produce, consume, lastOf, replica } = setUp();
     for (const value of [1, 2]) produce(value);
     for (const delivery of [1, 2]) {
@@ -158,7 +158,7 @@ describe('job events', () => {
     expect(replica.look('queue.report', [2], 'jobs')).to.deep.equal([true, null]);
   });
 
-  it('omit the death of a job that was redriven before the switch', () => {
+  it('omits the dead-letter event of a job that was redriven before the switch to v4 rules', () => {
     const { ask, produce, consume, lastOf, switchRules } = setUp({}, false);
     produce(0);
     consume(ANN);
@@ -168,14 +168,14 @@ describe('job events', () => {
     expect(lastOf(1)).to.equal(undefined);
   });
 
-  it('end the wait of a listener when the queue stops keeping them', () => {
+  it("responds to a waiting listener when the queue's retention is disabled", () => {
     const { ask, run } = setUp();
     expect(ask(EAR, 'queue.events', [0, 10, HOUR_MS])).to.equal('PENDING');
     expect(run(P, 'queue.keep', [0]).settled.map(({ outcome }) => answer(outcome))).to.deep.equal([[1, 0, []]]);
   });
 });
 
-describe('the message group of a job that is removed while in flight', () => {
+describe('message group of a job that is removed while in flight', () => {
   function removed(limits = {}, isSwitched = true) {
     const jobs = setUp(limits, isSwitched);
     jobs.inGroup('g', 2);
@@ -201,7 +201,7 @@ describe('the message group of a job that is removed while in flight', () => {
       expect(served(end(jobs))).to.deep.equal([[BEN, [[2, 0, 1, 0]]]]);
     });
 
-  it('is unblocked 30 s after a rejected extension, because that client may never settle the delivery', () => {
+  it('unblocks 30 s after a rejected extension, because the worker may never settle the delivery', () => {
     const { ask, replica, idsIn } = removed();
     expect(ask(ANN, 'queue.extend', [1, 1, HOUR_MS])).to.equal('NOT_FOUND');
     replica.wait(29_999);
@@ -210,7 +210,7 @@ describe('the message group of a job that is removed while in flight', () => {
     expect(idsIn('ready')).to.deep.equal([2]);
   });
 
-  it('blocks a job that is produced after a purge', () => {
+  it('blocks a job that is produced after the in-flight job was purged', () => {
     const { inGroup, consume, ask, idsIn } = setUp();
     inGroup('g', 1);
     consume(ANN);
@@ -219,20 +219,20 @@ describe('the message group of a job that is removed while in flight', () => {
     expect(idsIn('blocked')).to.deep.equal([2]);
   });
 
-  it('times out on a restored replica', () => {
+  it('unblocks after the visibility timeout on a restored replica', () => {
     const copy = removed().restore();
     expect(copy.machine.deadline()).to.equal(copy.time + 60_000);
     copy.wait(60_000);
     expect(copy.look('queue.size', [], 'jobs')).to.equal(1);
   });
 
-  it('is unblocked at once at the limit of holds, and before the switch', () => {
+  it('unblocks immediately if the `group_holds_max` limit is reached, or before the switch to v4 rules', () => {
     for (const { states } of [removed({ group_holds_max: 0 }), removed({}, false)])
       expect(states()).to.deep.equal([1, 0, 0, 0]);
   });
 });
 
-describe('the deduplication id of a job', () => {
+describe('deduplication ID of a job', () => {
   type Jobs = ReturnType<typeof setUp>;
   const kill = ({ consume, ask }: Jobs) => [consume(ANN), ask(ANN, 'queue.reject', [1, 1, ''])];
   const cases: [what: string, isFree: boolean, act: (jobs: Jobs) => unknown][] = [
@@ -251,7 +251,7 @@ describe('the deduplication id of a job', () => {
       expect(jobs.produce(0, { dedup: 'a' })).to.deep.equal(isFree ? [[2, false]] : [[1, true]]);
     });
 
-  it('is freed without those of other jobs, also for a recurring job', () => {
+  it("frees only the removed job's ID, also for a recurring job", () => {
     const { produce, ask } = setUp();
     const all = () => [
       ...['a', 'b', 'c'].map((dedup) => produce(0, { dedup })),
@@ -267,7 +267,7 @@ describe('the deduplication id of a job', () => {
     ]);
   });
 
-  it('stays in use after a removal before the switch', () => {
+  it('stays in use if the job is removed before the switch to v4 rules', () => {
     const { produce, ask } = setUp({}, false);
     produce(0, { dedup: 'a' });
     ask(P, 'queue.remove', [1]);
@@ -275,7 +275,7 @@ describe('the deduplication id of a job', () => {
   });
 });
 
-describe('the states of jobs', () => {
+describe('job states', () => {
   function mixed() {
     const jobs = setUp();
     jobs.produce(0);
@@ -289,14 +289,14 @@ describe('the states of jobs', () => {
   const IDS = { dead: [1], taken: [2], blocked: [3, 5, 6], ready: [4], delayed: [7] };
 
   for (const state of MESSAGE_STATES)
-    it(`let a purge of ${state} jobs remove exactly those that peek shows`, () => {
+    it(`purges exactly the ${state} jobs that peek lists`, () => {
       const { ask, idsIn, replica } = mixed();
       expect(idsIn(state)).to.deep.equal(IDS[state]);
       expect(ask(P, 'queue.clear', [state, 0])).to.deep.equal([IDS[state].length, 0]);
       expect(replica.look('queue.missing', [[1, 2, 3, 4, 5, 6, 7]], 'jobs')).to.deep.equal(IDS[state]);
     });
 
-  it('include blocked jobs in `delayed` for clients of release 0.2.0', () => {
+  it('counts blocked jobs as `delayed` for clients of release 0.2.0', () => {
     const { ask, states, restore } = mixed();
     expect(states()).to.deep.equal([1, 4, 1, 1]);
     expect((restore().look('queue.find', [], 'jobs') as unknown[]).at(-1)).to.equal(3);
@@ -304,11 +304,11 @@ describe('the states of jobs', () => {
     expect(ask(P, 'queue.purge', ['delayed'])).to.deep.equal([2, 0]);
   });
 
-  it('do not make a client of release 0.2.0 purge the jobs that its purge has unblocked', () => {
+  it('does not make a client of release 0.2.0 purge the jobs that its own purge has unblocked', () => {
     expect(mixed().ask(P, 'queue.purge', ['ready'])).to.deep.equal([1, 0]);
   });
 
-  it('keep unblocked jobs out of the later commands of a large purge', () => {
+  it('excludes newly unblocked jobs from the later commands of a large purge', () => {
     const { ask, inGroup, idsIn } = setUp();
     inGroup('a', 2, 0);
     for (let i = 0; i < 10; i++) ask(P, 'queue.batch', [new Array(1000).fill(encode(0))]);
@@ -318,7 +318,7 @@ describe('the states of jobs', () => {
     expect(idsIn('ready')).to.deep.equal([10_004, 2]);
   });
 
-  it('keep a redriven job blocked if its former worker extends the old receipt', () => {
+  it('rejects an extension with the old receipt of a job that was redriven and is now blocked', () => {
     const { ask, inGroup, consume } = setUp();
     inGroup('g', 2);
     consume(ANN);

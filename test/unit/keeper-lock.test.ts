@@ -19,7 +19,7 @@ const KEEPER = `
 
 const CONTAINER = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
 
-describe('the keeper of a folder', () => {
+describe('supervisor lock on a data directory', () => {
   let home: string;
   let folder: string;
   let keeper: ChildProcess;
@@ -46,7 +46,7 @@ describe('the keeper of a folder', () => {
     rmSync(home, { recursive: true });
   });
 
-  it('is known until it is dead, and refuses whoever comes by another name of the folder', async () => {
+  it('identifies the supervisor until it dies, and rejects access through another path to the directory', async () => {
     await start();
     expect(await keeperOf(folder)).to.deep.include({ pid: keeper.pid, socket: '/socket' });
     expect(await takeLock(folder, '/other')).to.equal(false);
@@ -60,7 +60,7 @@ describe('the keeper of a folder', () => {
     expect(await hasDeadKeeper(renamed)).to.equal(true);
   });
 
-  it('notes itself where the one before it did, for which even a full disk has room', async () => {
+  it("reuses the previous supervisor's lock file, so that locking works on a full disk", async () => {
     await start();
     const { ino } = statSync(join(folder, 'keeper.1.lock'));
     await kill();
@@ -69,7 +69,7 @@ describe('the keeper of a folder', () => {
     expect(await keeperOf(folder)).to.include({ pid: keeper.pid });
   });
 
-  it('is respected when it runs in another container', async function () {
+  it('stays in effect if the supervisor runs in another container', async function () {
     try {
       execFileSync(CONTAINER[0] ?? '', [...CONTAINER.slice(1), 'true'], { stdio: 'ignore' });
     } catch {

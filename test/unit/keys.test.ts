@@ -22,11 +22,11 @@ function read(...chunks: (string | Buffer)[]): string {
   return short(chunks.flatMap((chunk) => reader.push(Buffer.from(chunk))).concat(reader.flush()));
 }
 
-describe('keys', () => {
+describe('keyboard input tokenizer', () => {
   const meanings: [string, string, string][] = [
     ['letters', 'abc', 'abc'],
-    ['a line typed at once', 'log\r', 'log<enter>'],
-    ['two lines typed at once', 'log\rnodes\r', 'log<enter>nodes<enter>'],
+    ['a line in one chunk', 'log\r', 'log<enter>'],
+    ['two lines in one chunk', 'log\rnodes\r', 'log<enter>nodes<enter>'],
     ['CR LF as one enter', 'log\r\n', 'log<enter>'],
     ['LF as enter', 'log\n', 'log<enter>'],
     ['several backspaces in one chunk', '\u007f\u007f\b', '<backspace><backspace><backspace>'],
@@ -35,7 +35,7 @@ describe('keys', () => {
     ['arrows', `${ESC}[A${ESC}[B${ESC}OC${ESC}OD`, '<up><down><right><left>'],
     ['arrows with modifiers', `${ESC}[1;5C${ESC}[1;3D${ESC}[1;2A`, '<ctrl+right><alt+left><shift+up>'],
     [
-      'home and end in all their forms',
+      'all encodings of Home and End',
       `${ESC}[H${ESC}[F${ESC}OH${ESC}[1~${ESC}[4~${ESC}[7~`,
       '<home><end><home><home><end><home>',
     ],
@@ -43,27 +43,27 @@ describe('keys', () => {
     ['function keys', `${ESC}OP${ESC}[11~${ESC}[15~${ESC}[[A`, '<f1><f1><f5><f1>'],
     ['alt with letters', `${ESC}b${ESC}f${ESC}d`, '<alt+b><alt+f><alt+d>'],
     ['alt with keys', `${ESC}\u007f${ESC}\r${ESC}${ESC}[D`, '<alt+backspace><alt+enter><alt+left>'],
-    ['alt and then letters', `${ESC}bxyz`, '<alt+b>xyz'],
+    ['an Alt key followed by letters', `${ESC}bxyz`, '<alt+b>xyz'],
     ['the CSI-u form', `${ESC}[97;5u${ESC}[13u${ESC}[27u${ESC}[98u`, '<ctrl+a><enter><escape>b'],
-    ['characters of several bytes', 'é宽👩', 'é宽👩'],
+    ['multi-byte characters', 'é宽👩', 'é宽👩'],
     ['a paste as one event', `${ESC}[200~two\rlines\n${ESC}[A${ESC}[201~x`, `{two\nlines\n${ESC}[A}x`],
-    ['mouse reports as nothing', `a${ESC}[<0;10;5M${ESC}[<0;10;5mb${ESC}[M !!c`, 'abc'],
-    ['focus reports as nothing', `a${ESC}[I${ESC}[Ob`, 'ab'],
+    ['mouse reports as no event', `a${ESC}[<0;10;5M${ESC}[<0;10;5mb${ESC}[M !!c`, 'abc'],
+    ['focus reports as no event', `a${ESC}[I${ESC}[Ob`, 'ab'],
     [
-      'answers of the terminal as nothing',
+      'terminal query responses as no event',
       `a${ESC}[?62;c${ESC}[24;80R${ESC}]11;rgb:0/0/0\u0007${ESC}P1$r${ESC}\\b`,
       'ab',
     ],
     ['the escape key', ESC, '<escape>'],
     ['escape twice', ESC + ESC, '<alt+escape>'],
-    ['Alt-[ that nothing follows', `${ESC}[`, '<alt+[>'],
-    ['C1 controls as nothing', 'a\u009bb', 'ab'],
+    ['Alt-[ at the end of the input', `${ESC}[`, '<alt+[>'],
+    ['C1 controls as no event', 'a\u009bb', 'ab'],
   ];
   for (const [name, bytes, events] of meanings) {
-    it(`reads ${name}`, () => expect(read(bytes)).to.equal(events));
+    it(`parses ${name}`, () => expect(read(bytes)).to.equal(events));
   }
 
-  it('reads the same wherever the bytes are cut', () => {
+  it('produces the same events regardless of where the input is split', () => {
     const bytes = Buffer.from(meanings.map(([, text]) => text.replaceAll(ESC + ESC, 'x')).join('é') + ESC);
     const whole = read(bytes);
     for (let cut = 1; cut < bytes.length; cut++) {
@@ -72,7 +72,7 @@ describe('keys', () => {
     expect(read(...Array.from(bytes, (byte) => Buffer.from([byte])))).to.equal(whole);
   });
 
-  it('waits for the rest of a sequence, and takes it for a key when nothing follows', () => {
+  it('waits for the rest of an escape sequence, and emits the Escape key on flush', () => {
     const reader = new KeyReader();
     expect(reader.push(Buffer.from(ESC))).to.deep.equal([]);
     expect(reader.waiting).to.equal('sequence');
@@ -81,7 +81,7 @@ describe('keys', () => {
     expect(short(reader.push(Buffer.from('[A')))).to.equal('[A');
   });
 
-  it('ends a paste whose end mark never comes when it is told that nothing follows', () => {
+  it('ends an unterminated paste on flush', () => {
     const reader = new KeyReader();
     expect(reader.push(Buffer.from(`${ESC}[200~half`))).to.deep.equal([]);
     expect(reader.waiting).to.equal('paste');
@@ -89,7 +89,7 @@ describe('keys', () => {
     expect(short(reader.push(Buffer.from('x')))).to.equal('x');
   });
 
-  it('keeps at most its limit of a paste and says that it was cut', () => {
+  it('truncates a paste at the size limit and marks it as truncated', () => {
     const reader = new KeyReader();
     const events = [`${ESC}[200~`, ...Array<string>(5).fill('y'.repeat(PASTE_BYTES_MAX / 4)), `${ESC}[201~z`].flatMap(
       (chunk) => reader.push(Buffer.from(chunk)),
@@ -100,7 +100,7 @@ describe('keys', () => {
     expect(after).to.deep.equal({ kind: 'text', text: 'z' });
   });
 
-  it('never throws, never hangs and keeps little, whatever the bytes', () => {
+  it('never throws or hangs on arbitrary bytes, and has nothing pending after a flush', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 64 }), { maxLength: 8 }), (chunks) => {
         const reader = new KeyReader();
@@ -113,20 +113,20 @@ describe('keys', () => {
   });
 });
 
-describe('the table of keys', () => {
-  it('gives every key one meaning in a place', () => {
+describe('key bindings', () => {
+  it('binds each key at most once per context', () => {
     const all = KEYS.flatMap((row) => row.keys.map((key) => `${row.place} ${key}`));
     expect(all).to.have.lengthOf(new Set(all).size);
   });
 
-  it('looks in the innermost place first', () => {
+  it('resolves a key in the innermost context first', () => {
     expect(actionOf('tab', ['line'])).to.equal('complete');
     expect(actionOf('tab', ['list', 'line'])).to.equal('complete.next');
     expect(actionOf('ctrl+a', ['list', 'line'])).to.equal('cursor.home');
     expect(actionOf('f12', ['list', 'line'])).to.equal(undefined);
   });
 
-  it('names keys as people do', () => {
+  it('formats key names for display', () => {
     expect(['ctrl+r', 'alt+b', 'pageup', 'f1', 'ctrl+left', '?'].map(keyLabel)).to.deep.equal([
       '^R',
       'Alt-B',

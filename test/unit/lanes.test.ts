@@ -38,8 +38,8 @@ function oneLane(limits: Partial<LaneLimits> = {}) {
 
 const value = (of: unknown): Outcome => result(valueBytes(of));
 
-describe('lanes', () => {
-  it('run a number only when the one before it ran', () => {
+describe('lanes (command sequencing and deduplication)', () => {
+  it('runs a sequence number only after its predecessor', () => {
     const { send } = oneLane();
     expect(send(2, value('second'))).to.equal('LANE_GAP');
     expect(send(1, value('first'))).to.equal('first');
@@ -47,7 +47,7 @@ describe('lanes', () => {
     expect(send(2, value('second'))).to.equal('second');
   });
 
-  it('leave no trace of a command in front of a gap', () => {
+  it('leaves the state unchanged if a command arrives after a gap', () => {
     const { send, tables } = oneLane();
     send(1, value('first'));
     const before = tables.fingerprint();
@@ -55,7 +55,7 @@ describe('lanes', () => {
     expect(tables.fingerprint()).to.equal(before);
   });
 
-  it('say which number they expect', () => {
+  it('includes the expected sequence number in LANE_GAP', () => {
     const { lanes } = oneLane();
     expect(lanes.admit(lanes.start(SESSION), 5, 0, false)).to.deep.include({
       code: 'LANE_GAP',
@@ -63,7 +63,7 @@ describe('lanes', () => {
     });
   });
 
-  it('answer a repeat from the record, whatever the repeat holds', () => {
+  it('returns the cached response for a duplicate sequence number, even if the payload differs', () => {
     const { send, lanes } = oneLane();
     send(1, value([1, { two: Buffer.from('three') }]));
     send(2, refusal('QUEUE_FULL', 'no more of that', { queue: 'default' }));
@@ -71,7 +71,7 @@ describe('lanes', () => {
     expect(lanes.outcome(SESSION, 2)).to.deep.equal(refusal('QUEUE_FULL', 'no more of that', { queue: 'default' }));
   });
 
-  it('tell what has not run from what has', () => {
+  it('returns an outcome only for a sequence number that has run', () => {
     const { send, lanes } = oneLane();
     expect(lanes.outcome(SESSION, 1)).to.equal(undefined);
     send(1, value('first'));
@@ -79,7 +79,7 @@ describe('lanes', () => {
     expect(lanes.outcome(SESSION, 2)).to.equal(undefined);
   });
 
-  it('forget what is confirmed and call its repeat indefinite', () => {
+  it('drops confirmed responses, and rejects their duplicates with an indefinite error', () => {
     const { send } = oneLane();
     send(1, value('first'));
     send(2, value('second'));
@@ -89,7 +89,7 @@ describe('lanes', () => {
     expect(CODES.LANE_FORGOTTEN.definite).to.equal(false);
   });
 
-  it('take a watermark for no more than what has run', () => {
+  it('caps the confirmation watermark at the last sequence number that has run', () => {
     const { send } = oneLane();
     send(1, value('first'));
     expect(send(2, value('second'), { confirmed: 1_000_000 })).to.equal('second');
@@ -97,20 +97,20 @@ describe('lanes', () => {
     expect(send(2, value('again'))).to.equal('second');
   });
 
-  it('hold up a session that confirms nothing at the window, and let it go on with a newer watermark', () => {
+  it('rejects with WINDOW_FULL if a session confirms nothing, and resumes when the watermark advances', () => {
     const { send, tables } = oneLane();
     for (let n = 1; n <= LIMITS.window_max; n++) expect(send(n, value(n))).to.equal(n);
     const before = tables.fingerprint();
     const next = LIMITS.window_max + 1;
     expect(send(next, value(next))).to.equal('WINDOW_FULL');
-    expect(send(next + 1, value(next + 1)), 'behind it').to.equal('LANE_GAP');
-    expect(tables.fingerprint(), 'nothing happened').to.equal(before);
-    expect(send(1, value('again')), 'all is remembered').to.equal(1);
+    expect(send(next + 1, value(next + 1)), 'the command after it').to.equal('LANE_GAP');
+    expect(tables.fingerprint(), 'the state is unchanged').to.equal(before);
+    expect(send(1, value('again')), 'responses are still cached').to.equal(1);
     expect(send(next, value(next), { confirmed: 1 })).to.equal(next);
     expect(send(next + 1, value(next + 1), { confirmed: 2 })).to.equal(next + 1);
   });
 
-  it('hold up a session whose replies take too many bytes, without taking the number', () => {
+  it("rejects with WINDOW_FULL at the session's byte limit, without consuming the sequence number", () => {
     const { send } = oneLane({ session_bytes_max: 1000 });
     const large = value(Buffer.alloc(600));
     send(1, large);
@@ -121,7 +121,7 @@ describe('lanes', () => {
     expect(send(4, value('fourth'))).to.equal('fourth');
   });
 
-  it('count the bytes of outcomes as those of replies, and never hold up what makes room', () => {
+  it('counts deferred outcomes towards the byte limit, but always admits a command that frees space', () => {
     const { send, lanes, confirm } = oneLane({ session_bytes_max: 1000 });
     send(1, PENDING);
     send(2, value('second'), { confirmed: 1 });
@@ -135,7 +135,7 @@ describe('lanes', () => {
     expect(send(4, value('fourth'))).to.equal('fourth');
   });
 
-  it('hold up all sessions of a group whose replies take too many bytes, until some are confirmed or gone', () => {
+  it("rejects all sessions at the Raft group's byte limit, until cached responses are freed", () => {
     const { send, lanes } = oneLane({ lane_bytes_max: 1000 });
     send(1, value(Buffer.alloc(2000)), { session: 1 });
     expect(send(1, value('mine'), { session: 2 })).to.equal('WINDOW_FULL');
@@ -143,7 +143,7 @@ describe('lanes', () => {
     expect(send(1, value('mine'), { session: 2 })).to.equal('mine');
   });
 
-  it('answer a repeat of a pending command with pending, then with its outcome, past every watermark', () => {
+  it('returns PENDING and later the outcome for a duplicate of a waiting command, regardless of the watermark', () => {
     const { send, lanes, confirm } = oneLane();
     expect(send(1, PENDING)).to.equal('PENDING');
     expect(send(1, PENDING)).to.equal('PENDING');
@@ -156,7 +156,7 @@ describe('lanes', () => {
     expect(send(1, PENDING)).to.equal('LANE_FORGOTTEN');
   });
 
-  it('forget an outcome that is confirmed before the watermark passes its command', () => {
+  it('drops an outcome that is confirmed explicitly before the watermark reaches its command', () => {
     const { send, lanes, confirm } = oneLane();
     send(1, PENDING);
     lanes.settle(SESSION, 1, value('at last'));
@@ -164,7 +164,7 @@ describe('lanes', () => {
     expect(send(1, PENDING)).to.equal('LANE_FORGOTTEN');
   });
 
-  it('settle a command once', () => {
+  it('settles a pending command only once', () => {
     const { send, lanes } = oneLane();
     send(1, PENDING);
     expect(lanes.settle(SESSION, 1, value('one'))).to.equal(true);
@@ -174,7 +174,7 @@ describe('lanes', () => {
     expect(lanes.settle(SESSION + 1, 1, value('of another'))).to.equal(false);
   });
 
-  it('do not forget a wait that has no outcome yet when it is confirmed', () => {
+  it('ignores the confirmation of a pending command that has no outcome yet', () => {
     const { send, lanes, confirm } = oneLane();
     send(1, PENDING);
     confirm(1, 1, 2, 99);
@@ -182,7 +182,7 @@ describe('lanes', () => {
     expect(answer(lanes.outcome(SESSION, 1))).to.equal('at last');
   });
 
-  it('let a session have only so many commands pending', () => {
+  it('limits the number of pending commands per session', () => {
     const { send, lanes, confirm } = oneLane();
     for (let n = 1; n <= LIMITS.window_max; n++) {
       expect(lanes.mayWait(SESSION)).to.equal(true);
@@ -190,12 +190,12 @@ describe('lanes', () => {
     }
     expect(lanes.mayWait(SESSION)).to.equal(false);
     lanes.settle(SESSION, 5, value(null));
-    expect(lanes.mayWait(SESSION), 'an outcome nobody confirmed').to.equal(false);
+    expect(lanes.mayWait(SESSION), 'an unconfirmed outcome still counts').to.equal(false);
     confirm(5);
     expect(lanes.mayWait(SESSION)).to.equal(true);
   });
 
-  it('remember nothing of a session that was dropped', () => {
+  it('removes all state of a dropped session', () => {
     const { send, lanes, tables } = oneLane();
     const empty = tables.fingerprint();
     send(1, value('first'));
@@ -212,7 +212,7 @@ describe('lanes', () => {
     expect(tables.fingerprint()).to.equal(empty);
   });
 
-  it('are full at their limit', () => {
+  it('reports `full` at the maximum number of lanes', () => {
     const { send, lanes } = oneLane({ lanes_max: 2 });
     send(1, value(1), { session: 1 });
     expect(lanes.full).to.equal(false);
@@ -220,7 +220,7 @@ describe('lanes', () => {
     expect(lanes.full).to.equal(true);
   });
 
-  it('count the same bytes when they are read back from their rows', () => {
+  it('computes the same byte usage after a restore from rows', () => {
     const { send, lanes, tables } = oneLane({ lane_bytes_max: 1000 });
     send(1, PENDING);
     send(2, value(Buffer.alloc(500)));
@@ -235,7 +235,7 @@ describe('lanes', () => {
   });
 });
 
-describe('the size of cached errors', () => {
+describe('accounted size of cached errors', () => {
   /** One message for each string format of MessagePack that a refusal can have. */
   const MESSAGES = ['', 'short', 'é'.repeat(100), 'x'.repeat(400)];
   const sizeOf = (lanes: Lanes) => lanes.holdings().lane_bytes?.held;
@@ -249,7 +249,7 @@ describe('the size of cached errors', () => {
     return { tables, lanes, lane };
   }
 
-  it('does not depend on the message under the rules of 0.3.0', () => {
+  it('does not depend on the error message under the rules of 0.3.0', () => {
     const sizes = MESSAGES.map((message) => sizeOf(withError(message, () => RULES_V4).lanes));
     expect(new Set(sizes).size).to.equal(1);
     const size = sizes[0] ?? 0;
@@ -260,7 +260,7 @@ describe('the size of cached errors', () => {
       }
   });
 
-  it('includes the message until the rules switch, as in 0.2.0', () => {
+  it('includes the error message under the rules of 0.2.0', () => {
     let rules = RULES_V3;
     const { lanes, lane } = withError('x'.repeat(400), () => rules);
     expect(sizeOf(lanes)).to.equal(lane.replies.bytes);
@@ -282,12 +282,12 @@ describe('the size of cached errors', () => {
     }
   });
 
-  it('is that of 0.2.0 for the record that every delivery leaves', () => {
+  it('matches release 0.2.0 for the VOIDED record that every delivery leaves', () => {
     expect(Buffer.byteLength(VOIDED.message)).to.equal(37);
   });
 });
 
-describe('the ring of replies', () => {
+describe('ring buffer of cached responses', () => {
   type Step = { append: number } | { forget: number } | { restart: true };
   const size = fc.oneof({ weight: 8, arbitrary: fc.nat(40) }, { weight: 1, arbitrary: fc.nat(6000) });
   const steps = fc.array(
@@ -301,7 +301,7 @@ describe('the ring of replies', () => {
   /** Lane numbers begin where 32 bits end, too. */
   const first = fc.constantFrom(0, 5, 2 ** 31 - 3, 2 ** 32 - 3, 2 ** 40);
 
-  it('holds what a list of all records would, but for the forgotten, even if it is packed and unpacked meanwhile', () => {
+  it('matches a plain list of records under random appends, drops and serialization round trips', () => {
     fc.assert(
       fc.property(first, steps, (base, list) => {
         let replies = new Replies();
@@ -335,7 +335,7 @@ describe('the ring of replies', () => {
     );
   });
 
-  it('is not unpacked from what is none', () => {
+  it('rejects malformed packed data', () => {
     const bytes = Buffer.from([1, 2, 3]);
     expect(Replies.unpack([7, 5, [1, 2], bytes]).size).to.equal(2);
     for (const wrong of [
@@ -349,7 +349,7 @@ describe('the ring of replies', () => {
       expect(() => Replies.unpack(wrong)).to.throw(FieldError);
   });
 
-  it('forgets no more than it holds, and nothing twice', () => {
+  it('clamps `forget` to the range of stored records', () => {
     const replies = new Replies();
     replies.append(1, Buffer.from('one'));
     replies.append(1, Buffer.from('two'));
@@ -362,7 +362,7 @@ describe('the ring of replies', () => {
     expect(replies.bytesOf(3).toString()).to.equal('three');
   });
 
-  it('hands out bytes that later records do not write over', () => {
+  it('returns bytes that later records do not overwrite', () => {
     const replies = new Replies();
     replies.append(0, Buffer.from('first'));
     const bytes = replies.bytesOf(1);
@@ -371,7 +371,7 @@ describe('the ring of replies', () => {
     expect(bytes.toString()).to.equal('first');
   });
 
-  it('does not keep the memory of the largest it has held', () => {
+  it('shrinks its buffer after records are dropped', () => {
     const replies = new Replies();
     for (let i = 0; i < 1024; i++) replies.append(0, Buffer.alloc(1000));
     replies.forget(1024);

@@ -7,7 +7,7 @@ import { attachAt } from '../../tui/cluster/keeper-link.js';
 import { Terminals } from '../../tui/cluster/terminals.js';
 import type { AttachedKeeper } from '../../tui/cluster/types.js';
 
-describe('the last terminal of a keeper', () => {
+describe('last CLI attached to a supervisor', () => {
   const folder = mkdtempSync(join(tmpdir(), 'concord-last-'));
   const path = join(folder, 'socket');
   let isStaying = false;
@@ -34,7 +34,7 @@ describe('the last terminal of a keeper', () => {
 
   async function attached(stay = false): Promise<AttachedKeeper> {
     const keeper = await attachAt(path, stay);
-    if (keeper === null) throw new Error('nobody listens');
+    if (keeper === null) throw new Error('no supervisor is listening');
     return keeper;
   }
 
@@ -49,7 +49,7 @@ describe('the last terminal of a keeper', () => {
     });
   }
 
-  it('knows that it is the last, whoever comes and goes', async () => {
+  it('tracks whether it is the last CLI as others attach and detach', async () => {
     const first = await attached();
     expect(first.last).to.equal(true);
     const second = await attached();

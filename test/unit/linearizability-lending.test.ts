@@ -5,7 +5,7 @@ import { Recorder } from '../simulation/history/history.js';
 import { lendingQueue } from '../simulation/history/queue.js';
 import type { QueueInput, QueueOutput } from '../simulation/history/queue-facts.js';
 
-describe('The history of a queue that lends', () => {
+describe('linearizability of a queue with unconfirmed deliveries', () => {
   let recorder: Recorder<QueueInput, QueueOutput>;
   let now: number;
 
@@ -22,13 +22,13 @@ describe('The history of a queue that lends', () => {
   const asks = (client: string) => recorder.call(client, 'q', { op: 'dequeue' }, ++now);
   const verdict = () => checkLinearizable(lendingQueue, recorder.history()).verdict;
 
-  it('is first in, first out', () => {
+  it('rejects a delivery that violates FIFO order', () => {
     gets('x', 2, 'b');
     expect(verdict()).to.equal('violation');
   });
 
   for (const ending of ['unknown', 'refused'] as const)
-    it(`lets a message return that a dequeue had which ended ${ending}`, () => {
+    it(`accepts the redelivery of a message reserved by a dequeue whose outcome was ${ending}`, () => {
       const handle = asks('x');
       gets('y', 2, 'b');
       told('y', { op: 'dequeue' }, null);
@@ -38,19 +38,19 @@ describe('The history of a queue that lends', () => {
       expect(verdict()).to.equal('ok');
     });
 
-  it('lets no more be away than somebody may have', () => {
+  it('rejects a history with more missing messages than unfinished dequeues', () => {
     recorder.unknown(asks('x'));
     told('y', { op: 'dequeue' }, null);
     expect(verdict()).to.equal('violation');
   });
 
-  it('gives a message to another only if the session of the first has ended', () => {
+  it("rejects a second delivery while the first receiver's session is alive", () => {
     gets('x', 1, 'a');
     gets('y', 1, 'a');
     expect(verdict()).to.equal('violation');
   });
 
-  it('gives it again when the session has ended, and to one who keeps it', () => {
+  it("accepts a redelivery after the first receiver's session ends, but no further delivery", () => {
     gets('x', 1, 'a', true);
     gets('y', 2, 'b');
     gets('y', 1, 'a');
@@ -59,7 +59,7 @@ describe('The history of a queue that lends', () => {
     expect(verdict()).to.equal('violation');
   });
 
-  it('is not slowed down by hundreds of dequeues of which nothing was heard', () => {
+  it('stays fast with hundreds of dequeues whose outcome is unknown', () => {
     for (let i = 0; i < 300; i++) {
       recorder.unknown(asks(`lost ${i}`));
       told('p', { op: 'enqueue', body: `${i}` }, i + 3);
@@ -75,7 +75,7 @@ describe('The history of a queue that lends', () => {
     expect(found.steps).to.be.below(100_000);
   });
 
-  it('is not slowed down by slow dequeues that could be early, when a size shows that they were late', () => {
+  it('stays fast with slow dequeues that a later size query proves to have taken effect late', () => {
     const ids = Array.from({ length: 40 }, (_, i) => i + 1);
     for (const id of ids.slice(2)) told('p', { op: 'enqueue', body: `${id}` }, id);
     const slow = ids.map((id) => asks(`slow ${id}`));

@@ -24,10 +24,10 @@ const TAKEN_AWAY = `
   a  [acquire a = 1] [end a ?]
   b                            [acquire b = 2]`;
 
-describe('The history of an owner-aware mutex', () => {
+describe('linearizability model of an owner-aware mutex', () => {
   const { passes, fails } = judged(ownerAwareMutex, holdHistory);
 
-  it('has one owner at a time', () => {
+  it('allows one owner at a time', () => {
     passes(`
       a  [acquire a = 1]  [release a = true]
       b                   [acquire b        = 2] [release b = true]`);
@@ -35,7 +35,7 @@ describe('The history of an owner-aware mutex', () => {
     fails('a [acquire a = 1] [acquire a = 1]');
   });
 
-  it('is released by its owner alone', () => {
+  it('allows only the owner to release the lock', () => {
     fails(`
       a  [acquire a = 1]
       b                   [release b = true]`);
@@ -46,7 +46,7 @@ describe('The history of an owner-aware mutex', () => {
     fails('a [acquire a = 1] [release a = true] [release a = true]');
   });
 
-  it('may be lost when the session of its owner ends, not before its client was unsure, and once', () => {
+  it("allows the lock to be lost once per session end, and not before the client's lease is in doubt", () => {
     passes(TAKEN_AWAY);
     fails(`
       a  [acquire a = 1]                    [end a ?]
@@ -56,7 +56,7 @@ describe('The history of an owner-aware mutex', () => {
       b                            [acquire b = 2]                  [acquire b = 4]`);
   });
 
-  it('may have been held by one who never heard of it', () => {
+  it('allows an acquire with an unknown outcome to have taken effect', () => {
     passes(`
       a  [acquire a ?]
       b                 [acquire b = 2] [release b = true]`);
@@ -68,21 +68,21 @@ describe('The history of an owner-aware mutex', () => {
       b  [acquire b = 1]`);
   });
 
-  it('is not held by one who was refused', () => {
+  it('does not let a rejected acquire take effect', () => {
     fails('a [acquire a !] [release a = true]');
   });
 });
 
-describe('The history of a reentrant mutex', () => {
+describe('linearizability model of a reentrant mutex', () => {
   const { passes, fails } = judged(reentrantMutex(2), holdHistory);
 
-  it('is acquired again by its owner, up to its limit', () => {
+  it('allows the owner to reacquire the lock up to the limit', () => {
     passes('a [acquire a = 1] [acquire a = 1] [release a = true] [acquire a = 1]');
     fails('a [acquire a = 1] [acquire a = 1] [acquire a = 1]');
     fails(TWO_AT_ONCE);
   });
 
-  it('is held until it was released as often', () => {
+  it('keeps the lock held until every acquire has a matching release', () => {
     const half = `
       a  [acquire a = 1] [acquire a = 1] [release a = true]
       b                                                      [acquire b = 2]`;
@@ -95,7 +95,7 @@ describe('The history of a reentrant mutex', () => {
     fails('a [acquire a = 1] [acquire a = 1] [release a = true] [release a = true] [release a = true]');
   });
 
-  it('is lost altogether', () => {
+  it('drops all nested holds when the session ends', () => {
     passes(`
       a  [acquire a = 1] [acquire a = 1] [end a ?]
       b                                            [acquire b = 2]`);
@@ -105,10 +105,10 @@ describe('The history of a reentrant mutex', () => {
   });
 });
 
-describe('The history of a fenced mutex', () => {
+describe('linearizability model of a fenced mutex', () => {
   const { passes, fails } = judged(fencedMutex, holdHistory);
 
-  it('gives each owner a greater token than all before', () => {
+  it("requires each new owner's token to exceed all earlier tokens", () => {
     passes('a [acquire a = 3] [release a = true] [acquire b = 7]');
     fails('a [acquire a = 3] [release a = true] [acquire b = 3]');
     fails('a [acquire a = 3] [release a = true] [acquire b = 2]');
@@ -116,7 +116,7 @@ describe('The history of a fenced mutex', () => {
     fails(TAKEN_AWAY.replace('b = 2', 'b = 1'));
   });
 
-  it('may have given tokens of which nobody heard', () => {
+  it('accounts for tokens issued to acquires with an unknown outcome', () => {
     passes(`
       a  [acquire a ?]                    [release a = true]
       b                                                       [acquire b = 2]`);
@@ -125,15 +125,15 @@ describe('The history of a fenced mutex', () => {
       b                                                       [acquire b = 1]`);
   });
 
-  it('has one owner at a time', () => {
+  it('allows one owner at a time', () => {
     fails(TWO_AT_ONCE);
   });
 });
 
-describe('The history of a reentrant fenced mutex', () => {
+describe('linearizability model of a reentrant fenced mutex', () => {
   const { passes, fails } = judged(reentrantFencedMutex(2), holdHistory);
 
-  it('gives its owner the same token again, and every other a greater one', () => {
+  it('requires the same token for a reentrant acquire, and a higher token for a new hold', () => {
     passes('a [acquire a = 3] [acquire a = 3] [release a = true] [release a = true] [acquire b = 4]');
     fails('a [acquire a = 3] [acquire a = 4]');
     fails('a [acquire a = 3] [acquire a = 2]');
@@ -141,30 +141,30 @@ describe('The history of a reentrant fenced mutex', () => {
     fails('a [acquire a = 3] [acquire a = 3] [release a = true] [acquire b = 4]');
   });
 
-  it('tells a token of which nobody heard when it is acquired again', () => {
+  it('learns the token of an acquire with an unknown outcome from a reentrant acquire', () => {
     passes('a [acquire a ?] [acquire a = 3] [release a = true] [release a = true]');
     fails('a [acquire a = 4] [release a = true] [acquire a ?] [acquire a = 4] [release a = true] [release a = true]');
   });
 });
 
-describe('The history of a lock in modes', () => {
+describe('linearizability model of a lock with modes', () => {
   const { passes, fails } = judged(modes, holdHistory);
   const beside = (one: string, other: string, token: number) => `
       a  [acquire a ${one} = 1]                              [release a = true]
       b                         [acquire b ${other} = ${token}]`;
 
-  it('is shared by s with s and u, and by nobody else', () => {
+  it('allows mode s together with s or u, and no other combination', () => {
     for (const [one, other] of ['ss', 'su', 'us'] as const) passes(beside(one ?? '', other ?? '', 1));
     for (const [one, other] of ['uu', 'sx', 'ux', 'xs', 'xu', 'xx'] as const)
       for (const token of [1, 2]) fails(beside(one ?? '', other ?? '', token));
   });
 
-  it('tells those who share it the same token', () => {
+  it('requires the same token for all concurrent holders', () => {
     fails(beside('s', 's', 2));
     fails(beside('s', 'u', 2));
   });
 
-  it('gives a greater token in and out of mode x', () => {
+  it('requires a higher token when the lock enters or leaves mode x', () => {
     passes(
       'a [acquire a x = 1] [release a = true] [acquire b s = 2] [convert b x = 3] [convert b s = 4] [convert b u = 4]',
     );
@@ -174,7 +174,7 @@ describe('The history of a lock in modes', () => {
     fails('a [acquire a s = 1] [convert a u = 2]');
   });
 
-  it('is converted by who holds it, if that goes with the others', () => {
+  it('allows a conversion only by a holder, and only if it is compatible with the other holders', () => {
     fails('a [convert a s = 1]');
     fails(`
       a  [acquire a s = 1]                   [convert a x = 2]
@@ -185,7 +185,7 @@ describe('The history of a lock in modes', () => {
     passes('a [acquire a s = 1] [acquire a x = 2] [release a = true] [release a = true] [acquire b s = 3]');
   });
 
-  it('may be converted without an answer', () => {
+  it('allows a conversion with an unknown outcome to have taken effect', () => {
     passes(`
       a  [acquire a x = 1] [convert a s ?]
       b                                     [acquire b s = 2]`);
@@ -197,17 +197,17 @@ describe('The history of a lock in modes', () => {
       b                                     [acquire b x = 5]`);
   });
 
-  it('may have been shared all the while by one of whom nothing was heard', () => {
+  it('allows an unchanged token between shared holds, because an unseen client may have held the lock throughout', () => {
     passes('a [acquire a s = 1] [release a = true] [acquire b s = 1]');
     passes(TAKEN_AWAY);
     fails(TWO_AT_ONCE);
   });
 });
 
-describe('The history of a semaphore', () => {
+describe('linearizability model of a semaphore', () => {
   const { passes, fails } = judged(acquiredPermits(2), permitsHistory);
 
-  it('hands out no more permits than there are', () => {
+  it('allows no more permits than the limit', () => {
     passes(`
       a  [acquire a 1 = true]                         [release a 1 = true]
       b                       [acquire b 1 = true]                         [acquire c 1 = true]`);
@@ -217,14 +217,14 @@ describe('The history of a semaphore', () => {
     fails('a [acquire a 1 = true] [acquire b 1 = true] [acquire c 1 = true]');
   });
 
-  it('takes back what an owner has, and no more', () => {
+  it('allows an owner to release only the permits that it holds', () => {
     passes('a [acquire a 2 = true] [release a 1 = true] [release a 1 = true] [release a 1 = false]');
     fails('a [acquire a 1 = true] [release a 2 = true]');
     fails('a [acquire a 1 = true] [release a 1 = false]');
     fails('a [acquire a 1 = true] [release b 1 = true]');
   });
 
-  it('gets all of them back when a session ends', () => {
+  it('frees all permits of a session when the session ends', () => {
     passes(`
       a  [acquire a 2 = true] [end a ?]
       b                                 [acquire b 2 = true]`);
@@ -233,7 +233,7 @@ describe('The history of a semaphore', () => {
       b                       [acquire b 1 = true]`);
   });
 
-  it('may have been asked without an answer', () => {
+  it('allows an acquire with an unknown outcome to have taken effect or not', () => {
     passes(`
       a  [acquire a 2 ?]
       b                  [acquire b 1 = true]`);

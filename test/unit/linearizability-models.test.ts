@@ -13,17 +13,17 @@ function verdict<S, I, O>(model: Model<S, I, O>, history: readonly Operation<I, 
   return checkLinearizable(model, history).verdict;
 }
 
-describe('The history of a register', () => {
+describe('linearizability model of a register', () => {
   const passes = (picture: string) => expect(verdict(register, registerHistory(picture))).to.equal('ok');
   const fails = (picture: string) => expect(verdict(register, registerHistory(picture))).to.equal('violation');
 
-  it('reads what was written last', () => {
+  it('accepts a read of the last written value', () => {
     passes(`
       a  [read = nothing] [write x =]
       b                               [read = x]`);
   });
 
-  it('reads nothing stale', () => {
+  it('rejects a stale read', () => {
     fails(`
       a  [write x =] [write y =]
       b                          [read = x]`);
@@ -33,34 +33,34 @@ describe('The history of a register', () => {
       c               [read = nothing]`);
   });
 
-  it('reads before or after a write that overlaps', () => {
+  it('accepts the old or the new value for a read that overlaps a write', () => {
     passes(`
       a   [write x            =]
       b     [read = nothing]
       c                    [read = x]`);
   });
 
-  it('sets only what compares equal', () => {
+  it('requires compare-and-swap to succeed exactly if the expected value matches', () => {
     passes('a [cas nothing x = true] [cas y z = false] [cas x y = true] [read = y]');
     fails('a [cas nothing x = true] [cas nothing z = true]');
     fails('a [cas nothing x = false]');
     fails('a [write x =] [cas x y = false]');
   });
 
-  it('holds nothing once that was written', () => {
+  it('requires the register to be empty after a delete', () => {
     passes('a [write x =] [write nothing =] [read = nothing] [cas nothing y = true]');
     fails(`
       a  [write x =] [write nothing =]
       b                                [read = x]`);
   });
 
-  it('loses no update', () => {
+  it('rejects a lost update', () => {
     fails(`
       a  [write x =] [cas x y = true]
       b              [cas x z = true]`);
   });
 
-  it('lets an unknown write happen late, or never, or unseen', () => {
+  it('allows a write with an unknown outcome to take effect late, never or unobserved', () => {
     passes(`
       a  [write x ?]
       b              [read = nothing]  [read = x]`);
@@ -72,13 +72,13 @@ describe('The history of a register', () => {
       b                          [cas x z = false]`);
   });
 
-  it('lets an unknown write happen once', () => {
+  it('allows a write with an unknown outcome to take effect only once', () => {
     fails(`
       a  [write x ?]
       b              [read = x] [write y =] [read = x]`);
   });
 
-  it('knows that an unknown write has happened once it was seen', () => {
+  it('treats a write with an unknown outcome as applied once a read has observed it', () => {
     fails(`
       a  [write x ?]
       b              [read = x] [read = nothing]`);
@@ -87,24 +87,24 @@ describe('The history of a register', () => {
       b  [cas nothing x ?]        [read = x] [read = y]`);
   });
 
-  it('never shows a refused write', () => {
+  it('rejects a read that observes a rejected write', () => {
     fails('a [write x !] [read = x]');
   });
 });
 
-describe('The history of a lock', () => {
+describe('linearizability model of a lock', () => {
   const passes = (picture: string, may_expire = false) =>
     expect(verdict(lock({ may_expire }), lockHistory(picture))).to.equal('ok');
   const fails = (picture: string, may_expire = false) =>
     expect(verdict(lock({ may_expire }), lockHistory(picture))).to.equal('violation');
 
-  it('grants it to the next when it was released', () => {
+  it('accepts a grant to the next client after a release', () => {
     passes(`
       a  [acquire = 1]  [check 1 = true] [release 1 = true]
       b                 [acquire               =              4] [check 4 = true]`);
   });
 
-  it('grants it to one at a time', () => {
+  it('rejects two holders at the same time, unless the first hold has expired', () => {
     const both = `
       a  [acquire = 1]                    [release 1 = true]
       b                 [acquire = 2]`;
@@ -117,12 +117,12 @@ describe('The history of a lock', () => {
     passes(gone, true);
   });
 
-  it('grants greater and greater tokens', () => {
+  it('requires strictly increasing tokens', () => {
     fails('a [acquire = 2] [release 2 = true] [acquire = 1]');
     fails('a [acquire = 2] [release 2 = true] [acquire = 2]');
   });
 
-  it('is held by another when it says so', () => {
+  it('accepts a "held" response only while another client holds the lock', () => {
     passes(`
       a  [acquire = 1]
       b                [acquire = held]`);
@@ -131,7 +131,7 @@ describe('The history of a lock', () => {
       b                                   [acquire = held]`);
   });
 
-  it('fences off lower tokens once a greater one was seen, and not before', () => {
+  it('requires a lower token to be fenced off exactly after a higher token was seen', () => {
     passes(
       `
       a  [acquire = 1]               [check 1 = true]                  [check 1 = false]
@@ -152,7 +152,7 @@ describe('The history of a lock', () => {
     );
   });
 
-  it('may be held by one who never heard of it', () => {
+  it('allows an acquire with an unknown outcome to have taken effect', () => {
     passes(`
       a  [acquire ?]
       b              [acquire = held]`);
@@ -176,7 +176,7 @@ describe('The history of a lock', () => {
     );
   });
 
-  it('may be released, and a token seen, without an answer', () => {
+  it('allows a release or token check with an unknown outcome to have taken effect', () => {
     passes(`
       a  [acquire = 1] [check 1 ?] [release 1 ?]
       b                                            [acquire = 2]`);
@@ -185,11 +185,11 @@ describe('The history of a lock', () => {
   });
 });
 
-describe('The history of a set', () => {
+describe('linearizability model of a set', () => {
   const passes = (picture: string) => expect(verdict(set(), setHistory(picture))).to.equal('ok');
   const fails = (picture: string) => expect(verdict(set(), setHistory(picture))).to.equal('violation');
 
-  it('contains what was added and not removed', () => {
+  it('requires the set to contain exactly the elements that were added and not removed', () => {
     passes('a [add x = true] [add x = false] [contains x = true] [remove x = true] [remove x = false] [members =]');
     fails('a [add x = true] [contains x = false]');
     fails('a [add x = true] [remove x = true] [contains x = true]');
@@ -197,7 +197,7 @@ describe('The history of a set', () => {
     fails('a [remove x = true]');
   });
 
-  it('lists its members at one instant, each once', () => {
+  it('requires a member listing to be atomic and free of duplicates', () => {
     passes(`
       a  [add x = true] [add y = true]
       b    [members                = x] [members = y x]`);
@@ -208,7 +208,7 @@ describe('The history of a set', () => {
     fails('a [members = x]');
   });
 
-  it('may change late by what was not answered', () => {
+  it('allows an add with an unknown outcome to take effect late', () => {
     passes(`
       a  [add x ?]
       b            [contains x = false] [add x = false] [remove x = true] [members =]`);
@@ -219,7 +219,7 @@ describe('The history of a set', () => {
   });
 });
 
-describe('Versions of a key', () => {
+describe('linearizability model of key versions', () => {
   /** What is wrong with reads, one after the other, that were told this. */
   const wrongWith = (...told: readonly Version[]) => {
     const recorder = new Recorder<VersionsInput, Version>();
@@ -228,7 +228,7 @@ describe('Versions of a key', () => {
     return { verdict, steps, says: explanation.split('\n')[1]?.trim() };
   };
 
-  it('never go back, nor have two values: that shows without a search', () => {
+  it('detects a decreasing version, or two values for one version, without a search', () => {
     expect(wrongWith({ value: 'new', version: 8 }, { value: 'old', version: 7 })).to.deep.equal({
       verdict: 'violation',
       steps: 0,
@@ -242,8 +242,8 @@ describe('Versions of a key', () => {
   });
 });
 
-describe('A check', () => {
-  it('looks at each object on its own, and names the one that is wrong', () => {
+describe('linearizability checker', () => {
+  it('checks each object separately, and names the object with the violation', () => {
     const history = registerHistory(`
       a@one    [write x =]              [read = x]
       a@two                [write y =]              [read = nothing]
@@ -253,7 +253,7 @@ describe('A check', () => {
     expect(explanation).to.include('register "two" is not linearizable').and.include('a: read -> null');
   });
 
-  it('gives up at its limit, and says so', () => {
+  it('returns "undecided" at the step limit', () => {
     const history = registerHistory('a [write x =] [write y =] [read = x]');
     const found = checkLinearizable(register, history, { steps_max: 2 });
     expect(found.verdict).to.equal('undecided');
@@ -261,7 +261,7 @@ describe('A check', () => {
     expect(found.longest).to.have.length(2);
   });
 
-  it('prefers a violation elsewhere to giving up', () => {
+  it('reports a violation in one object even if another object is undecided', () => {
     const history = registerHistory(`
       a@one  [write x =] [write y =] [read = x]
       a@two  [read = z]`);

@@ -43,19 +43,19 @@ interface Kind<S, A, I, O> {
 
 function keepsItsPromises<S, A, I, O>(kind: Kind<S, A, I, O>): void {
   const { name, model, atomic, input, recorded = (operations) => operations } = kind;
-  it(`finds an order for whatever a ${name} did`, () => {
+  it(`finds a linearization for every history of an atomic ${name}`, () => {
     const play = moves(input, { clients: 6, moves_min: 0, moves_max: kind.moves_max ?? 300, trouble: 20 });
     fc.assert(
       fc.property(play, (moves) => {
         const found = checkLinearizable(model(), recorded(played(atomic, moves, 6, kind.inputOf)));
         expect(found.verdict, found.explanation).to.equal('ok');
-        expect(replays(atomic, found.longest), 'the order found is one').to.equal(true);
+        expect(replays(atomic, found.longest), 'the linearization replays on the atomic object').to.equal(true);
       }),
       { numRuns: 200 },
     );
   });
 
-  it(`agrees with trying everything on small histories of a ${name}, right and wrong`, () => {
+  it(`agrees with a brute-force search on small valid and invalid histories of a ${name}`, () => {
     const play = moves(input, { clients: 3, moves_min: 4, moves_max: 16, trouble: 30 });
     const history = play.map((moves) => played(atomic, moves, 3, kind.inputOf));
     const tampered = history.chain((operations) => {
@@ -75,7 +75,7 @@ function keepsItsPromises<S, A, I, O>(kind: Kind<S, A, I, O>): void {
       }),
       { numRuns: 1500 },
     );
-    expect(Math.min(seen.ok, seen.violation), 'both occur').to.be.above(20);
+    expect(Math.min(seen.ok, seen.violation), 'both verdicts occur').to.be.above(20);
   });
 }
 
@@ -97,7 +97,7 @@ const enqueues: Pick<Kind<unknown, unknown, QueueInput, QueueOutput>, 'input' | 
   inputOf: (input, n) => (input.op === 'enqueue' ? { op: 'enqueue', body: `b${n}` } : input),
 };
 
-describe('The checker', () => {
+describe('linearizability checker on generated histories', () => {
   keepsItsPromises({
     ...enqueues,
     name: 'queue',
@@ -114,7 +114,7 @@ describe('The checker', () => {
 
   keepsItsPromises({
     ...enqueues,
-    name: 'queue that lends',
+    name: 'queue with unconfirmed deliveries',
     model: () => lendingQueue,
     atomic: atomicLendingQueue,
     moves_max: 80,
@@ -193,7 +193,7 @@ describe('The checker', () => {
     output: ({ op }): fc.Arbitrary<SetOutput> => (op === 'members' ? fc.subarray(['x', 'y', 'z']) : fc.boolean()),
   });
 
-  it('catches two answers of a queue in the wrong places, wherever they are', () => {
+  it('detects two swapped dequeue results anywhere in a history', () => {
     const play = moves(enqueues.input, { clients: 6, moves_min: 100, moves_max: 600, trouble: 20 });
     fc.assert(
       fc.property(play, fc.nat(), fc.nat(), (moves, i, j) => {
@@ -209,7 +209,7 @@ describe('The checker', () => {
     );
   });
 
-  it('walks through thousands of operations almost without a step aside', () => {
+  it('checks thousands of operations with almost no backtracking', () => {
     const options = { clients: 16, moves_min: 15_000, moves_max: 15_000, trouble: 10 };
     const [play = []] = fc.sample(moves(enqueues.input, options), { seed: 1, numRuns: 1 });
     const history = played(atomicQueue, play, options.clients, enqueues.inputOf);
@@ -219,7 +219,7 @@ describe('The checker', () => {
     expect(steps).to.be.below(options.clients * history.length);
   });
 
-  it('is not slowed down by hundreds of operations of which nothing was heard', () => {
+  it('stays fast with hundreds of operations whose outcome is unknown', () => {
     const recorder = new Recorder<QueueInput, QueueOutput>();
     for (let i = 0; i < 300; i++) {
       recorder.call('w', 'it', { op: 'enqueue', body: `lost ${i}` }, 0);

@@ -6,7 +6,7 @@ import { queue } from '../simulation/history/queue.js';
 import type { QueueInput, QueueOutput } from '../simulation/history/queue-facts.js';
 import { queueHistory } from './drawn-history.js';
 
-describe('The history of a queue', () => {
+describe('linearizability model of a queue', () => {
   function check(picture: string) {
     return checkLinearizable(queue, queueHistory(picture));
   }
@@ -23,17 +23,17 @@ describe('The history of a queue', () => {
     return explanation;
   }
 
-  it('is right when it is empty', () => {
+  it('accepts an empty history', () => {
     expect(checkLinearizable(queue, [])).to.include({ verdict: 'ok', steps: 0 });
   });
 
-  it('is right when all happens one after the other', () => {
+  it('accepts a correct sequential history', () => {
     passes(`
       w  [enqueue a = 1] [enqueue b = 2]
       r                                  [size = 2] [dequeue = 1 a] [dequeue = 2 b] [dequeue = empty]`);
   });
 
-  it('may order what overlaps as it likes', () => {
+  it('allows overlapping operations to take effect in any order', () => {
     passes(`
       w0  [enqueue a = 2]
       w1  [enqueue b    =     1]
@@ -41,36 +41,36 @@ describe('The history of a queue', () => {
       r1      [dequeue = 1 b]`);
   });
 
-  it('may take a message as soon as its enqueue was called', () => {
+  it('accepts a dequeue of a message whose enqueue has started but not returned', () => {
     passes(`
       w   [enqueue a           = 1]
       r       [dequeue = 1 a]
       r                    [dequeue = empty]`);
   });
 
-  it('cannot take a message before its enqueue was called', () => {
+  it('rejects a dequeue of a message whose enqueue has not started', () => {
     fails(`
       w                      [enqueue a = 1]
       r   [dequeue = 1 a]`);
   });
 
-  it('gives ids in the order of what does not overlap', () => {
+  it('requires IDs to follow the order of non-overlapping enqueues', () => {
     fails(`
       w  [enqueue a = 2] [enqueue b = 1]`);
   });
 
-  it('gives ids without gaps', () => {
+  it('rejects a gap in message IDs', () => {
     fails(`
       w  [enqueue a = 1] [enqueue b = 3]`);
   });
 
-  it('takes messages in the order of their ids', () => {
+  it('requires messages to be dequeued in ID order', () => {
     fails(`
       w  [enqueue a = 1] [enqueue b = 2]
       r                                  [dequeue = 2 b] [dequeue = 1 a]`);
   });
 
-  it('gives a message to one only', () => {
+  it('rejects a message that is delivered twice', () => {
     const why = fails(`
       w   [enqueue a = 1]
       r0       [dequeue = 1 a]
@@ -78,25 +78,25 @@ describe('The history of a queue', () => {
     expect(why).to.include('r1 was given 1 a').and.include('and so was r0');
   });
 
-  it('gives no message that nobody enqueued', () => {
+  it('rejects a delivery of a message that was never enqueued', () => {
     expect(fails('r [dequeue = 1 a]')).to.include('which nobody enqueued');
   });
 
-  it('gives no message whose enqueue was refused', () => {
+  it('rejects a delivery of a message whose enqueue was rejected', () => {
     const why = fails(`
       w   [enqueue a !]
       r                 [dequeue = 1 a]`);
     expect(why).to.include('the enqueue of which was refused');
   });
 
-  it('gives a refused enqueue no id', () => {
+  it('requires that a rejected enqueue consumes no ID', () => {
     passes(`
       w   [enqueue a !] [enqueue b = 1]`);
     fails(`
       w   [enqueue a !] [enqueue b = 2]`);
   });
 
-  it('keeps the id and the body of a message together', () => {
+  it('requires each message ID to belong to exactly one body', () => {
     expect(
       fails(`
       w   [enqueue a = 1] [enqueue b = 2]
@@ -109,7 +109,7 @@ describe('The history of a queue', () => {
     ).to.include('id 1 was given twice');
   });
 
-  it('is not empty while a message certainly is there', () => {
+  it('rejects an empty response while the queue definitely contains a message', () => {
     const why = fails(`
       w  [enqueue a = 1]                     [enqueue b = 2]
       r                  [dequeue = empty]                    [dequeue = 1 a]`);
@@ -119,7 +119,7 @@ describe('The history of a queue', () => {
     ]);
   });
 
-  it('is explained up to where no order leads on, when counting tells nothing', () => {
+  it('explains a violation with the longest valid prefix if counting messages does not reveal it', () => {
     const why = fails(`
       w   [enqueue a = 1]                     [enqueue b = 2]
       r0  [dequeue ?]
@@ -134,7 +134,7 @@ describe('The history of a queue', () => {
     ]);
   });
 
-  it('may answer empty to a dequeue that waits, at any instant at which it was', () => {
+  it('accepts an empty response to a blocking dequeue only if the queue was empty at some instant of the call', () => {
     passes(`
       w            [enqueue a = 1]                     [enqueue b = 2]
       r0  [dequeue                     = empty]
@@ -145,7 +145,7 @@ describe('The history of a queue', () => {
       r1                                      [dequeue = 1 a]        [dequeue = 2 b]`);
   });
 
-  it('has the size of what was in it at some instant of the call', () => {
+  it('requires a size to match the queue at some instant of the call', () => {
     passes(`
       w   [enqueue a = 1] [enqueue b = 2]
       r                       [size = 1] [size = 2]`);
@@ -157,39 +157,39 @@ describe('The history of a queue', () => {
       r           [size = 2] [size = 1]`);
   });
 
-  describe('with answers that never came', () => {
-    it('may run them late', () => {
+  describe('with operations whose outcome is unknown', () => {
+    it('allows the operations to take effect late', () => {
       passes(`
         w0  [enqueue a ?]
         w1                  [enqueue b = 1]
         r                                    [dequeue = 1 b] [dequeue = empty]  [dequeue = 2 a]`);
     });
 
-    it('may never run them', () => {
+    it('allows the operations to have no effect', () => {
       passes(`
         w   [enqueue a ?] [enqueue b = 1]
         r   [dequeue ?]                    [dequeue = 1 b] [dequeue = empty]`);
     });
 
-    it('runs them no earlier than they were called', () => {
+    it('does not let an operation take effect before its call', () => {
       fails(`
         w   [enqueue a = 2]   [enqueue b ?]`);
     });
 
-    it('runs them once', () => {
+    it('lets an operation take effect at most once', () => {
       fails(`
         w0  [enqueue a ?]
         w1                [enqueue b = 3]`);
     });
 
-    it('lets a lost dequeue take a message', () => {
+    it('allows an unfinished dequeue to have removed a message', () => {
       passes(`
         w   [enqueue a = 1]   [enqueue b = 2]
         r0               [dequeue ?]
         r1                                    [dequeue = 2 b] [dequeue = empty]`);
     });
 
-    it('loses no message without a lost dequeue', () => {
+    it('rejects a missing message if there is no unfinished dequeue', () => {
       const why = fails(`
         w   [enqueue a = 1] [enqueue b = 2]
         r0                  [dequeue !]
@@ -197,21 +197,21 @@ describe('The history of a queue', () => {
       expect(why).to.include('r1 was given 2 b').and.include('held at least 1 ahead of it');
     });
 
-    it('loses no more messages than there are lost dequeues', () => {
+    it('rejects more missing messages than there are unfinished dequeues', () => {
       fails(`
         w   [enqueue a = 1] [enqueue b = 2] [enqueue c = 3]
         r0  [dequeue ?]
         r1                                                   [dequeue = 3 c]`);
     });
 
-    it('lets no lost dequeue take what was enqueued after it was missed', () => {
+    it('does not let an unfinished dequeue explain a message that was missing before its call', () => {
       fails(`
         w   [enqueue a = 1]
         r0                                                  [dequeue ?]
         r1                   [dequeue = empty]`);
     });
 
-    it('lets a lost dequeue take the message of a lost enqueue', () => {
+    it('allows an unfinished dequeue to have removed the message of an unfinished enqueue', () => {
       passes(`
         w0  [enqueue a ?]
         w1               [enqueue b = 2]
@@ -223,20 +223,20 @@ describe('The history of a queue', () => {
         r1                               [dequeue = 2 b] [dequeue = empty]`);
     });
 
-    it('counts what a lost enqueue may have added', () => {
+    it('allows the size to include the messages of unfinished enqueues', () => {
       passes('w [enqueue a ?] [enqueue b ?] [enqueue c = 2] [size = 3] [size = 3]');
       fails('w [enqueue a ?] [enqueue b ?] [enqueue c = 2] [size = 4]');
       fails('w [enqueue a ?] [enqueue c = 2] [size = 1]');
     });
   });
 
-  it('cannot be checked when two calls enqueue the same body', () => {
+  it('throws if two calls enqueue the same body', () => {
     expect(() => check('w [enqueue a = 1] [enqueue a = 2]')).to.throw(RangeError, 'bodies have to be unique');
   });
 });
 
-describe('A recorded history', () => {
-  it('is in strict order even within a millisecond', () => {
+describe('history recorder', () => {
+  it('preserves the order of events within one millisecond', () => {
     const recorder = new Recorder<QueueInput, QueueOutput>();
     const a = recorder.call('w', 'q', { op: 'enqueue', body: 'a' }, 5);
     recorder.ok(a, 2, 5);
@@ -245,7 +245,7 @@ describe('A recorded history', () => {
     expect(checkLinearizable(queue, recorder.history()).verdict).to.equal('violation');
   });
 
-  it('counts as unknown what nobody ended', () => {
+  it('records an operation that never completed as unknown', () => {
     const recorder = new Recorder<QueueInput, QueueOutput>();
     recorder.call('w', 'q', { op: 'size' }, 1);
     expect(recorder.history()).to.deep.equal([
@@ -256,7 +256,7 @@ describe('A recorded history', () => {
     ]);
   });
 
-  it('ends an operation once, and never goes back in time', () => {
+  it('throws if an operation completes twice or time goes backwards', () => {
     const recorder = new Recorder<QueueInput, QueueOutput>();
     const a = recorder.call('w', 'q', { op: 'size' }, 3);
     expect(() => recorder.ok(a, 0, 2)).to.throw(RangeError, 'time goes back');

@@ -226,8 +226,8 @@ class Pair {
   }
 }
 
-describe('lines of the cache in a shard', () => {
-  it('are those of the model, whatever is done', () => {
+describe('shard cache service under random operations', () => {
+  it('returns the same results as the reference model', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
         const pair = new Pair(new Replica(shardMachine('s0')));
@@ -237,7 +237,7 @@ describe('lines of the cache in a shard', () => {
     );
   });
 
-  it('are the same in all replicas, however they came to where they are', () => {
+  it('reaches the same state on all replicas, including one restored from rows', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: 'max' }), fc.nat(60), (steps, restart) => {
         const log: [Buffer, number, Applied][] = [];

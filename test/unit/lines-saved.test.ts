@@ -7,7 +7,7 @@ import { Replica } from './replica.js';
 
 const [OWNER, BACKUP, OTHER] = [1, 2, 3];
 
-describe('a line whose backup writes down what it has', () => {
+describe('cache line that its backup replica persists with `line.save`', () => {
   const record = (text: string, version: number): [Buffer, number, number, []] => [encode(text), version, 0, []];
 
   /** A shard in which OWNER has the line of `city` alone, and names BACKUP; and what it flushes, by its grant. */
@@ -22,14 +22,14 @@ describe('a line whose backup writes down what it has', () => {
     return { shard, flush, save, found };
   }
 
-  it('stays with its owner, which may live', () => {
+  it('leaves ownership with the owner, which may still be alive', () => {
     const { shard, save, found } = owned();
     expect(save(1, 'second', 2)).to.equal(1);
     expect(found()).to.deep.equal([2, 2, OWNER]);
     expect(shard.ask(OTHER, 1, 'line.take', [TAKE.S, 0], { name: 'city' })).to.equal('PENDING');
   });
 
-  it('keeps that, though an older flush of the owner comes behind it', () => {
+  it('applies a newer flush from the owner after ignoring an older flush', () => {
     const { shard, flush, save } = owned();
     save(1, 'second', 2);
     expect(flush(2, 'first', 1)).to.deep.equal([true]);
@@ -42,7 +42,7 @@ describe('a line whose backup writes down what it has', () => {
     expect([decode(value), version]).to.deep.equal(['third', 3]);
   });
 
-  it('keeps that also when nothing else comes of the owner', () => {
+  it('keeps the saved value if the owner relinquishes the cache line with an older version', () => {
     const { shard, flush, save } = owned();
     save(1, 'second', 2);
     flush(2, 'first', 1, HELD.I);
@@ -54,7 +54,7 @@ describe('a line whose backup writes down what it has', () => {
     expect([decode(value), version]).to.deep.equal(['second', 2]);
   });
 
-  it('takes nothing of who is not its backup, nor of another owner', () => {
+  it('ignores a save that does not come from the backup replica, or that names another owner', () => {
     const { shard, save, found } = owned();
     expect(shard.ask(OTHER, 1, 'line.save', [OWNER, [['city', record('x', 9)]]])).to.equal(0);
     expect(save(1, 'x', 9, OTHER)).to.equal(0);

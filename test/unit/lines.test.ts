@@ -16,7 +16,7 @@ const [N1, N2, N3, CLIENT] = [1, 2, 3, 4] as const;
 
 type Record = NonNullable<ArgumentOf<'line.give'>[number][4]>;
 
-describe('the lines of a shard', () => {
+describe('cache lines in a shard', () => {
   let shard: Replica;
   let lanes: Map<number, number>;
 
@@ -46,7 +46,7 @@ describe('the lines of a shard', () => {
   };
   const recordOf = (text: string, version: number): Record => [encode(text), version, 0, []];
 
-  it('go to whoever asks first, alone; then each reader gets a copy of what the owner has given back', () => {
+  it("grants the first reader exclusive access, then shares the owner's written value with later readers", () => {
     expect(answer(take(N1, 'E').outcome)).to.deep.equal([1, HELD.E, [null, 0, 0, []], 0]);
     const asked = take(N2, 'E');
     expect(answer(asked.outcome)).to.equal('PENDING');
@@ -56,7 +56,7 @@ describe('the lines of a shard', () => {
     expect(find()?.slice(0, 5)).to.deep.equal([1, OWNED.shared, 0, 0, [N1, N2]]);
   });
 
-  it('have names as people write them, joined letters and emoji among them, and no others that nobody sees', () => {
+  it('accepts keys with zero-width joiners in emoji and scripts, and rejects other invisible characters', () => {
     const names = ['👨\u200d👩\u200d👧', '❤️\u200d🔥', 'می\u200cخواهم', 'क्\u200dष'];
     for (const name of names) {
       expect(answer(write(5, null, 0, name).outcome), name).to.deep.equal([1]);
@@ -69,7 +69,7 @@ describe('the lines of a shard', () => {
       ]);
   });
 
-  it('are taken from all others before one writes, and requests have their turn in order', () => {
+  it('recalls all copies before granting a write, and serves requests in order', () => {
     take(N1, 'S');
     take(N2, 'S');
     expect(take(N3, 'X').notices.map(({ session }) => session)).to.deep.equal([N1, N2]);
@@ -77,25 +77,25 @@ describe('the lines of a shard', () => {
     expect(give(N1, 1, 'I').settled).to.deep.equal([]);
     const last = give(N2, 2, 'I');
     expect(last.settled.map(({ session }) => session)).to.deep.equal([N3]);
-    expect(last.notices, 'at once, for the reader behind').to.deep.equal([
+    expect(last.notices, 'the reader behind the writer triggers an immediate recall').to.deep.equal([
       { session: N3, recall: ['city', 6, HELD.S] },
     ]);
   });
 
-  it('are asked for as soon as somebody is known to want them, by the command that is going to', () => {
+  it('predicts the recalls of a request before the request is committed', () => {
     const coming = (session: number, mode: keyof typeof TAKE) => {
       const operation = CACHE.operations['line.take'].number;
       return shard.machine.foresee({ operation, session, name: 'city', body: encode([TAKE[mode], 0]) });
     };
     expect(coming(N1, 'X')).to.deep.equal([]);
     take(N1, 'X');
-    expect(coming(N1, 'X'), 'its own').to.deep.equal([]);
+    expect(coming(N1, 'X'), 'the requester is the owner').to.deep.equal([]);
     expect(coming(N2, 'S')).to.deep.equal(coming(N3, 'S'));
     expect(coming(N2, 'S')).to.deep.equal(take(N2, 'S').notices);
-    expect(coming(N3, 'X'), 'it has to wait').to.deep.equal([]);
+    expect(coming(N3, 'X'), 'the request would be queued').to.deep.equal([]);
   });
 
-  it('are told to a cache as long as it has to give them, however often it asks', () => {
+  it('reports a recall on every `line.watch` until the cache relinquishes the cache line', () => {
     take(N1, 'X');
     take(N2, 'S');
     for (let i = 0; i < 2; i++) expect(shard.look('line.watch', [N1])).to.deep.equal([[['city', 1, HELD.S]], []]);
@@ -103,7 +103,7 @@ describe('the lines of a shard', () => {
     expect(shard.look('line.watch', [N1])).to.deep.equal([[], []]);
   });
 
-  it('are not given back by what was said of an earlier grant', () => {
+  it('ignores a `line.give` that refers to an earlier grant', () => {
     take(N1, 'E');
     give(N1, 1, 'I');
     take(N1, 'E');
@@ -111,7 +111,7 @@ describe('the lines of a shard', () => {
     expect(find()?.slice(0, 3)).to.deep.equal([0, OWNED.owned, N1]);
   });
 
-  it('of an owner that is gone wait for its backup, which has what the row lacks', () => {
+  it("waits for the backup replica to supply newer writes after the owner's session ends", () => {
     take(N1, 'X', N2);
     take(N3, 'S');
     expect(sweep(N1).notices).to.deep.equal([{ session: N2, orphan: [N1, 'city'] }]);
@@ -122,34 +122,37 @@ describe('the lines of a shard', () => {
     expect(answer(recovered.settled[0]?.outcome)).to.deep.equal([4, HELD.S, recordOf('Samarinda', 5), 0]);
   });
 
-  it('open as of their last flush when the backup is gone too, and no version comes back that may have been seen', () => {
+  it('reverts to the last flush and skips versions if both the owner and its backup replica fail', () => {
     take(N1, 'X', N2);
     give(N1, 1, 'E', recordOf('flushed', 1), N2);
     sweep(N1);
-    expect([...shard.machine.sessions()], 'a backup that never sent a command here is looked for').to.include(N2);
+    expect(
+      [...shard.machine.sessions()],
+      "the shard tracks a backup replica's session even if it has no lane",
+    ).to.include(N2);
     sweep(N2);
     expect(value()).to.equal('flushed');
     expect(find()?.[0]).to.equal(1 + 2 ** 32);
   });
 
-  it('are free at once when their owner had no backup: nothing was told that the row has not', () => {
+  it('frees a cache line immediately if the failed owner had no backup replica', () => {
     take(N1, 'X');
     sweep(N1);
     expect(find()).to.equal(null);
   });
 
-  it('are written through the log if the condition holds, and say what is there if not', () => {
+  it('applies a conditional write through the Raft log, or returns the current value on a conflict', () => {
     expect(answer(write('a', ['version', 0]).outcome)).to.deep.equal([1]);
     const refused = write('b', ['version', 0]).outcome;
     expect(refused).to.deep.include({ code: 'CONFLICT', details: { version: 1, value: encode('a') } });
     expect(answer(write('b', ['value', encode('a')]).outcome)).to.deep.equal([2]);
     expect(answer(write(null).outcome)).to.deep.equal([3]);
-    expect(answer(write(null).outcome), 'what is not there is not deleted again').to.deep.equal([3]);
-    expect(find(), 'nothing is kept of it').to.equal(null);
-    expect(answer(write('c').outcome), 'but its version').to.deep.equal([4]);
+    expect(answer(write(null).outcome), 'deleting a missing key does not change the version').to.deep.equal([3]);
+    expect(find(), 'the key has no row').to.equal(null);
+    expect(answer(write('c').outcome), 'the version continues').to.deep.equal([4]);
   });
 
-  it('expire in cluster time, unless a cache owns them: that one writes their end', () => {
+  it('expires a value in cluster time, but leaves the expiry of an owned cache line to the owner', () => {
     write('a', null, 50);
     expect(shard.machine.deadline()).to.equal(50);
     shard.wait(49);
@@ -165,7 +168,7 @@ describe('the lines of a shard', () => {
     expect(shard.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('can be kept when a value is to go later than any time that can be told', () => {
+  it('restores a value whose expiry time exceeds the largest safe integer', () => {
     const tables = new Tables();
     shard = new Replica(shardMachine('s0', tables));
     shard.wait(10);
@@ -180,7 +183,7 @@ describe('the lines of a shard', () => {
     expect(value()).to.equal('b');
   });
 
-  it('have values for readers and no holds when they are shared by as many caches as may', () => {
+  it('returns the value without a grant at the sharer limit, and rejects new keys at the key limit', () => {
     const small = { ...LINE_LIMITS, cache_keys_max: 2, cache_holds_max: 2, sharers_max: 1 };
     shard = new Replica(shardMachine('s0', new Tables(), { lines: small }));
     write('a');
@@ -191,14 +194,14 @@ describe('the lines of a shard', () => {
     expect(answer(take(N2, 'X', 0, 'third').outcome)).to.equal('KEY_LIMIT');
   });
 
-  it('can be written by a cache that has a copy when there are as many copies as may be', () => {
+  it('lets a sharer upgrade to write access even at the limit of holds', () => {
     shard = new Replica(shardMachine('s0', new Tables(), { lines: { ...LINE_LIMITS, cache_holds_max: 1 } }));
     take(N1, 'S');
     expect(answer(take(N2, 'X', 0, 'other').outcome)).to.equal('KEY_LIMIT');
     expect(answer(take(N1, 'X').outcome)).to.deep.equal([3, HELD.E, [null, 0, 0, []], 0]);
   });
 
-  it('list their keys in pages', () => {
+  it('lists keys in pages', () => {
     for (const key of ['b', 'a', 'ab', 'c']) write(1, null, 0, key);
     take(N1, 'X', 0, 'ab');
     expect(shard.look('line.list', ['a*', '', 10])).to.deep.equal([
@@ -208,7 +211,7 @@ describe('the lines of a shard', () => {
     expect((shard.look('line.list', ['', 'ab', 1]) as unknown[][])[0]?.[0]).to.equal('b');
   });
 
-  it('list the keys that begin alike, and say of which a cache alone knows whether they have a value', () => {
+  it("lists keys by prefix, and marks the existence of an owned key's value as unknown", () => {
     for (const key of ['b', 'a', 'ab', 'ac']) write(1, null, 0, key);
     take(N1, 'X', 0, 'ab');
     write(null, null, 0, 'ac');
@@ -222,7 +225,7 @@ describe('the lines of a shard', () => {
     expect(shard.look('line.keys', ['c', '', 10])).to.deep.equal([]);
   });
 
-  it('keep values close together: old ones among many that were written over move up, so that what lay between gives back its room', () => {
+  it('compacts the value store by moving old values that lie among many overwritten values', () => {
     const values = new Values();
     shard = new Replica(shardMachine('s0', new Tables(), {}, undefined, values));
     for (let i = 0; i < 6000; i++) write(i, null, 0, i % 100 === 0 ? `kept ${i}` : 'hot');

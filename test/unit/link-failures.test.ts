@@ -3,7 +3,7 @@ import { LinkFailures } from '../../node/network/link-failures.js';
 import type { Scheduler } from '../../protocol/env.js';
 import type { LinkFailure } from '../../protocol/node-state.js';
 
-describe('failures of links to members', () => {
+describe('logging of peer link failures', () => {
   /** Records failures at the given times, and returns the causes that were logged. */
   function logged(...events: readonly (readonly [at_ms: number, cause: LinkFailure['cause'] | 'up'])[]): string[] {
     let now = 0;
@@ -24,7 +24,7 @@ describe('failures of links to members', () => {
     expect(logged([0, 'dns'], [1000, 'dns'], [60_000, 'dns'])).to.deep.equal(['dns']);
   });
 
-  it('logs a cause that changes too soon with a later attempt', () => {
+  it('defers logging a quickly changed cause until a later connection attempt', () => {
     expect(logged([0, 'dns'], [100, 'timeout'], [200, 'refused'], [6000, 'refused'])).to.deep.equal(['dns', 'refused']);
   });
 

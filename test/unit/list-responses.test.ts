@@ -85,8 +85,8 @@ class Group extends Replica {
   }
 }
 
-describe('list responses', () => {
-  it('fit a frame by their declaration, or are known to be limited by their handler', () => {
+describe('size of list responses', () => {
+  it('bounds every response to one frame, either by its schema or by a known limit in its handler', () => {
     const tooLarge = Object.entries(OPERATIONS).filter(([, { result }]) => {
       const [items, bytes] = largest(result);
       return items > PAGE_ITEMS_MAX || bytes > PAGE_BYTES_MAX;
@@ -101,7 +101,7 @@ describe('list responses', () => {
     ['items', 300, 'q'],
     ['bytes', 50, LONG],
   ] as const)
-    it(`list all users if they exceed the ${limit} of one response`, async () => {
+    it(`lists all users even if they exceed the ${limit} of one response`, async () => {
       const group = Group.coordination();
       const rights = new Array(64).fill(['write', 'queue', names]);
       for (let i = 0; i < count; i++) group.command('user.set', [`user${i}`, rights, 0, null, 0]);
@@ -111,7 +111,7 @@ describe('list responses', () => {
       expect((await listUsers(group.asCluster('user.page'))).rows).to.have.length(count);
     });
 
-  it('list all members if they exceed one response', async () => {
+  it('lists all members even if they exceed one response', async () => {
     const { machine, cluster } = coordinationMachine();
     const members = Array.from({ length: 5000 }, (_, i) => {
       return { id: `n${1000 + i}`, address: 'a'.repeat(255), incarnation: 'i', state: 'removed', since: 1 };
@@ -122,7 +122,7 @@ describe('list responses', () => {
     expect((await listMembers(group.asCluster())).rows).to.have.length(5000);
   });
 
-  it('page dead letters with long reasons, and reject too many stacks at once', async () => {
+  it('pages dead letters with long reasons, and rejects a request for too many stack traces', async () => {
     const group = new Group(shardMachine('s0'));
     group.apply(dateEntry(1, false));
     group.command('queue.set', [null, 1, null, null, null]);
@@ -137,13 +137,13 @@ describe('list responses', () => {
     expect(stacks.filter(({ length }) => length === 2000)).to.have.length(400);
   });
 
-  it('page schedules with long names', async () => {
+  it('pages schedules with long names', async () => {
     const group = new Group(shardMachine('s0'));
     for (let i = 0; i < 600; i++) group.command('queue.schedule', [`${LONG}${i}`, BODY, 4, LONG, LONG, 0, false]);
     expect((await group.asCluster().read('queue.schedules', ['', 1000])).value).to.have.length.within(300, 599);
   });
 
-  it('skip rows of lock.waits without building them', () => {
+  it('applies the skip offset of `lock.waits` at every position', () => {
     const group = Group.coordination();
     const acquire = (owner: number, mode: number) =>
       group.command('lock.acquire', [owner, [['lock', mode]], 60_000, 0, 0, 0, '']);

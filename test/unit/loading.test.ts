@@ -22,7 +22,7 @@ class FakeReplica {
   }
 }
 
-describe('the loading of a started node', () => {
+describe('state loading at startup', () => {
   const ids = ['s0', 's1', 's2', 's3', 'c'];
   let replicas: Record<string, FakeReplica>;
   let loading: Loading;
@@ -50,7 +50,7 @@ describe('the loading of a started node', () => {
     );
   });
 
-  it('begins with c, and goes on with one group at a time', () => {
+  it('loads the coordination group first, then one Raft group at a time', () => {
     expect(filled).to.deep.equal(['c']);
     for (let i = 1; i < ids.length; i++) goOn();
     expect(filled).to.deep.equal(['c', 's0', 's1', 's2', 's3']);
@@ -59,7 +59,7 @@ describe('the loading of a started node', () => {
     expect(isOver).to.equal(true);
   });
 
-  it('takes first what most clients wait for, then what the node leads', () => {
+  it('prioritizes Raft groups with the most waiting requests, then those that the node leads', () => {
     one('s1').raft.leads = true;
     one('s2').readsWaiting = 2;
     one('s3').commandsWaiting = 3;
@@ -67,7 +67,7 @@ describe('the loading of a started node', () => {
     expect(filled).to.deep.equal(['c', 's3', 's2', 's1', 's0']);
   });
 
-  it('suspends each replica, and awaits it until it is filled', () => {
+  it('suspends every replica, and reports it as pending until its state is loaded', () => {
     expect(ids.map((id) => one(id).suspended)).to.not.include(false);
     expect([loading.awaits(real('c')), loading.awaits(real('s0'))]).to.deep.equal([true, true]);
     goOn();

@@ -9,7 +9,7 @@ const [A, B, C] = [11, 12, 13];
 const body = (text: string) => Buffer.from(text);
 const message = (id: number, text: string) => [id, body(text)];
 
-describe('a message that is taken', () => {
+describe('unconfirmed delivery by `queue.take`', () => {
   let tables: Tables;
   let s0: Replica;
 
@@ -23,23 +23,23 @@ describe('a message that is taken', () => {
   const sweep = (...sessions: number[]) => s0.apply(sweepEntry(100, sessions));
   const held = () => s0.machine.holdings().queue_messages?.held;
 
-  it('is told again to a repeat, and counts no more among those that are ready', () => {
+  it('returns the same message for a duplicate request, and excludes the message from the queue size', () => {
     for (let i = 0; i < 3; i++) expect(take(B, 1)).to.deep.equal(message(1, 'x'));
     expect([s0.look('queue.size', []), held()]).to.deep.equal([1, 2]);
     expect(take(C, 1)).to.deep.equal(message(2, 'y'));
     expect(take(C, 2)).to.equal(null);
   });
 
-  it('is gone once the next command says that it arrived', () => {
+  it("deletes the message when a later command's watermark confirms it", () => {
     take(B, 1);
     s0.ask(B, 2, 'queue.enqueue', [body('z')], { confirmed: 1 });
     expect(held()).to.equal(2);
-    expect(take(B, 1), 'a late repeat').to.equal('LANE_FORGOTTEN');
+    expect(take(B, 1), 'a late duplicate').to.equal('LANE_FORGOTTEN');
     sweep(B);
     expect(take(C, 1)).to.deep.equal(message(2, 'y'));
   });
 
-  it('is gone once it is confirmed by its number, and a late void does not say that it never was', () => {
+  it('deletes the message on `lane.confirm`, and does not report a late cancellation as successful', () => {
     take(B, 1);
     s0.ask(B, 2, 'lane.confirm', [[1]]);
     expect(held()).to.equal(1);
@@ -47,14 +47,14 @@ describe('a message that is taken', () => {
     expect(take(C, 1)).to.deep.equal(message(2, 'y'));
   });
 
-  it('returns to its place when it is given up, and the answer is VOID, however often', () => {
+  it('requeues the message at its position on cancellation, and returns VOID for every duplicate', () => {
     take(B, 1);
     for (let i = 0; i < 3; i++) expect(s0.ask(B, 1, 'lane.void', [])).to.equal('VOID');
-    expect(take(B, 1), 'a late copy').to.equal('VOID');
+    expect(take(B, 1), 'a late duplicate').to.equal('VOID');
     expect([take(C, 1), take(C, 2)]).to.deep.equal([message(1, 'x'), message(2, 'y')]);
   });
 
-  it('returns when the session ends: to the first in line, and to nobody whose session ends as well', () => {
+  it('redelivers the message when the session ends, to the first waiter whose session is still alive', () => {
     take(B, 1);
     take(B, 2);
     expect(take(C, 1, 1000)).to.equal('PENDING');
@@ -66,34 +66,36 @@ describe('a message that is taken', () => {
     expect(s0.look('queue.size', [])).to.equal(1);
   });
 
-  it('that was waited for is confirmed by its number alone', () => {
+  it('requires an explicit confirmation for a delivery to a blocked request', () => {
     take(B, 1);
     take(B, 2);
     take(C, 1, 1000);
     s0.ask(A, 3, 'queue.enqueue', [body('z')]);
     expect(take(C, 1)).to.deep.equal(message(3, 'z'));
     s0.ask(C, 2, 'queue.dequeue', [0], { confirmed: 1 });
-    expect(take(C, 1), 'PENDING was what the watermark is about').to.deep.equal(message(3, 'z'));
+    expect(take(C, 1), 'the watermark confirmed only the PENDING response').to.deep.equal(message(3, 'z'));
     s0.ask(C, 3, 'lane.confirm', [[1]]);
     expect([take(C, 1), held()]).to.deep.equal(['LANE_FORGOTTEN', 2]);
   });
 
-  it('that was waited for goes to the next in line when it is given up', () => {
+  it('redelivers to the next waiter if a delivery to a blocked request is cancelled', () => {
     take(B, 1);
     take(B, 2);
     take(C, 1, 1000);
     s0.ask(A, 3, 'queue.enqueue', [body('z')]);
     s0.ask(A, 4, 'queue.dequeue', [1000]);
     for (let i = 0; i < 2; i++) expect(s0.ask(C, 1, 'lane.void', [])).to.equal('VOID');
-    expect(s0.ask(A, 4, 'queue.dequeue', [1000]), 'an older client, who keeps it').to.deep.equal(message(3, 'z'));
+    expect(s0.ask(A, 4, 'queue.dequeue', [1000]), "an older client's dequeue needs no confirmation").to.deep.equal(
+      message(3, 'z'),
+    );
     expect(held()).to.equal(2);
   });
 
-  it('is lent still after a restart from rows', () => {
+  it('restores unconfirmed deliveries from rows after a restart', () => {
     take(B, 1);
     take(B, 2);
     take(C, 1, 1000);
-    expect(tables.version, 'an earlier release has to say what to run').to.equal(3);
+    expect(tables.version, 'an earlier release must reject this state and name the version to run').to.equal(3);
     const copies = new Tables();
     const again = new Replica(shardMachine('s0', copies));
     for (const [key, value] of tables.rows()) copies.feed(key, value);
@@ -101,7 +103,10 @@ describe('a message that is taken', () => {
     again.index = s0.index;
     expect(again.machine.fingerprint()).to.equal(s0.machine.fingerprint());
     for (const one of [s0, again]) {
-      expect(one.ask(B, 3, 'queue.size', [], { confirmed: 1 }), 'no command, but it confirms').to.equal('INVALID');
+      expect(
+        one.ask(B, 3, 'queue.size', [], { confirmed: 1 }),
+        'an invalid command still carries a watermark',
+      ).to.equal('INVALID');
       expect(one.ask(B, 2, 'lane.void', [])).to.equal('VOID');
       expect(one.ask(C, 1, 'queue.take', [1000])).to.deep.equal(message(2, 'y'));
       expect(one.machine.holdings().queue_messages?.held).to.equal(1);
@@ -109,9 +114,9 @@ describe('a message that is taken', () => {
     expect(again.machine.fingerprint()).to.equal(s0.machine.fingerprint());
   });
 
-  it('by an older client, with queue.dequeue, is gone at once', () => {
+  it("deletes the message immediately for an older client's `queue.dequeue`", () => {
     expect(s0.ask(B, 1, 'queue.dequeue', [0])).to.deep.equal(message(1, 'x'));
     sweep(B);
-    expect([held(), tables.version], 'and nothing new is stored').to.deep.equal([1, 2]);
+    expect([held(), tables.version], 'the stored format version is unchanged').to.deep.equal([1, 2]);
   });
 });

@@ -45,7 +45,7 @@ export function lockClients(): () => LockClients {
   });
 
   return () => {
-    if (clients === undefined) throw new Error('there are clients while a test runs');
+    if (clients === undefined) throw new Error('the clients exist only while a test runs');
     return clients;
   };
 }

@@ -40,8 +40,8 @@ const ring = fc.integer({ min: 2, max: 6 }).chain((length) =>
   }),
 );
 
-describe('deadlocks', () => {
-  it('of 2 to 6 owners in all modes, through holders, lines, conversions and several locks at once, cost one request each', () => {
+describe('deadlock detection', () => {
+  it('fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests', () => {
     let found = 0;
     fc.assert(
       fc.property(ring, ({ links: [first, last], ages, sessions, converts, spare }) => {
@@ -79,7 +79,7 @@ describe('deadlocks', () => {
         }
         const youngest = [...births].reduce((a, b) => (b[1] > a[1] ? b : a))[0];
         const victims = asked.flatMap(({ now }, i) => (now === 'DEADLOCK' ? [i] : []));
-        expect(victims, 'one victim, in this very entry').to.deep.equal([youngest]);
+        expect(victims, 'one victim, in the entry that closes the cycle').to.deep.equal([youngest]);
         const { reason, birth, cycle } = (asked[youngest] as Asked).details;
         const named = links.map((_, k) => {
           const i = (youngest + k) % length;
@@ -104,7 +104,7 @@ describe('deadlocks', () => {
         letGo(youngest);
         while (done.size < length) {
           const next = asked.findIndex(({ now }, i) => !done.has(i) && Array.isArray(now));
-          expect(next, 'nobody is left to wait').to.be.at.least(0);
+          expect(next, 'some waiting request has been granted').to.be.at.least(0);
           done.add(next);
           letGo(next);
         }
@@ -116,14 +116,14 @@ describe('deadlocks', () => {
     expect(found).to.equal(1000);
   });
 
-  describe('one by one', () => {
+  describe('in specific scenarios', () => {
     let { group, a, b, c } = threeParties();
 
     beforeEach(() => {
       ({ group, a, b, c } = threeParties());
     });
 
-    it('say in words and in facts who waits for whom because of what', () => {
+    it('describes the cycle in both the error message and the error details', () => {
       const first = a.acquire('red');
       b.acquire('blue');
       a.acquire('blue:s', { wait: 1000 });
@@ -143,7 +143,7 @@ describe('deadlocks', () => {
       });
     });
 
-    it('take the youngest, though another closes the circle', () => {
+    it('fails the youngest owner even if another owner closes the cycle', () => {
       a.acquire('red');
       b.acquire('blue');
       const younger = b.acquire('red', { wait: 1000 });
@@ -153,7 +153,7 @@ describe('deadlocks', () => {
       expect(older.now).to.deep.equal([['blue', 3, group.lock('blue')?.token]]);
     });
 
-    it('let the requester have at once what their victim stood in front of', () => {
+    it('immediately grants a request that was queued only behind the victim', () => {
       a.acquire('red');
       const victim = b.acquire('green', 'red', { wait: 1000 });
       const closing = a.acquire('green:s', { wait: 1000 });
@@ -162,18 +162,18 @@ describe('deadlocks', () => {
       expect(group.lock('green')?.holders).to.deep.equal([`${a.session}/1 s`]);
     });
 
-    it('are not seen where an owner waits for itself', () => {
+    it('does not report a deadlock if an owner waits behind its own request', () => {
       a.acquire('red');
       b.acquire('red', { wait: 1000 });
       expect(a.acquire('red').now).to.be.an('array');
       a.acquire('blue:s');
       c.acquire('blue:s');
       expect(a.acquire('blue', { wait: 1000 }).now).to.equal('PENDING');
-      expect(a.acquire('blue', { wait: 1000 }).now, 'and behind that').to.equal('PENDING');
+      expect(a.acquire('blue', { wait: 1000 }).now, 'a second request behind the first').to.equal('PENDING');
       expect(group.locks.counts.deadlocks).to.equal(0);
     });
 
-    it('spare who has tried before: a birth that was told makes old', () => {
+    it('spares a retrying owner that passes its original `birth` to keep its age', () => {
       a.acquire('red');
       b.acquire('blue');
       a.acquire('blue', { wait: 1000 });
@@ -189,7 +189,7 @@ describe('deadlocks', () => {
       expect([b.acquire('red', { wait: 1000 }).now, young.now]).to.deep.equal(['PENDING', 'DEADLOCK']);
     });
 
-    it('of one command with two circles cost one request for each', () => {
+    it('fails one request per cycle if one command closes two cycles', () => {
       a.acquire('red');
       b.acquire('blue:s');
       c.acquire('blue:s');
@@ -200,7 +200,7 @@ describe('deadlocks', () => {
       expect(group.locks.counts.deadlocks).to.equal(2);
     });
 
-    it('come about also by a conversion that is granted at once: it passes those who wait', () => {
+    it('detects a cycle caused by an immediately granted conversion that overtakes waiters', () => {
       a.acquire('shared:s');
       b.acquire('own');
       c.acquire('busy');
@@ -211,14 +211,14 @@ describe('deadlocks', () => {
       expect(passed.now).to.equal('DEADLOCK');
     });
 
-    it('are no matter of trying: who does not wait is told that it would block', () => {
+    it('returns WOULD_BLOCK instead of DEADLOCK for a request that does not wait', () => {
       a.acquire('red');
       b.acquire('blue');
       a.acquire('blue', { wait: 1000 });
       expect(b.acquire('red').now).to.equal('WOULD_BLOCK');
     });
 
-    it('of two who share and both want it alone: the second is told at once', () => {
+    it('immediately fails the second of two shared holders that both request an upgrade', () => {
       a.acquire('red:s');
       b.acquire('red:s');
       const first = b.convert('red', { wait: 1000 });
@@ -229,12 +229,12 @@ describe('deadlocks', () => {
         { session: a.session, owner: 1, lock: 'red', mode: 3, holds: 1 },
         { session: b.session, owner: 1, lock: 'red', mode: 3, holds: 1 },
       ]);
-      expect(a.acquire('red').now, 'by trying likewise').to.equal('DEADLOCK');
+      expect(a.acquire('red').now, 'also for an acquire that does not wait').to.equal('DEADLOCK');
       a.release('red');
       expect(first.now).to.deep.equal(['red', 3, group.lock('red')?.token]);
     });
 
-    it('need not be: who will write later asks for mode u first', () => {
+    it('avoids an upgrade deadlock if the future writer acquires mode u first', () => {
       a.acquire('red:s');
       b.acquire('red:u');
       expect(c.acquire('red:u').now, 'one at a time').to.equal('WOULD_BLOCK');

@@ -5,7 +5,7 @@ import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
 import { LOCK_NEWS } from '../../protocol/services/locks.js';
 import { LockGroup, threeParties } from './lock-words.js';
 
-describe('locks', () => {
+describe('lock lifecycle', () => {
   let { group, a, b, c } = threeParties();
 
   beforeEach(() => {
@@ -14,8 +14,8 @@ describe('locks', () => {
 
   const holders = (name: string): string[] => group.lock(name)?.holders ?? [];
 
-  describe('that are asked for together', () => {
-    it('are given all at once, in the order asked for, or none of them', () => {
+  describe('multi-lock request', () => {
+    it('grants all locks atomically, and lists them in request order', () => {
       b.acquire('two');
       const all = a.acquire('three:s', 'two', 'one', { wait: 1000 });
       expect([all.now, holders('one'), holders('three')]).to.deep.equal(['PENDING', [], []]);
@@ -28,7 +28,7 @@ describe('locks', () => {
       ]);
     });
 
-    it('stand in all lines meanwhile: nobody passes who conflicts', () => {
+    it('waits in the queue of every requested lock, so that conflicting requests cannot overtake it', () => {
       b.acquire('two');
       a.acquire('one', 'two', { wait: 1000 });
       expect(c.acquire('one').now).to.equal('WOULD_BLOCK');
@@ -36,7 +36,7 @@ describe('locks', () => {
       expect(c.acquire('one').now).to.be.an('array');
     });
 
-    it('count what is held already, and convert what is held in a weaker mode', () => {
+    it('increments the count of locks already held, and upgrades locks held in a weaker mode', () => {
       a.acquire('one:s');
       a.acquire('two:x');
       const { token } = a.acquire('two:s', 'one:x');
@@ -46,8 +46,8 @@ describe('locks', () => {
     });
   });
 
-  describe('that are converted', () => {
-    it('upwards stand before all who came earlier and hold nothing', () => {
+  describe('mode conversion', () => {
+    it('queues an upgrade ahead of earlier waiters that do not hold the lock', () => {
       a.acquire('k:s');
       b.acquire('k:s');
       const stranger = c.acquire('k', { wait: 1000 });
@@ -59,21 +59,21 @@ describe('locks', () => {
       expect(stranger.now).to.be.an('array');
     });
 
-    it('downwards let others in at once', () => {
+    it('grants compatible waiters immediately after a downgrade', () => {
       a.acquire('k');
       const waiting = b.acquire('k:s', { wait: 1000 });
       expect(a.convert('k:u').now).to.deep.equal(['k', 2, group.c.index]);
       expect(waiting.now).to.deep.equal([['k', 1, group.c.index]]);
     });
 
-    it('do not count once more, as an acquire does that converts', () => {
+    it('does not increment the hold count, unlike an acquire that upgrades', () => {
       const { token } = a.acquire('k:s');
       a.convert('k:u');
-      expect(a.convert('k:u').now, 'to what it is').to.deep.equal(['k', 2, token]);
+      expect(a.convert('k:u').now, 'conversion to the current mode').to.deep.equal(['k', 2, token]);
       expect(a.release('k', { count: 1 }).now).to.deep.equal([2, 0, token]);
     });
 
-    it('are refused to who does not hold them, to who does not wait, and at the deadline', () => {
+    it('fails with NOT_HOLDER, WOULD_BLOCK or LOCK_TIMEOUT as appropriate', () => {
       expect(a.convert('k').now).to.equal('NOT_HOLDER');
       a.acquire('k:s');
       b.acquire('k:s');
@@ -83,7 +83,7 @@ describe('locks', () => {
       expect([late.now, holders('k')[0]]).to.deep.equal(['LOCK_TIMEOUT', `${a.session}/1 s`]);
     });
 
-    it('fall with what they were to be made of: no upgrade of a hold that was lost', () => {
+    it('fails a pending upgrade if the underlying hold is lost', () => {
       a.acquire('k:s', { hold: 100 });
       b.acquire('k:s');
       const upgrade = a.convert('k', { wait: 1000 });
@@ -95,8 +95,8 @@ describe('locks', () => {
     });
   });
 
-  describe('that are bounded', () => {
-    it('are taken away when their time is up, their token with them, and given on in the same entry', () => {
+  describe('hold time limit', () => {
+    it('ends the hold at the limit, invalidates its token, and grants the next waiter in the same log entry', () => {
       const { token } = a.acquire('k', { hold: 100 });
       const next = b.acquire('k', { wait: 1000 });
       group.wait(99);
@@ -107,7 +107,7 @@ describe('locks', () => {
       expect(a.news().now).to.deep.equal([[1, LOCK_NEWS.held_too_long, 1, 'k', token, 100]]);
     });
 
-    it('are not held longer for being acquired again', () => {
+    it('does not extend the limit on a reentrant acquire', () => {
       a.acquire('k', { hold: 100 });
       group.wait(50);
       a.acquire('k', { hold: 1000 });
@@ -115,7 +115,7 @@ describe('locks', () => {
       expect(group.lock('k')).to.equal(null);
     });
 
-    it('count from the grant, not from the request', () => {
+    it('measures the limit from the grant, not from the request', () => {
       a.acquire('k');
       b.acquire('k', { wait: 1000, hold: 100 });
       group.wait(500);
@@ -127,8 +127,8 @@ describe('locks', () => {
     });
   });
 
-  describe('that are revoked', () => {
-    it('are taken from all holders at once, the token burnt', () => {
+  describe('revocation', () => {
+    it('removes all holders immediately and invalidates their token', () => {
       const { token } = a.acquire('k:s');
       b.acquire('k:s');
       const next = c.acquire('k', { wait: 1000 });
@@ -139,7 +139,7 @@ describe('locks', () => {
       expect(c.revoke('nobody’s').now).to.deep.equal([0, 0]);
     });
 
-    it('later are asked for first, taken then, and left alone when released', () => {
+    it('notifies the holder of a delayed revocation, and revokes after the delay unless the holder has released the lock', () => {
       const { token } = a.acquire('k');
       expect(c.revoke('k', 100).now).to.deep.equal([0, 1]);
       expect(a.news().now).to.deep.equal([[1, LOCK_NEWS.asked, 1, 'k', token, 100]]);
@@ -147,14 +147,14 @@ describe('locks', () => {
       a.release('k');
       b.acquire('k');
       group.wait(100);
-      expect(holders('k'), 'it was asked of another').to.deep.equal([`${b.session}/1 x`]);
+      expect(holders('k'), 'the revocation applied to the previous holder').to.deep.equal([`${b.session}/1 x`]);
       c.revoke('k', 100);
       group.wait(100);
       expect(group.lock('k')).to.equal(null);
       expect((b.news(2).now as unknown[][]).map(([, kind]) => kind)).to.deep.equal([LOCK_NEWS.revoked]);
     });
 
-    it('later end no later than they would have', () => {
+    it('does not let a delayed revocation extend the hold time limit', () => {
       a.acquire('k', { hold: 50 });
       c.revoke('k', 100);
       expect((a.news().now as unknown[][])[0]).to.have.property('5', 50);
@@ -163,8 +163,8 @@ describe('locks', () => {
     });
   });
 
-  describe('of a session that ends', () => {
-    it('are released in the same entry, its waits gone: a dead session is given nothing', () => {
+  describe("end of the holder's session", () => {
+    it("releases the session's locks and drops its waiting requests in the same log entry", () => {
       a.acquire('one', 'two');
       const own = b.acquire('one', { wait: 1000 });
       const next = c.acquire('one', { wait: 1000 });
@@ -175,14 +175,14 @@ describe('locks', () => {
       expect(group.locks.counts.holdersLost).to.equal(2);
     });
 
-    it('by its own word likewise', () => {
+    it('releases the locks if the client closes the session', () => {
       a.acquire('k');
       const next = b.acquire('k', { wait: 1000 });
       a.close();
       expect(next.now).to.be.an('array');
     });
 
-    it('are kept from everybody for as long as was said when it got them', () => {
+    it('keeps the lock unavailable for the lock delay that was specified at acquisition', () => {
       a.acquire('k', { delay: 100 });
       const next = b.acquire('k', { wait: 1000 });
       group.expire(a);
@@ -196,7 +196,7 @@ describe('locks', () => {
       expect(next.token).to.equal(group.c.index);
     });
 
-    it('are not kept from anybody when they were released before', () => {
+    it('applies no lock delay if the lock was already released', () => {
       a.acquire('k', { delay: 100 });
       a.release('k');
       group.expire(a);
@@ -204,8 +204,8 @@ describe('locks', () => {
     });
   });
 
-  describe('have news that', () => {
-    it('is waited for, told when it comes, and forgotten once confirmed', () => {
+  describe('lock events', () => {
+    it('delivers an event to a waiting poll, and drops the event once it is confirmed', () => {
       const listening = a.news(0, 10_000);
       expect(listening.now).to.equal('PENDING');
       const { token } = a.acquire('k', 'l');
@@ -217,7 +217,7 @@ describe('locks', () => {
       expect(a.news(2).now).to.deep.equal([]);
     });
 
-    it('of one entry is told together', () => {
+    it('delivers the events of one log entry together', () => {
       a.acquire('k', { hold: 100 });
       a.acquire('l', { hold: 100 });
       const listening = a.news(0, 10_000);
@@ -225,7 +225,7 @@ describe('locks', () => {
       expect(listening.now).to.have.length(2);
     });
 
-    it('one command of a session waits for: a second ends it, as its own deadline does', () => {
+    it('ends a waiting poll at its deadline, on cancellation, or when the session starts another poll', () => {
       const first = a.news(0, 100);
       const second = a.news(0, 100);
       expect([first.now, second.now]).to.deep.equal([[], 'PENDING']);
@@ -236,7 +236,7 @@ describe('locks', () => {
       expect(group.coordination.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
     });
 
-    it('is bounded: the oldest goes', () => {
+    it('drops the oldest event at the per-session limit', () => {
       const few = new LockGroup({ session_news_max: 2 });
       const party = few.session();
       for (const name of ['a', 'b', 'c']) {
@@ -249,7 +249,7 @@ describe('locks', () => {
     });
   });
 
-  it('are not given to a session that has no room for an outcome: it is told so, and the next is looked at', () => {
+  it('fails a waiter with WAIT_LIMIT if its session has no space for the response, and grants the next waiter', () => {
     const tight = new LockGroup(LOCK_LIMITS, { lanes: { ...LANE_LIMITS, session_bytes_max: 200 } });
     const [holder, full, next] = [tight.session(), tight.session(), tight.session()];
     holder.acquire('k');

@@ -7,14 +7,14 @@ import { threeParties } from './lock-words.js';
 
 const ROWS_MAX = LOCKS.limits.lock_rows_max.value;
 
-describe('locks, when asked,', () => {
+describe('lock queries', () => {
   let { group, a, b } = threeParties();
 
   beforeEach(() => {
     ({ group, a, b } = threeParties());
   });
 
-  it('tell of one who holds it and who waits, since when and how long yet', () => {
+  it("returns a lock's holders and waiters, with elapsed and remaining times", () => {
     const { token } = a.acquire('k', { hold: 1000, note: 'build 7' });
     group.wait(100);
     b.acquire('k:s', { wait: 500 });
@@ -31,7 +31,7 @@ describe('locks, when asked,', () => {
     expect(group.c.look('lock.find', ['other'])).to.equal(null);
   });
 
-  it('tell whoever looks on of those that somebody waits for, and then of those that somebody got last', () => {
+  it('lists contended locks first in the status, then the most recently granted locks', () => {
     const since = group.c.time;
     a.acquire('old');
     for (let i = 0; i < 9; i++) a.acquire(`k${i}`);
@@ -43,15 +43,15 @@ describe('locks, when asked,', () => {
     expect(told[0]).to.deep.equal({ name: 'old', ...one, since });
   });
 
-  it('tell that one is kept from everybody, and for how long yet', () => {
+  it('reports the remaining lock delay', () => {
     a.acquire('k', { delay: 100 });
     group.expire(a);
     group.wait(30);
     expect(group.c.look('lock.find', ['k'])).to.deep.equal(['k', group.lock('k')?.token, [], [], 0, 0, 70]);
-    expect(group.locks.recentLocks(), 'nobody has it, and nobody waits').to.deep.equal([]);
+    expect(group.locks.recentLocks(), 'the lock has no holder and no waiter').to.deep.equal([]);
   });
 
-  it('tell of no more rows than fit an answer, of holders and line the first', () => {
+  it('limits the holders and waiters in one response, and pages through the rest', () => {
     for (let i = 0; i < 700; i++) a.acquire('k:s', { owner: i });
     for (let i = 0; i < 600; i++) b.acquire('k', { owner: i, wait: 1000 });
     const [, , holders, queue, holding, waiting] = group.c.look('lock.find', ['k']) as [
@@ -70,7 +70,7 @@ describe('locks, when asked,', () => {
     expect(group.c.look('lock.waits', [10_000])).to.have.length(ROWS_MAX);
   });
 
-  it('tell of all whose names a pattern fits, by name, or of those that a session holds', () => {
+  it('lists locks in name order, filtered by pattern or by holding session', () => {
     const { token } = a.acquire('deploy/b');
     a.acquire('deploy/a:s', { owner: 2 });
     b.acquire('deploy/a:u', { owner: 1 });
@@ -99,7 +99,7 @@ describe('locks, when asked,', () => {
     expect(list('*', 12_345)).to.deep.equal([]);
   });
 
-  it('tell who waits for whom: for every holder that is in the way, else for the last one in front', () => {
+  it('reports a wait-for edge to each conflicting holder, or otherwise to the last conflicting waiter ahead', () => {
     a.acquire('k:s');
     a.acquire('k:s', { owner: 2 });
     b.acquire('k', { wait: 1000 });
@@ -114,7 +114,7 @@ describe('locks, when asked,', () => {
     expect(group.c.look('lock.waits', [100, 3])).to.deep.equal([]);
   });
 
-  it('tell whether somebody still holds one with that token', () => {
+  it('reports whether a lock is still held with a given token', () => {
     const { token } = a.acquire('k');
     const ask = (lock: string, one: number) => group.c.look('lock.fence', [lock, one]);
     expect(ask('k', token)).to.deep.equal([true, token]);
@@ -123,7 +123,7 @@ describe('locks, when asked,', () => {
     expect(ask('k', token)).to.deep.equal([false, 0]);
   });
 
-  it('tell the lowest token that is held, for those who forget what lies below it', () => {
+  it('reports the lowest held token, so that shards can discard older fences', () => {
     const { locks, c } = group;
     expect(locks.floor(c.index)).to.equal(c.index + 1);
     const first = a.acquire('one').token;
@@ -143,7 +143,7 @@ describe('locks, when asked,', () => {
     expect(locks.floor(c.index)).to.equal(c.index);
   });
 
-  it('answer INVALID to what is no question, and to a question that is sent as a command', () => {
+  it('returns INVALID for malformed arguments, a command sent as a query, or a query sent as a command', () => {
     expect(group.c.look('lock.find', [5] as never)).to.equal('INVALID');
     expect(group.c.look('lock.acquire', [1, [['k', 3]], 0, 0, 0, 0, ''])).to.equal('INVALID');
     expect(a.run('lock.find', ['k']).now).to.equal('INVALID');
@@ -151,7 +151,7 @@ describe('locks, when asked,', () => {
       expect(a.run(name, ['?'] as never).now, name).to.equal('INVALID');
   });
 
-  it('count what came of whom', () => {
+  it('counts acquires by mode and outcome, and records wait and hold times', () => {
     const { counts } = group.locks;
     a.acquire('k', { hold: 300 });
     b.acquire('k:s');
@@ -171,8 +171,8 @@ describe('locks, when asked,', () => {
   });
 });
 
-describe('the locks that are waited for most', () => {
-  it('are found among any number of others, with never less than the truth', () => {
+describe('most contended locks', () => {
+  it('finds the top locks among many others, and never underestimates their wait time', () => {
     const contention = new Contention();
     const truth = new Map<string, number>();
     const wait = (lock: string, ms: number): void => {

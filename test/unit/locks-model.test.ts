@@ -26,7 +26,7 @@ type Step =
       readonly stale: boolean;
     }
   | { readonly do: 'revoke'; readonly lock: string; readonly after: number }
-  | { readonly do: 'give up'; readonly which: number }
+  | { readonly do: 'cancel'; readonly which: number }
   | { readonly do: 'end'; readonly parties: number[] }
   | { readonly do: 'nothing' };
 
@@ -61,7 +61,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     }),
   },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('revoke' as const), lock, after: fc.constantFrom(0, 4) }) },
-  { weight: 1, arbitrary: fc.record({ do: fc.constant('give up' as const), which: fc.nat(5) }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('cancel' as const), which: fc.nat(5) }) },
   {
     weight: 1,
     arbitrary: fc.record({
@@ -135,7 +135,7 @@ class Both {
       case 'revoke':
         expect(this.party(0).revoke(step.lock, step.after).now).to.deep.equal(model.revoke(step.lock, step.after));
         break;
-      case 'give up': {
+      case 'cancel': {
         const asked = [...this.pending.values()][step.which];
         const of = parties.find(({ session }) => asked?.key.startsWith(`${session}/`));
         if (asked === undefined || of === undefined) {
@@ -202,7 +202,7 @@ class Both {
     }
     expect(
       real.filter((key) => this.pending.has(key)),
-      'settled here only',
+      'settled only by the real service',
     ).to.deep.equal([]);
     let lowest = group.c.index + 1;
     for (const name of LOCKS) {
@@ -213,11 +213,11 @@ class Both {
       this.highest.set(name, found.token);
       if (found.holders.length > 0) lowest = Math.min(lowest, found.token);
       const modes = found.holders.map((holder) => holder.slice(-1)).join('');
-      expect(modes, 'who may hold beside whom').to.match(/^(x|s*u?s*)$/);
+      expect(modes, "the holders' modes are compatible").to.match(/^(x|s*u?s*)$/);
     }
-    expect(group.locks.floor(group.c.index), 'no token held is lower').to.equal(lowest);
-    expect(model.hasCircle(), 'nobody waits for itself').to.equal(false);
-    expect(model.hasIdleWaiter(), 'nobody waits in vain').to.equal(false);
+    expect(group.locks.floor(group.c.index), 'the low-water mark is the lowest held token').to.equal(lowest);
+    expect(model.hasCircle(), 'no deadlock remains').to.equal(false);
+    expect(model.hasIdleWaiter(), 'no waiting request is grantable').to.equal(false);
   }
 }
 
@@ -228,8 +228,8 @@ function comparable(asked: Asked): unknown {
   return ['DEADLOCK', asked.details['reason'], cycle.map(({ session, owner: number }) => `${session}/${number}`)];
 }
 
-describe('locks, whatever is done to them,', () => {
-  it('do what two lists would do, and keep their promises', () => {
+describe('lock service under random operations', () => {
+  it('matches the reference model and maintains its invariants', () => {
     expect(LOCK_NEWS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
     expect(letterOf(3)).to.equal('x');
     fc.assert(
@@ -242,7 +242,7 @@ describe('locks, whatever is done to them,', () => {
     );
   });
 
-  it('find each circle among many owners, and no other', () => {
+  it('detects exactly the real deadlocks among many owners', () => {
     fc.assert(
       fc.property(crowd, (list) => {
         const both = new Both();

@@ -8,8 +8,8 @@ import { LockGroup } from './lock-words.js';
 import { restless } from './restless-table.js';
 import { feedRows, rowsOf } from './strict-tables.js';
 
-describe('replicas that keep locks and semaphores', () => {
-  it('come to the same outcomes, the same state and the same deadline', () => {
+describe('replica determinism of locks and semaphores', () => {
+  it('produces the same outcomes, state and deadline on every replica', () => {
     fc.assert(
       fc.property(steps, fc.nat(120), (list, restart) => {
         const plain = coordinationMachine();
@@ -42,7 +42,7 @@ describe('replicas that keep locks and semaphores', () => {
     );
   });
 
-  it('tell different states apart', () => {
+  it('changes the state fingerprint with every change to a lock', () => {
     const group = new LockGroup();
     const [a, b] = [group.session(), group.session()];
     const seen = new Set<string>();

@@ -24,8 +24,8 @@ function cutting() {
   return { ...parties, told };
 }
 
-describe('the rows of locks', () => {
-  it('are the lock, the hold and the owner, as long as it is held', () => {
+describe('stored rows of locks', () => {
+  it('stores a lock row, a hold row and an owner row while the lock is held', () => {
     const { a, told } = cutting();
     a.acquire('k');
     expect(told()).to.deep.equal(['+locks', '+locks.holds', '+locks.owners']);
@@ -33,7 +33,7 @@ describe('the rows of locks', () => {
     expect(told()).to.deep.equal(['-locks', '-locks.holds', '-locks.owners']);
   });
 
-  it('leave no trace of what came and went', () => {
+  it('writes nothing for a lock that is acquired and released between checkpoints', () => {
     const { a, b, group, told } = cutting();
     a.acquire('k');
     b.acquire('k', { wait: 10 });
@@ -42,7 +42,7 @@ describe('the rows of locks', () => {
     expect(told()).to.deep.equal([]);
   });
 
-  it('are one for each hold, however many share the lock', () => {
+  it("writes only the affected holder's rows when a sharer joins or leaves", () => {
     const { a, b, c, told } = cutting();
     a.acquire('k:s');
     b.acquire('k:s');
@@ -53,14 +53,14 @@ describe('the rows of locks', () => {
     expect(told()).to.deep.equal(['-locks.holds', '-locks.owners']);
   });
 
-  it('tell how often it is held, in which mode, until when, and that the token is another', () => {
+  it('rewrites a row when the hold count, mode, deadline or token changes', () => {
     const { a, told } = cutting();
     a.acquire('k');
     told();
     a.acquire('k');
     expect(told(), 'again').to.deep.equal(['+locks.holds']);
     a.release('k', { count: 1 });
-    expect(told(), 'once less').to.deep.equal(['+locks.holds']);
+    expect(told(), 'one release').to.deep.equal(['+locks.holds']);
     a.acquire('k', { delay: 50 });
     expect(told(), 'with a delay').to.deep.equal(['+locks.holds']);
     a.convert('k:u');
@@ -72,10 +72,10 @@ describe('the rows of locks', () => {
     a.convert('k:x');
     expect(told(), 'into mode x').to.deep.equal(['+locks', '+locks.holds']);
     a.revoke('k', 100);
-    expect(told(), 'asked for').to.deep.equal(['+locks.holds', '+locks.news', '+locks.numbers']);
+    expect(told(), 'delayed revocation').to.deep.equal(['+locks.holds', '+locks.news', '+locks.numbers']);
   });
 
-  it('are those of requests in line, and of owners as old as they say', () => {
+  it('stores waiting requests and the ages of their owners', () => {
     const { a, b, c, told } = cutting();
     a.acquire('k');
     c.acquire('other');
@@ -87,7 +87,7 @@ describe('the rows of locks', () => {
     b.giveUp(waiting);
     expect(told()).to.deep.equal(['-locks.owners', '-locks.requests']);
     a.release('k');
-    expect(told(), 'handed on').to.deep.equal([
+    expect(told(), 'granted to the next waiter').to.deep.equal([
       '+locks',
       '-locks.holds',
       '+locks.holds',
@@ -96,7 +96,7 @@ describe('the rows of locks', () => {
     ]);
   });
 
-  it('keep a lock that nobody holds while it is kept from everybody', () => {
+  it('keeps the row of an unheld lock during its lock delay', () => {
     const { a, group, told } = cutting();
     a.acquire('k', { delay: 50 });
     told();
@@ -106,7 +106,7 @@ describe('the rows of locks', () => {
     expect(told()).to.deep.equal(['-locks']);
   });
 
-  it('are small, whatever the number of sharers', () => {
+  it('keeps the lock row small regardless of the number of sharers', () => {
     const { a, b, c, group } = cutting();
     for (const one of [a, b, c]) one.acquire('k:s');
     const sizes = [...group.tables.rows()].flatMap(([key, value]) =>
@@ -115,7 +115,7 @@ describe('the rows of locks', () => {
     expect(sizes).to.deep.equal([encode([a.session + 3, 0]).length]);
   });
 
-  it('are refused when one is missing that another names', () => {
+  it('fails to restore if a referenced row is missing', () => {
     const { a, b, group } = cutting();
     a.acquire('k');
     b.acquire('k', { wait: 100 });

@@ -11,8 +11,8 @@ function crowd(group: LockGroup, size: number): (i: number) => Party {
 
 const steps = ({ locks }: LockGroup): number => locks.counts.looked + locks.counts.searched;
 
-describe('many waiters on one lock', () => {
-  it('are let in one by one, each looked at once', () => {
+describe('lock service with thousands of waiters', () => {
+  it('grants exclusive waiters one at a time, and examines each waiter once', () => {
     const group = new LockGroup();
     const party = crowd(group, 20);
     party(0).acquire('hot');
@@ -23,7 +23,7 @@ describe('many waiters on one lock', () => {
     expect(steps(group)).to.equal(10_000);
   });
 
-  it('that share it come in all together', () => {
+  it('grants all shared waiters together', () => {
     const group = new LockGroup();
     const party = crowd(group, 20);
     party(0).acquire('hot');
@@ -35,10 +35,10 @@ describe('many waiters on one lock', () => {
     party(0).acquire('hot', { owner: 1, wait: 100_000 });
     for (let i = 0; i < 1000; i++) party(i).acquire('hot:s', { owner: 20_000 + i, wait: 100_000 });
     for (let i = 0; i < 9000; i++) party(i).release('hot', { owner: 10 + i });
-    expect(steps(group), 'each release looks at the first only').to.be.at.most(10_000 + 9000);
+    expect(steps(group), 'each release examines only the first waiter').to.be.at.most(10_000 + 9000);
   });
 
-  it('whose time is up at once leave in so many steps', () => {
+  it('times out simultaneous waiters in a linear number of steps', () => {
     const group = new LockGroup();
     const party = crowd(group, 20);
     party(0).acquire('hot:s');
@@ -49,7 +49,7 @@ describe('many waiters on one lock', () => {
     expect(steps(group)).to.be.at.most(30_000);
   });
 
-  it('are not looked at because somebody among them leaves, though the holder waits for another lock', () => {
+  it('does not rescan the wait queue when a waiter leaves, even if the holder waits for another lock', () => {
     const group = new LockGroup();
     const party = crowd(group, 10);
     const holder = group.session();
@@ -62,7 +62,7 @@ describe('many waiters on one lock', () => {
     expect(steps(group)).to.be.at.most(20_000);
   });
 
-  it('that hold something of their own each, wanted by somebody, are searched for circles a few steps each', () => {
+  it('searches for deadlocks in a few steps per waiter, even if each waiter holds a contended lock', () => {
     const count = 4000;
     const group = new LockGroup();
     const party = crowd(group, 10);
@@ -78,11 +78,11 @@ describe('many waiters on one lock', () => {
     // The circle behind all of them is found as quickly.
     const before = steps(group);
     holder.acquire(`own${count - 1}`, { wait: 100_000 });
-    expect(group.locks.counts.deadlocks, 'they wait for the holder, and it for one of them').to.equal(1);
+    expect(group.locks.counts.deadlocks, 'the waiters wait for the holder, which waits for one of them').to.equal(1);
     expect(steps(group) - before).to.be.at.most(20);
   });
 
-  it('behind an owner of many locks, it is searched from the other end', () => {
+  it('searches for deadlocks from the cheaper end if the requester holds many contended locks', () => {
     const group = new LockGroup();
     const party = crowd(group, 10);
     const rich = group.session();
@@ -94,7 +94,7 @@ describe('many waiters on one lock', () => {
     expect(steps(group) - before).to.be.at.most(10);
   });
 
-  it('fails a request that closes thousands of cycles, in place of one search for each', () => {
+  it('fails a request that closes thousands of cycles, instead of searching for each cycle', () => {
     const group = new LockGroup();
     group.c.machine.applyEntry(tickEntry(), { index: ++group.c.index, term: 1, time: group.c.time, version: 4 });
     const party = crowd(group, 10);

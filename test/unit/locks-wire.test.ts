@@ -22,8 +22,8 @@ const acquire = fc.tuple(
 );
 const release = fc.tuple(u53, name, u53, aboutU32);
 
-describe('arguments of locks', () => {
-  it('are read by hand as by the codec, and refused where it refuses them', () => {
+describe('fast-path decoding of lock arguments', () => {
+  it('decodes and rejects the same inputs as the general codec', () => {
     fc.assert(
       fc.property(anyBody(fc.oneof(acquire, release)), (bytes) => {
         expect(readAcquire(bytes)).to.deep.equal(readArgument('lock.acquire', bytes));
@@ -34,8 +34,8 @@ describe('arguments of locks', () => {
   });
 });
 
-describe('results of locks', () => {
-  it('are written by hand as by the codec', () => {
+describe('fast-path encoding of lock results', () => {
+  it('writes the same bytes as the general codec', () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(someText(255), u53), { minLength: 1, maxLength: 64 }), (list) => {
         const items = list.map(([lock, token], i) => ({ lock: newLock(lock, token), mode: ((i % 3) + 1) as Mode }));

@@ -3,14 +3,14 @@ import { expect } from 'chai';
 import { LIMITS } from '../../protocol/limits.js';
 import { LockGroup, threeParties } from './lock-words.js';
 
-describe('a lock', () => {
+describe('lock service', () => {
   let { group, a, b, c } = threeParties();
 
   beforeEach(() => {
     ({ group, a, b, c } = threeParties());
   });
 
-  describe('is given', () => {
+  describe('grants', () => {
     for (const [held, asked, given] of [
       ['s', 's', true],
       ['s', 'u', true],
@@ -22,7 +22,7 @@ describe('a lock', () => {
       ['x', 'u', false],
       ['x', 'x', false],
     ] as const) {
-      it(`in mode ${asked} ${given ? 'beside' : 'not beside'} one who has it in mode ${held}`, () => {
+      it(`${given ? 'grants' : 'does not grant'} mode ${asked} while another owner holds mode ${held}`, () => {
         a.acquire(`k:${held}`);
         const asking = b.acquire(`k:${asked}`);
         if (given) expect(asking.now).to.be.an('array');
@@ -30,16 +30,16 @@ describe('a lock', () => {
       });
     }
 
-    it('with the index of the entry as its token', () => {
+    it('uses the log index of the grant as the fencing token', () => {
       expect(a.acquire('k').now).to.deep.equal([['k', 3, group.c.index]]);
     });
 
-    it('to one of two owners of a session: they are two', () => {
+    it('treats two owners in one session as separate holders', () => {
       a.acquire('k', { owner: 1 });
       expect(a.acquire('k', { owner: 2 }).now).to.equal('WOULD_BLOCK');
     });
 
-    it('not past one who waits and would conflict, though it is shared', () => {
+    it('does not let a shared request overtake a conflicting waiter', () => {
       a.acquire('k:s');
       b.acquire('k', { wait: 1000 });
       expect(c.acquire('k:s').now).to.equal('WOULD_BLOCK');
@@ -47,13 +47,13 @@ describe('a lock', () => {
       expect(group.lock('k')?.queue).to.deep.equal([`${b.session}/1 x`, `${c.session}/1 s`]);
     });
 
-    it('past one who waits and does not conflict', () => {
+    it('lets a request overtake a waiter that it does not conflict with', () => {
       a.acquire('k:u');
       b.acquire('k:u', { wait: 1000 });
       expect(c.acquire('k:s').now).to.be.an('array');
     });
 
-    it('to an owner that stood in line behind itself', () => {
+    it("grants a request that was queued behind its own owner's request", () => {
       b.acquire('busy');
       const both = a.acquire('k:s', 'busy:s', { wait: 1000 });
       const behind = a.acquire('k', { wait: 1000 });
@@ -63,7 +63,7 @@ describe('a lock', () => {
       expect(group.lock('k')).to.deep.include({ holders: [`${a.session}/1 x`], queue: [] });
     });
 
-    it('to those in line in the order in which they came, as many at once as can have it', () => {
+    it('grants waiters in arrival order, as many together as are compatible', () => {
       a.acquire('k');
       const waits = ['k:s', 'k:u', 'k:s', 'k:u', 'k', 'k:s'].map((wanted, i) =>
         b.acquire(wanted, { owner: i, wait: 1000 }),
@@ -74,8 +74,8 @@ describe('a lock', () => {
     });
   });
 
-  describe('that somebody else has', () => {
-    it('is refused to who does not wait, with its holders', () => {
+  describe('lock held by another owner', () => {
+    it('rejects a non-waiting request with WOULD_BLOCK and lists the holders', () => {
       a.acquire('k:s');
       b.acquire('k:s', { owner: 7 });
       const refused = c.acquire('k');
@@ -91,7 +91,7 @@ describe('a lock', () => {
       });
     });
 
-    it('is refused LOCK_TIMEOUT at the deadline, with its holders and the place in line', () => {
+    it('fails a waiter with LOCK_TIMEOUT at its deadline, and reports the holder and the queue position', () => {
       a.acquire('k');
       b.acquire('k', { wait: 1000 });
       const late = c.acquire('k', { wait: 500 });
@@ -103,7 +103,7 @@ describe('a lock', () => {
       expect(late.details).to.deep.include({ lock: 'k', position: 2 });
     });
 
-    it('goes to the next when one in front gives up or its time is up', () => {
+    it('grants the next waiter when an earlier waiter cancels or times out', () => {
       a.acquire('k:s');
       const first = b.acquire('k', { wait: 100 });
       const second = c.acquire('k:s', { wait: 1000 });
@@ -112,10 +112,13 @@ describe('a lock', () => {
       const third = b.acquire('k', { wait: 1000 });
       const fourth = b.acquire('k:s', { owner: 2, wait: 1000 });
       expect(b.giveUp(third)).to.equal('VOID');
-      expect([third.now, Array.isArray(fourth.now)], 'nothing comes of the third').to.deep.equal(['PENDING', true]);
+      expect([third.now, Array.isArray(fourth.now)], 'the cancelled request is never granted').to.deep.equal([
+        'PENDING',
+        true,
+      ]);
     });
 
-    it('is never given to one whose wait is over', () => {
+    it('never grants a request that has timed out or was cancelled', () => {
       a.acquire('k');
       const late = b.acquire('k', { wait: 100 });
       const gone = b.acquire('k', { wait: 1000 });
@@ -126,24 +129,26 @@ describe('a lock', () => {
     });
   });
 
-  describe('that the owner has already', () => {
-    it('is counted, under the same token, at once and past those who wait', () => {
+  describe('reentrant acquire', () => {
+    it('increments the hold count immediately, with the same token and ahead of waiters', () => {
       const { token } = a.acquire('k');
       b.acquire('k', { wait: 1000 });
-      expect(a.acquire('k:s').now, 'a weaker mode: what is held').to.deep.equal([['k', 3, token]]);
+      expect(a.acquire('k:s').now, 'a request for a weaker mode returns the held mode').to.deep.equal([
+        ['k', 3, token],
+      ]);
       expect(a.release('k', { count: 1 }).now).to.deep.equal([3, 1, token]);
       expect(a.release('k', { count: 1 }).now).to.deep.equal([3, 0, token]);
       expect(group.lock('k')?.holders).to.deep.equal([`${b.session}/1 x`]);
     });
 
-    it('is released altogether when not said how often', () => {
+    it('releases all nested holds if no count is specified', () => {
       const { token } = a.acquire('k');
       a.acquire('k');
       expect(a.release('k').now).to.deep.equal([3, 0, token]);
       expect(group.lock('k')).to.equal(null);
     });
 
-    it('is refused REENTRANCY_LIMIT above so many times', () => {
+    it('fails with REENTRANCY_LIMIT above the maximum hold count', () => {
       const few = new LockGroup({ reentrancy_max: 2 });
       const party = few.session();
       party.acquire('k');
@@ -154,8 +159,8 @@ describe('a lock', () => {
     });
   });
 
-  describe('is not released', () => {
-    it('by one who does not hold it, nor with an old token, nor more often than it is held', () => {
+  describe('release', () => {
+    it('rejects a release by a non-holder, with a stale token, or with a count above the hold count', () => {
       const { token } = a.acquire('k');
       expect(b.release('k').now).to.equal('NOT_HOLDER');
       expect(a.release('k', { owner: 2 }).now).to.equal('NOT_HOLDER');
@@ -167,8 +172,8 @@ describe('a lock', () => {
     });
   });
 
-  describe('has a token that', () => {
-    it('sharers have together, and that rises when it becomes exclusive and when it ceases to be', () => {
+  describe('fencing tokens', () => {
+    it('gives sharers the same token, and raises it when the lock enters or leaves exclusive mode', () => {
       const shared = a.acquire('k:s').token;
       expect(b.acquire('k:u').token).to.equal(shared);
       a.release('k');
@@ -179,7 +184,7 @@ describe('a lock', () => {
       expect(a.acquire('k:s').token).to.equal(again);
     });
 
-    it('rises from holder to holder, also where nobody is in between', () => {
+    it('raises the token for each new holder, even if the lock was unused in between', () => {
       const tokens = [a, b, c].map((party) => {
         const { token } = party.acquire('k');
         party.release('k');
@@ -189,7 +194,7 @@ describe('a lock', () => {
       expect(new Set(tokens).size).to.equal(3);
     });
 
-    it('is a new one when it was nobody’s for a moment, though it was only shared', () => {
+    it('issues a new token to a shared holder if the lock had no holder in between', () => {
       const { token } = a.acquire('k:s');
       const both = c.acquire('k:s', 'other', { wait: 0 });
       expect(both.token).to.equal(token);
@@ -198,12 +203,12 @@ describe('a lock', () => {
       a.release('k');
       c.release('k');
       expect(waiting.now).to.equal('PENDING');
-      expect(a.acquire('k:s', { wait: 10_000 }).now, 'behind the one that waits').to.equal('PENDING');
+      expect(a.acquire('k:s', { wait: 10_000 }).now, 'queued behind the exclusive waiter').to.equal('PENDING');
       b.giveUp(waiting);
       expect(group.lock('k')?.token).to.be.above(token);
     });
 
-    it('no two holders share that had it one after the other, though both did in one entry', () => {
+    it('never gives successive holders the same token, even if a grant and a revocation occur in one log entry', () => {
       a.acquire('k', { hold: 100 });
       const second = b.acquire('k', { wait: 1000 });
       const third = c.acquire('k', { wait: 1000 });
@@ -211,12 +216,12 @@ describe('a lock', () => {
       group.c.time += 100;
       a.revoke('k');
       expect(second.now).to.be.an('array');
-      expect(third.now, 'its token could not be greater').to.equal('PENDING');
+      expect(third.now, 'a grant in this entry could not have a higher token').to.equal('PENDING');
       group.wait(1);
       expect(third.token).to.be.above(second.token);
     });
 
-    it('no two holders share either when all of it is due at one time', () => {
+    it('never gives successive holders the same token, even if several revocations are due at the same time', () => {
       a.acquire('k:s');
       b.acquire('k:s');
       const upgrade = b.convert('k', { wait: 1000 });
@@ -225,14 +230,14 @@ describe('a lock', () => {
       // It is taken from a, so b has it alone; then it is taken from b.
       group.wait(100);
       expect(upgrade.now).to.deep.equal(['k', 3, group.c.index]);
-      expect(third.now, 'its token could not be greater').to.equal('PENDING');
+      expect(third.now, 'a grant in this entry could not have a higher token').to.equal('PENDING');
       group.wait(1);
       expect(third.token).to.be.above(group.c.index - 1);
     });
   });
 
-  describe('has limits:', () => {
-    it('modes, names, at least one lock, none twice', () => {
+  describe('validation and limits', () => {
+    it('rejects an invalid mode or name, an empty lock list, and a duplicate lock', () => {
       expect(a.run('lock.acquire', [1, [['k', 4]], 0, 0, 0, 0, '']).now).to.equal('INVALID');
       expect(a.run('lock.acquire', [1, [], 0, 0, 0, 0, '']).now).to.equal('INVALID');
       expect(a.acquire('k', 'k:s').now).to.equal('INVALID');
@@ -243,20 +248,20 @@ describe('a lock', () => {
       );
     });
 
-    it('so many locks, so many holds of all and of a session', () => {
+    it('limits the number of locks, and the number of holds in total and per session', () => {
       const few = new LockGroup({ locks_max: 3, lock_holds_max: 5, session_holds_max: 4 });
       const one = few.session();
       const two = few.session();
       expect(one.acquire('a:s', 'b:s', 'c:s').now).to.be.an('array');
       expect(one.acquire('d').now, 'locks').to.equal('LOCK_LIMIT');
       expect(one.acquire('a:s', { owner: 2 }).now).to.be.an('array');
-      expect(one.acquire('b:s', { owner: 2 }).now, 'of the session').to.equal('LOCK_LIMIT');
+      expect(one.acquire('b:s', { owner: 2 }).now, 'holds per session').to.equal('LOCK_LIMIT');
       expect(two.acquire('a:s').now).to.be.an('array');
-      expect(two.acquire('b:s').now, 'of all').to.equal('LOCK_LIMIT');
-      expect(one.acquire('a:s').now, 'once more is no more').to.be.an('array');
+      expect(two.acquire('b:s').now, 'holds in total').to.equal('LOCK_LIMIT');
+      expect(one.acquire('a:s').now, 'a reentrant acquire adds no hold').to.be.an('array');
     });
 
-    it('so many in line for it and for all, and of a session', () => {
+    it('limits the number of waiters per lock, in total and per session', () => {
       const few = new LockGroup({ lock_queue_max: 2, lock_waiters_max: 3 });
       const one = few.session();
       one.acquire('a', 'b');

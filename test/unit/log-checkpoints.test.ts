@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { LogWorld, run, summary, vote } from './log-world.js';
 
-describe('the log behind a checkpoint', () => {
+describe('write-ahead log recovery after a checkpoint', () => {
   let world: LogWorld;
   beforeEach(() => {
     world = new LogWorld(4096).open();
@@ -28,7 +28,7 @@ describe('the log behind a checkpoint', () => {
   };
   const NOTHING = 'term 0 for ,';
 
-  it('begins right behind it', () => {
+  it('recovers only the entries after the checkpoint', () => {
     world.append([run('c', 1, 4)]);
     world.append([run('c', 5, 2)]);
     checkpoint('c', 4);
@@ -39,21 +39,21 @@ describe('the log behind a checkpoint', () => {
     expect(foundTwice()).to.equal('7-7');
   });
 
-  it('begins in the middle of a run, whose bytes are still where they were', () => {
+  it('resumes in the middle of an entry batch, whose bytes stay at the same location', () => {
     const [place] = world.append([run('c', 1, 9, { term: 3 })]);
     checkpoint('c', 5, 3).crash().open();
     expect(world.recovered.get('c')?.runs).to.deep.equal([{ group: 'c', first: 6, count: 4, term: 3, place }]);
     if (place) expect(world.read(place)).to.deep.equal(run('c', 1, 9, { term: 3 }).bytes);
   });
 
-  it('is cut there and in the middle of a later run alike', () => {
+  it('trims an entry batch both at the checkpoint and where a later batch overwrites it', () => {
     world.append([run('c', 1, 9)]);
     world.append([run('c', 7, 3, { term: 2 })]);
     checkpoint('c', 5);
     expect(foundTwice()).to.equal('6-6 7-9');
   });
 
-  it('may have had its entries before the checkpoint replaced', () => {
+  it('handles entries that were overwritten before the checkpoint index', () => {
     world.append([run('c', 1, 9, { term: 1 })]);
     world.append([run('c', 3, 2, { term: 2 })]);
     world.append([run('c', 5, 3, { term: 3 })]);
@@ -67,13 +67,13 @@ describe('the log behind a checkpoint', () => {
     }
   });
 
-  describe('goes as a whole', () => {
+  describe('with a log that does not match the checkpoint', () => {
     for (const [name, index, term] of [
-      ['when it ends before the checkpoint', 12, 1],
-      ['when it ends there with another term', 9, 2],
-      ['when it has another term there', 5, 2],
+      ['if it ends before the checkpoint', 12, 1],
+      ['if it ends at the checkpoint with another term', 9, 2],
+      ['if it has another term at the checkpoint index', 5, 2],
     ] as const)
-      it(`${name}, and does not come back`, () => {
+      it(`discards the Raft group's log permanently ${name}`, () => {
         world.append([run('c', 1, 9)], [vote('c', 1, 'n1')]);
         world.append([run('s0', 1, 2)]);
         checkpoint('c', index, term);
@@ -86,7 +86,7 @@ describe('the log behind a checkpoint', () => {
         expect(foundTwice()).to.equal(`term 1 for n1, ${index + 1}-${index + 2} ${index + 3}-${index + 11}`);
       });
 
-    it('once: what came instead is not taken away again', () => {
+    it('discards the old log only once, and keeps the entries appended afterwards', () => {
       world.append([run('c', 1, 9)]);
       checkpoint('c', 5, 2).crash().open();
       for (let index = 6; index <= 8; index++) world.append([run('c', index, 1, { term: index })]);
@@ -95,7 +95,7 @@ describe('the log behind a checkpoint', () => {
       expect(foundTwice()).to.equal('9-9 10-10 11-11');
     });
 
-    it('and what comes instead says so itself', () => {
+    it('records the discard with the next append, so that an older checkpoint is detected', () => {
       world.append([run('c', 1, 9)]);
       checkpoint('c', 12).crash().open();
       world.append([run('c', 13)]);
@@ -103,7 +103,7 @@ describe('the log behind a checkpoint', () => {
       expect(world.crash().refusal().message).to.match(/entries of c from 10 to 12 are missing/);
     });
 
-    it('and comes back in no part, wherever the power goes at the first append behind it', () => {
+    it('never recovers a discarded entry after a power failure at any step of the next append', () => {
       for (let steps = 0; steps < 12; steps++)
         for (const seed of [1, 2, 3]) {
           world = new LogWorld(4096).open();
@@ -119,8 +119,8 @@ describe('the log behind a checkpoint', () => {
     });
   });
 
-  describe('with a start in it', () => {
-    it('goes up to there, when the entry is the same: what stands behind it stays', () => {
+  describe('with a log start record from a snapshot', () => {
+    it('keeps the entries after the start record if its entry matches the log', () => {
       world.append([run('c', 1, 9)]);
       checkpoint('c', 5).append([], [], [{ group: 'c', index: 5, term: 1 }]);
       expect(foundTwice()).to.equal('6-9');
@@ -128,14 +128,14 @@ describe('the log behind a checkpoint', () => {
       expect(foundTwice()).to.equal('6-9 10-10');
     });
 
-    it('does so even if what lies before was released', () => {
+    it('keeps the later entries even if earlier entries were released', () => {
       world.append([run('c', 1, 9)]);
       world.log.release('c', 3);
       checkpoint('c', 5).append([], [], [{ group: 'c', index: 5, term: 1 }]);
       expect(foundTwice()).to.equal('6-9');
     });
 
-    it('takes nothing away if it comes again', () => {
+    it('discards nothing if the start record is repeated', () => {
       for (let i = 0; i < 2; i++) {
         checkpoint('c', 5).append([], [], [{ group: 'c', index: 5, term: 1 }]);
         if (i === 0) world.append([run('c', 6, 4)]);
@@ -143,7 +143,7 @@ describe('the log behind a checkpoint', () => {
       expect(foundTwice()).to.equal('6-9');
     });
 
-    it('goes as a whole when the entry is another one or missing', () => {
+    it("discards the whole log if the start record's entry is missing or has another term", () => {
       for (const [index, term] of [
         [5, 2],
         [9, 2],
@@ -158,7 +158,7 @@ describe('the log behind a checkpoint', () => {
       }
     });
 
-    it('finds the entry whatever was replaced before, in whichever run it stands', () => {
+    it('matches the start record against the right entry batch after overwrites', () => {
       for (const [index, term, kept] of [
         [2, 1, true],
         [3, 1, false],
@@ -177,7 +177,7 @@ describe('the log behind a checkpoint', () => {
       }
     });
 
-    it('takes it before the runs of its batch, and several in a row', () => {
+    it('applies a start record before the entries of its write batch, and handles consecutive start records', () => {
       world.append([run('c', 1, 3)]);
       world.append([run('c', 11, 2, { term: 2 })], [], [{ group: 'c', index: 10, term: 2 }]);
       world.append([run('c', 21, 2, { term: 3 })], [], [{ group: 'c', index: 20, term: 3 }]);
@@ -185,7 +185,7 @@ describe('the log behind a checkpoint', () => {
       expect(foundTwice()).to.equal('21-22');
     });
 
-    it('refuses to go without the checkpoint that it was written for', () => {
+    it('fails to open if the checkpoint for the start record is missing', () => {
       for (const last of [3, 12]) {
         world = new LogWorld(4096).open();
         world.append([run('c', 1, last)]);
@@ -196,7 +196,7 @@ describe('the log behind a checkpoint', () => {
     });
   });
 
-  it('is no matter of groups that have none', () => {
+  it('recovers each Raft group independently, with or without a checkpoint', () => {
     world.append([run('c', 1, 3), run('s0', 1, 3)]);
     checkpoint('s1', 7, 2).crash().open();
     expect(summary(world.recovered)).to.deep.equal({
@@ -209,7 +209,7 @@ describe('the log behind a checkpoint', () => {
     expect(summary(world.recovered)['s1']).to.equal('term 0 for , 8-8');
   });
 
-  it('may have a gap that the checkpoint covers, and no other', () => {
+  it('accepts a gap in the log only if the checkpoint covers it', () => {
     world.append([run('c', 1, 2)]);
     world.append([run('c', 6, 2)]);
     checkpoint('c', 4);
@@ -218,7 +218,7 @@ describe('the log behind a checkpoint', () => {
     expect(foundTwice()).to.equal('6-7');
   });
 
-  describe('whose beginning was given back', () => {
+  describe('with the oldest segments deleted', () => {
     /** `c` up to 8, checkpointed at 6; `idle` up to 2 in the first segment, checkpointed there. */
     beforeEach(() => {
       world.append([run('idle', 1, 2)]);
@@ -230,28 +230,28 @@ describe('the log behind a checkpoint', () => {
       expect(world.names()[0]).to.equal('0000000004.log');
     });
 
-    it('goes on from there', () => {
+    it('recovers the remaining entries and continues appending', () => {
       expect(foundTwice()).to.equal('7-7 8-8');
       world.append([run('c', 9), run('idle', 3)]);
       expect(foundTwice()).to.equal('7-7 8-8 9-9');
       expect(summary(world.recovered)['idle']).to.equal('term 0 for , 3-3');
     });
 
-    it('is refused when a checkpoint does not reach up to it: of a busy group', () => {
+    it("fails to open if a busy Raft group's checkpoint does not reach the remaining entries", () => {
       checkpoint('c', 3);
       expect(world.crash().refusal()).to.include({ code: 'ROT', path: world.path(4) });
       world.checkpoints.delete('c');
       expect(world.refusal().message).to.match(/entries of c from 1 to \d are missing/);
     });
 
-    it('and of one of which nothing else is left', () => {
+    it('fails to open if the checkpoint of a Raft group without remaining entries is too old', () => {
       checkpoint('idle', 1);
       expect(world.crash().refusal().message).to.match(/entries of idle from 2 to 2 are missing/);
       world.checkpoints.delete('idle');
       expect(world.refusal()).to.include({ code: 'ROT', path: world.path(4) });
     });
 
-    it('is refused without the first batch of its first segment: the newest terms and votes stood there', () => {
+    it('fails to open if the first segment has lost its first write batch, which stores the latest terms and votes', () => {
       // Nothing is left but that batch.
       const image = world.contents(4);
       const end = 512 + Math.ceil((28 + image.readUInt32BE(512 + 4)) / 512) * 512;
@@ -275,7 +275,7 @@ describe('the log behind a checkpoint', () => {
       world.open();
     });
 
-    it('is refused when its first segment has lost its first batches, or one in the middle is missing', () => {
+    it('fails to open if the start of the first segment is zeroed, or a middle segment is missing', () => {
       const image = world.contents(4);
       const damaged = Buffer.from(image);
       damaged.fill(0, 512, 1024);
@@ -287,7 +287,7 @@ describe('the log behind a checkpoint', () => {
       expect(world.refusal()).to.include({ code: 'ROT', path: world.path(5) });
     });
 
-    it('is refused when a segment knows of entries that are not there', () => {
+    it('fails to open if a segment refers to entries that are missing', () => {
       appendMany('c', 9, 4);
       world.kill();
       // Segment 5 as a log with one entry more would have begun it: a mark stands there, under checks that pass.

@@ -7,7 +7,7 @@ import { LogWorld, run, summary, type TestRun } from './log-world.js';
 
 const ALWAYS = Number.POSITIVE_INFINITY;
 
-describe('an exceeded disk quota', () => {
+describe('exceeded disk quota', () => {
   it('counts as a full disk, although Node.js has no name for the error', () => {
     const errno = -constants.errno.EDQUOT;
     const error = Object.assign(new Error('write failed'), { errno, code: `Unknown system error ${errno}` });
@@ -15,7 +15,7 @@ describe('an exceeded disk quota', () => {
   });
 });
 
-describe('the log on a full copy-on-write file system', () => {
+describe('write-ahead log on a full copy-on-write file system', () => {
   let world: LogWorld;
 
   const begin = () => {
@@ -48,13 +48,13 @@ describe('the log on a full copy-on-write file system', () => {
     }
   };
 
-  it('acknowledges an append only once it is durable, after a write lacked space', () =>
+  it('acknowledges an append only once it is durable, after a write failed for lack of space', () =>
     expectDurableAfterFailed('write'));
 
-  it('acknowledges an append only once it is durable, after a sync lacked space', () =>
+  it('acknowledges an append only once it is durable, after a sync failed for lack of space', () =>
     expectDurableAfterFailed('sync'));
 
-  it('recovers every acknowledged batch after a power cut while an append waits', () => {
+  it('recovers every acknowledged write batch after a power failure while an append waits for space', () => {
     for (let seed = 1; seed <= 60; seed++) {
       begin();
       // The larger batch goes into the next segment.
@@ -79,7 +79,7 @@ describe('the log on a full copy-on-write file system', () => {
     expect([world.log.space(), world.names().length]).to.deep.equal(['ok', 2]);
   });
 
-  it('reports another error of a repeated write as fatal', () => {
+  it('treats an I/O error during a retried write as fatal', () => {
     world.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
     world.disk.faults.fail({ operation: 'write', code: 'EIO' });
     const isAcknowledged = append(run('c', 2));
@@ -87,7 +87,7 @@ describe('the log on a full copy-on-write file system', () => {
     expect([isAcknowledged(), world.fatal.map(({ code }) => code)]).to.deep.equal([false, ['EIO']]);
   });
 
-  it('closes all files while an append waits, at any moment', () => {
+  it('closes all files at any step of an append that waits for space', () => {
     for (let steps = 0; steps < 20; steps++) {
       begin();
       world.disk.faults.fail({ operation: 'write', code: 'ENOSPC', times: ALWAYS });

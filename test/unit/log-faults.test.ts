@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { LogPlace } from '../../node/storage/log.js';
 import { LogWorld, run, summary } from './log-world.js';
 
-describe('the log', () => {
+describe('write-ahead log under disk faults', () => {
   let world: LogWorld;
   beforeEach(() => {
     world = new LogWorld();
@@ -17,7 +17,7 @@ describe('the log', () => {
       world.time.pass(0);
     };
 
-    it('says that room is low, then that there is none, and goes on by itself when there is', () => {
+    it('reports space as low, then as full, and resumes automatically when space is freed', () => {
       fill();
       expect(world.log.space()).to.equal('low');
       let next = 1;
@@ -32,7 +32,7 @@ describe('the log', () => {
       expect(world.fatal).to.deep.equal([]);
     });
 
-    it('lets an append wait that needs a new segment, and loses nothing', () => {
+    it('delays an append that needs a new segment, and loses nothing', () => {
       fill();
       let durable = false;
       world.log.append({ states: [], starts: [], runs: [run('c', 1, 1, { fill: 7800 })] }, () => {
@@ -47,7 +47,7 @@ describe('the log', () => {
       expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
     });
 
-    it('gets over remains of a segment that it could not clear away', () => {
+    it('recovers from a partial segment file that it failed to delete', () => {
       world.disk.faults.fail({ operation: 'remove', path: '0000000002', code: 'EIO', skip: 1 });
       fill();
       expect(world.names()).to.deep.equal(['0000000001.log', '0000000002.tmp']);
@@ -57,13 +57,13 @@ describe('the log', () => {
       expect(world.log.space()).to.equal('ok');
     });
 
-    it('leaves the room that is left to others while it waits', () => {
+    it('leaves the remaining free space unused while it waits', () => {
       fill();
       expect(world.names()).to.deep.equal(['0000000001.log']);
       expect(world.disk.faults.free_bytes).to.equal(10_000 - 8192);
     });
 
-    it('waits alike when there is no descriptor for its next segment', () => {
+    it('also waits and retries if it runs out of file descriptors for the next segment', () => {
       world.disk.faults.fail({ operation: 'open', path: '0000000002', code: 'EMFILE' });
       world.open();
       world.time.pass(0);
@@ -72,7 +72,7 @@ describe('the log', () => {
       expect([world.log.space(), world.fatal.length]).to.deep.equal(['ok', 0]);
     });
 
-    it('does not begin a log that has no room', () => {
+    it('fails with ENOSPC if there is no space to create a new log', () => {
       world.disk.faults.leave(1000);
       const outcome = world.tryOpen();
       world.time.settle();
@@ -83,9 +83,9 @@ describe('the log', () => {
     });
   });
 
-  describe('when the disk fails', () => {
+  describe('on a failing disk', () => {
     for (const operation of ['write', 'sync'] as const)
-      it(`ends at a ${operation} that fails: once, without an answer, without a second try`, () => {
+      it(`reports a failed ${operation} as fatal once, without acknowledging or retrying the append`, () => {
         world.open();
         world.append([run('c', 1)]);
         world.disk.faults.fail({ operation, code: 'EIO' });
@@ -102,7 +102,7 @@ describe('the log', () => {
         expect(world.fatal.map((error) => error.code)).to.deep.equal(['EIO']);
       });
 
-    it('ends as well when the next segment cannot be made for another reason than room', () => {
+    it('reports a fatal error if preallocating a segment fails for a reason other than space', () => {
       world.disk.faults.fail({ operation: 'sync', path: '0000000002', code: 'EIO' });
       world.open();
       world.time.pass(5000);
@@ -110,8 +110,8 @@ describe('the log', () => {
       expect(world.names()).to.deep.equal(['0000000001.log']);
     });
 
-    for (const sync of ['goes well', 'fails too'])
-      it(`answers no append once the disk has failed elsewhere, even if its own sync ${sync}`, () => {
+    for (const sync of ['succeeds', 'fails too'])
+      it(`acknowledges no append after a fatal error in another file, even if the append's own sync ${sync}`, () => {
         world.open();
         world.append([run('c', 1, 1, { fill: 7000 })]);
         world.disk.faults.fail({ operation: 'write', path: '0000000003', code: 'EIO' });
@@ -128,7 +128,7 @@ describe('the log', () => {
         expect(world.fatal).to.have.length(1);
       });
 
-    it('makes durable at the next start what the system still holds of a sync that failed', () => {
+    it('makes data that a failed sync left in the page cache durable at the next start', () => {
       world.open();
       world.append([run('c', 1)]);
       world.disk.faults.fail({ operation: 'sync', code: 'EIO' });
@@ -141,7 +141,7 @@ describe('the log', () => {
       expect(summary(world.recovered)).to.deep.equal(seen);
     });
 
-    it('opens after power cuts in both of its last segments, though the start between them did not come to its end', () => {
+    it('opens after power failures in each of the last two segments, with an interrupted recovery in between', () => {
       const words = { states: [], starts: [] };
       for (let seed = 1; seed <= 40; seed++)
         for (let steps = 0; steps < 24; steps += 2) {
@@ -162,7 +162,7 @@ describe('the log', () => {
         }
     });
 
-    it('passes on an error of a read, and goes on', () => {
+    it('returns a read error to the caller and keeps running', () => {
       world.open();
       const [place] = world.append([run('c', 1)]);
       world.disk.faults.fail({ operation: 'read', code: 'EIO' });
@@ -171,7 +171,7 @@ describe('the log', () => {
       expect(world.fatal).to.deep.equal([]);
     });
 
-    it('never gives back bytes that are not what was written', () => {
+    it('detects any flipped bit in a record when reading it', () => {
       world.open();
       const [place] = world.append([run('c', 1)]) as [LogPlace];
       for (let bit = place.offset * 8; bit < (place.offset + place.length) * 8; bit++) {
@@ -181,7 +181,7 @@ describe('the log', () => {
       }
     });
 
-    it('never gives back bytes that were written for another place', () => {
+    it('detects a valid record that is stored at the wrong offset or in the wrong segment', () => {
       world.open();
       const [place] = world.append([run('c', 1)]) as [LogPlace];
       const record = world.contents(1).subarray(place.offset, place.offset + place.length);
@@ -192,7 +192,7 @@ describe('the log', () => {
     });
   });
 
-  it('closes in the middle of making a segment, and while it waits for room', () => {
+  it('closes cleanly while preallocating a segment or waiting for space', () => {
     for (const room of [Number.POSITIVE_INFINITY, 10_000]) {
       world = new LogWorld();
       world.disk.faults.leave(room);

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { LogFile } from '../../node/observe/log-file.js';
 import { until } from '../integration/until.js';
 
-describe('a log file', () => {
+describe('diagnostic log file', () => {
   let folder: string;
   let path: string;
   let fd: number;
@@ -23,7 +23,7 @@ describe('a log file', () => {
     fs.rmSync(folder, { recursive: true });
   });
 
-  it('has all lines, in their order, and those of the last moment too', async () => {
+  it('writes all lines in order, including lines flushed at exit', async () => {
     const log = new LogFile(fd);
     log.write('first\n');
     log.write('second\n');
@@ -57,10 +57,10 @@ describe('a log file', () => {
       Object.assign(fs, { write });
     });
 
-    it('goes on where it was as soon as there is room, and counts what could not wait', async () => {
+    it('resumes when space is freed, and counts the lines dropped at the buffer limit', async () => {
       const log = new LogFile(fd);
       log.write('first line\n');
-      await until('what fits is written', () => text() === 'first li');
+      await until('the bytes that fit are written', () => text() === 'first li');
       // The log may not have heard yet that some of the first line is written: all of it counts.
       log.write(`${'x'.repeat((1 << 20) - 'first line\n'.length - 1)}\n`);
       log.write('one too many\n');
@@ -70,7 +70,7 @@ describe('a log file', () => {
     });
   });
 
-  it('lets the process end when there is no room', function () {
+  it('returns from a flush even if the disk is full', function () {
     if (!fs.existsSync('/dev/full')) this.skip();
     const full = fs.openSync('/dev/full', 'a');
     const log = new LogFile(full);

@@ -98,12 +98,14 @@ class Trial {
     else world.crash({ seed: one.seed });
     world.open();
     const there = this.terms(entry.group).includes(entry.term);
-    if (promised) expect(there, 'what was promised').to.equal(true);
+    if (promised) expect(there, 'an acknowledged append survives').to.equal(true);
     if (!there) for (const [name, model] of before) this.models.set(name, model);
     for (const [name, model] of this.models) {
       model.join();
       const { checkpoint } = model;
-      expect(this.terms(name), `terms of ${name} behind ${checkpoint.index}`).to.deep.equal(model.behindCheckpoint());
+      expect(this.terms(name), `terms of ${name} after index ${checkpoint.index}`).to.deep.equal(
+        model.behindCheckpoint(),
+      );
       const runs = world.recovered.get(name)?.runs ?? [];
       if (runs[0] !== undefined) expect(runs[0].first).to.equal(checkpoint.index + 1);
       for (const { first, count, term, place } of runs)
@@ -181,8 +183,8 @@ class Trial {
   }
 }
 
-describe('the log through any history', () => {
-  it('loses nothing that is not released, continues its checkpoints, and keeps no segment that nobody needs', () => {
+describe('write-ahead log under random operations', () => {
+  it('keeps every unreleased entry, continues each checkpoint, and deletes unneeded segments', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
         const trial = new Trial();

@@ -42,8 +42,8 @@ function* subsets<T>(items: readonly T[]): Generator<T[]> {
   for (let mask = 1; mask < 1 << items.length; mask++) yield items.filter((_, i) => (mask >> i) & 1);
 }
 
-describe('recovery of the log', () => {
-  describe('of a last batch that was cut short', () => {
+describe('write-ahead log recovery', () => {
+  describe('with a torn last write batch', () => {
     /** Zeroes sectors of the last batch, opens the log, and looks at everything that must hold. */
     function cutsExactly(lost: readonly number[]): void {
       const { world, end } = threeBatches();
@@ -62,22 +62,22 @@ describe('recovery of the log', () => {
       expect(summary(world.recovered)).to.deep.equal({ ...BEFORE, c: 'term 1 for n1, 1-2 3-3 4-4 5-5' });
     }
 
-    it('keeps exactly the batches before, whichever of its sectors are missing', () => {
+    it('keeps exactly the earlier write batches, for any set of missing sectors', () => {
       // Sector 5 of the file is zero by right.
       for (const lost of subsets([3, 4, 6, 7, 8])) cutsExactly(lost);
     });
 
-    it('keeps exactly the batches before, wherever it was cut', () => {
+    it('keeps exactly the earlier write batches, for any truncation point', () => {
       for (let from = 3; from <= 8; from++) cutsExactly(Array.from({ length: 9 - from }, (_, i) => from + i));
     });
 
-    it('keeps a batch in which only what is zero by right is zero', () => {
+    it('keeps a complete write batch whose data contains a sector of zeros', () => {
       const { world } = threeBatches();
       world.kill().open();
       expect(summary(world.recovered)).to.deep.equal(ALL);
     });
 
-    it('does so even if the power goes again and again meanwhile', () => {
+    it('recovers correctly even if power fails repeatedly during recovery', () => {
       for (let steps = 0; steps < 30; steps++) {
         const { world } = threeBatches();
         const image = world.contents(1);
@@ -93,7 +93,7 @@ describe('recovery of the log', () => {
       }
     });
 
-    it('trusts no zeros that an earlier start could not make durable: the next power cut brings back what they hid', () => {
+    it('erases the torn write batch again if an earlier recovery failed to sync the erasure', () => {
       const { world, end } = threeBatches();
       const [, , from = 0] = end;
       const image = world.contents(1);
@@ -103,7 +103,7 @@ describe('recovery of the log', () => {
       const outcome = world.tryOpen();
       world.time.settle();
       expect(outcome.error?.message).to.contain('EIO');
-      expect(world.isOpen, 'it could not be cleared').to.equal(false);
+      expect(world.isOpen, 'the torn batch could not be erased').to.equal(false);
       world.kill().open();
       expect(world.log.bytes()).to.equal(from);
       world.append([run('c', 4, 1)]);
@@ -126,7 +126,7 @@ describe('recovery of the log', () => {
       return { world, last };
     }
 
-    it('cuts the first batch of a new segment, and then that of its next attempt', () => {
+    it('discards a torn first write batch of a new segment, and also a torn retry', () => {
       const { world, last: next } = newSegmentCut();
       for (const size of [1500, SEGMENT]) {
         world.log.append({ states: [], starts: [], runs: [run('c', next, 1, { fill: size })] }, () => {});
@@ -138,7 +138,7 @@ describe('recovery of the log', () => {
       expect(world.recovered.get('c')?.runs.at(-1)).to.include({ first: next });
     });
 
-    it('cuts the first batch of a new segment as well', () => {
+    it('discards a torn first write batch of a new segment, and rewrites the hard states there', () => {
       const { world, last: next } = newSegmentCut();
       expect(world.recovered.get('c')?.runs.at(-1)).to.include({ first: next - 1 });
       expect(isZero(world.contents(2).subarray(SECTOR))).to.equal(true);
@@ -151,13 +151,13 @@ describe('recovery of the log', () => {
       expect(world.contents(2).includes(states), 'hard states at the start of the segment').to.equal(true);
     });
 
-    it('refuses a new segment that lacks its first batch when there is another behind it: that batch was durable', () => {
+    it('fails if a segment lacks its first write batch although the next segment proves that it was durable', () => {
       const { world } = newSegment();
       world.kill().put(2, SECTOR, Buffer.alloc(SECTOR));
       expect(world.refusal()).to.include({ code: 'ROT', path: world.path(2) });
     });
 
-    it('refuses damage before it, in the segment before', () => {
+    it('fails if the segment before the torn write batch is corrupt', () => {
       const { world } = newSegment();
       const used = world.contents(1).findLastIndex((byte) => byte !== 0);
       const sector = used - (used % SECTOR);
@@ -165,7 +165,7 @@ describe('recovery of the log', () => {
       expect(world.refusal()).to.include({ code: 'ROT', path: world.path(1) });
     });
 
-    it('refuses a batch that lacks a sector when anything at all follows', () => {
+    it('fails if a write batch with a missing sector is followed by any data', () => {
       const { world, end } = threeBatches();
       world.kill().put(1, 4 * SECTOR, Buffer.alloc(SECTOR));
       for (const at of [end[3] ?? 0, SEGMENT - 1]) {
@@ -178,7 +178,7 @@ describe('recovery of the log', () => {
     });
   });
 
-  describe('of damage', () => {
+  describe('with corrupt data', () => {
     /** Flips each bit of a range, one at a time, and expects the log to be refused, unchanged. */
     function refusesEveryFlip(world: LogWorld, segment: number, from: number, to: number): void {
       world.kill();
@@ -195,21 +195,21 @@ describe('recovery of the log', () => {
       expect(world.contents(segment).equals(before)).to.equal(true);
     }
 
-    it('refuses every flipped bit of a header', () => {
+    it('detects every flipped bit in a segment header', () => {
       refusesEveryFlip(threeBatches().world, 1, 0, SECTOR);
     });
 
-    it('refuses every flipped bit of the batches before the last', () => {
+    it('detects every flipped bit in the write batches before the last', () => {
       const { world, end } = threeBatches();
       refusesEveryFlip(world, 1, end[0] ?? 0, end[2] ?? 0);
     });
 
-    it('refuses every flipped bit of the last batch when that is complete', () => {
+    it('detects every flipped bit in a complete last write batch', () => {
       const { world, end } = threeBatches();
       refusesEveryFlip(world, 1, end[2] ?? 0, end[3] ?? 0);
     });
 
-    it('loses nothing to a flipped bit where nothing stands', () => {
+    it('loses no data to a flipped bit in the unused part of the last segment', () => {
       const { world, end } = threeBatches();
       world.kill();
       for (let bit = (end[3] ?? 0) * 8; bit < SEGMENT * 8; bit += 97) {
@@ -233,7 +233,7 @@ describe('recovery of the log', () => {
       return { world, last };
     }
 
-    it('refuses every flipped bit of a segment that is not the last, used or not', () => {
+    it('detects flipped bits in both the used and the unused part of an earlier segment', () => {
       const { world } = manySegments();
       const used = world.contents(2).findLastIndex((byte) => byte !== 0);
       world.kill();
@@ -245,7 +245,7 @@ describe('recovery of the log', () => {
       world.open();
     });
 
-    it('refuses sectors of zeros in a segment that is not the last', () => {
+    it('detects a zeroed sector in an earlier segment', () => {
       const { world } = manySegments();
       const image = world.contents(1);
       world.kill();
@@ -258,7 +258,7 @@ describe('recovery of the log', () => {
       world.open();
     });
 
-    it('refuses sectors of zeros in a batch before the last', () => {
+    it('detects a zeroed sector in a write batch before the last', () => {
       const { world } = threeBatches();
       const image = world.contents(1);
       world.kill();
@@ -269,7 +269,7 @@ describe('recovery of the log', () => {
       }
     });
 
-    it('refuses a log that lacks a segment, in the middle or at the start', () => {
+    it('detects a missing first or middle segment', () => {
       for (const missing of [1, 2, 3]) {
         const { world } = manySegments();
         world.kill().remove(missing);
@@ -278,7 +278,7 @@ describe('recovery of the log', () => {
       }
     });
 
-    it('refuses a segment that lost all its batches', () => {
+    it('detects a segment that has lost all its write batches', () => {
       const { last } = manySegments();
       for (let segment = 1; segment <= last; segment++) {
         const { world } = manySegments();
@@ -287,21 +287,21 @@ describe('recovery of the log', () => {
       }
     });
 
-    it('refuses a batch that stands in the place of another', () => {
+    it('detects write batches that belong to another segment', () => {
       const { world } = manySegments();
       const stray = world.contents(1).subarray(SECTOR);
       world.kill().put(2, SECTOR, stray);
       expect(world.refusal()).to.include({ code: 'ROT', path: world.path(2), offset: SECTOR });
     });
 
-    it('refuses segments that have changed places', () => {
+    it('detects two swapped segments', () => {
       const { world } = manySegments();
       const [second, third] = [world.contents(2), world.contents(3)];
       world.kill().put(2, 0, third).put(3, 0, second);
       expect(world.refusal()).to.include({ code: 'ROT', path: world.path(2), offset: 0 });
     });
 
-    it('refuses a write that went astray', () => {
+    it('detects a misdirected write', () => {
       const { world } = threeBatches();
       world.disk.faults.misdirect(world.path(1), 2 * SECTOR);
       world.append([run('c', 5, 1)]);
@@ -309,7 +309,7 @@ describe('recovery of the log', () => {
       expect(world.kill().refusal()).to.include({ code: 'ROT', path: world.path(1), offset: 9 * SECTOR });
     });
 
-    it('refuses a file that is shorter or longer than it was', () => {
+    it('detects a segment file of the wrong length', () => {
       const { world } = manySegments();
       world.kill().put(2, 4096, Buffer.alloc(1));
       expect(world.refusal()).to.include({ code: 'ROT', path: world.path(2) });
@@ -319,8 +319,8 @@ describe('recovery of the log', () => {
     });
   });
 
-  describe('of what it does not understand', () => {
-    it('refuses a format of another version, and says what to do', () => {
+  describe('with unrecognized data', () => {
+    it('rejects an unknown format version and suggests a remedy', () => {
       const { world } = threeBatches();
       const head = world.contents(1).subarray(0, 16);
       head.writeUInt32BE(3, 8);
@@ -331,7 +331,7 @@ describe('recovery of the log', () => {
       expect(refused.message).to.match(/format 3.*Run the version of Concord that wrote it, or a newer one/);
     });
 
-    it('refuses a run that cannot be described', () => {
+    it('rejects an entry batch whose header cannot be parsed', () => {
       const world = new LogWorld().open();
       const broken = run('c', 1);
       broken.bytes.writeUInt32BE(5000, 12);
@@ -339,7 +339,7 @@ describe('recovery of the log', () => {
       expect(world.kill().refusal()).to.include({ code: 'ROT', path: world.path(1) });
     });
 
-    it('leaves alone what is not its own in the folder', () => {
+    it('ignores unrelated files in the log directory', () => {
       const { world } = threeBatches();
       world.files.open('/data/n1/log/notes.txt', { create: true }, () => {});
       world.kill().open();
@@ -347,7 +347,7 @@ describe('recovery of the log', () => {
     });
   });
 
-  it('makes durable the name of a segment that it finds', () => {
+  it('makes the directory entry of an existing segment durable', () => {
     const world = new LogWorld();
     world.disk.faults.fail({ operation: 'syncFolder', path: '/log', code: 'EIO' });
     expect(world.tryOpen().error).to.equal(null);
@@ -362,7 +362,7 @@ describe('recovery of the log', () => {
     expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
   });
 
-  it('reports a disk that fails, whichever call it is, and leaves no file open', () => {
+  it('reports an I/O error from any file operation, and leaves no file open', () => {
     for (const operation of ['makeFolder', 'list', 'open', 'size', 'read', 'write', 'sync', 'syncFolder'] as const)
       for (let skip = 0; ; skip++) {
         const { world } = threeBatches();

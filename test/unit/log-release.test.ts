@@ -4,7 +4,7 @@ import type { LogPlace } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
 import { LogWorld, run, summary, vote } from './log-world.js';
 
-describe('log that is given back', () => {
+describe('write-ahead log compaction', () => {
   let world: LogWorld;
   beforeEach(() => {
     world = new LogWorld(4096).open();
@@ -24,7 +24,7 @@ describe('log that is given back', () => {
   const newest = () => Math.max(...segments()) - 1;
   const checkpoint = (group: string, index: number, term = 1) => world.checkpoints.set(group, { index, term });
 
-  it('goes by segments, oldest first, as soon as no entry in them is needed', () => {
+  it('deletes segments oldest first, as soon as all their entries are released', () => {
     const places = appendMany('c', 1, 10);
     expect(segments()).to.deep.equal([1, 2, 3, 4, 5, 6]);
     for (const [i, { segment }] of places.entries()) {
@@ -34,7 +34,7 @@ describe('log that is given back', () => {
     }
   });
 
-  it('no longer counts', () => {
+  it('excludes deleted segments from the log size', () => {
     const empty = world.log.bytes();
     appendMany('c', 1, 2);
     const two = world.log.bytes() - empty;
@@ -48,7 +48,7 @@ describe('log that is given back', () => {
     expect(world.log.bytes()).to.equal(left);
   });
 
-  it('is never the segment that is being written to', () => {
+  it('never deletes the active segment', () => {
     const places = appendMany('c', 1, 10);
     release('c', 10);
     expect(segments()).to.deep.equal([5, 6]);
@@ -59,7 +59,7 @@ describe('log that is given back', () => {
     expect(segments()).to.deep.equal([6, 7, 8]);
   });
 
-  it('is kept by the group that needs it, which is told with what it keeps', () => {
+  it('reports which Raft group pins the oldest segment, with the index and the log size', () => {
     appendMany('c', 1, 2);
     appendMany('s0', 1, 3);
     appendMany('c', 3, 6);
@@ -70,12 +70,12 @@ describe('log that is given back', () => {
     world.time.settle();
     expect(segments()[0]).to.equal(2);
     expect(world.log.pinned()).to.deep.equal({ group: 's0', index: 2, bytes: world.log.bytes() });
-    expect(told, 'before the segment has gone').to.deep.equal(world.log.pinned());
+    expect(told, 'the same result before the segment was deleted').to.deep.equal(world.log.pinned());
     release('s0', 2);
     expect(world.log.pinned()).to.deep.equal({ group: 's0', index: 3, bytes: world.log.bytes() });
   });
 
-  it('is not kept by a group that is idle', () => {
+  it("deletes an idle Raft group's segment once that group releases its entries", () => {
     world.append([run('idle', 1, 3)]);
     appendMany('c', 1, 8);
     release('c', 8);
@@ -84,7 +84,7 @@ describe('log that is given back', () => {
     expect(segments()).to.deep.equal([newest(), newest() + 1]);
   });
 
-  it('is not kept by entries that were replaced, though their group goes no further', () => {
+  it('does not let overwritten entries pin a segment, even if their Raft group is idle', () => {
     appendMany('idle', 1, 6);
     world.append([run('idle', 3, 1, { term: 2 })]);
     appendMany('c', 1, 4);
@@ -95,7 +95,7 @@ describe('log that is given back', () => {
     expect(segments()).to.deep.equal([newest(), newest() + 1]);
   });
 
-  it('is not kept by the part of them that a start stands in for', () => {
+  it('does not let overwritten entries after a start record pin a segment', () => {
     world.append([run('idle', 5)], [], [{ group: 'idle', index: 4, term: 1 }]);
     appendMany('c', 1, 4);
     world.append([run('idle', 5, 1, { term: 2 })]);
@@ -103,7 +103,7 @@ describe('log that is given back', () => {
     expect(segments()[0]).to.equal(newest());
   });
 
-  it('is kept for entries that are to be replaced until they are', () => {
+  it('keeps a segment with overwritten entries until the overwrite is durable', () => {
     appendMany('c', 1, 6);
     world.disk.faults.slow({ operation: 'write', path: world.path(newest()), ms: 50 });
     world.log.append({ states: [], starts: [], runs: [run('c', 3, 1, { term: 2 })] }, () => {});
@@ -113,7 +113,7 @@ describe('log that is given back', () => {
     expect(segments()[0]).to.equal(newest());
   });
 
-  it('is not kept by entries that went with a start, but by those that stay behind it', () => {
+  it('keeps segments for entries that survive a start record, but not for discarded entries', () => {
     for (const [term, kept] of [
       [1, true],
       [2, false],
@@ -128,7 +128,7 @@ describe('log that is given back', () => {
     }
   });
 
-  it('knows after a start what it knew before', () => {
+  it('reports the same pinned segment after a restart', () => {
     appendMany('s0', 1, 3);
     appendMany('c', 1, 8);
     world.append([run('s0', 2, 1, { term: 2 }), run('c', 9)]);
@@ -141,7 +141,7 @@ describe('log that is given back', () => {
     expect(segments()[0]).to.equal(newest());
   });
 
-  it('takes a first segment with it that was too small for the first batch', () => {
+  it('deletes an empty first segment that was too small for the first write batch', () => {
     world.disk.faults.fail({ operation: 'remove', path: world.path(1), code: 'EIO' });
     world.append([run('c', 1, 1, { fill: 50_000 })]);
     checkpoint('c', 1);
@@ -154,7 +154,7 @@ describe('log that is given back', () => {
     world.crash().open();
   });
 
-  it('leaves the newest term and vote of every group, even of one that never had an entry', () => {
+  it('preserves the latest term and vote of every Raft group, even of a group without entries', () => {
     world.append([], [vote('c', 7, 'n2'), vote('quiet', 3, 'n1')]);
     appendMany('c', 1, 8);
     release('c', 8);
@@ -164,20 +164,20 @@ describe('log that is given back', () => {
     expect(summary(world.recovered)).to.deep.equal({ c: 'term 7 for n2,', quiet: 'term 3 for n1,' });
   });
 
-  it('waits until the next segment has the newest terms and votes, durably', () => {
+  it('deletes a segment only after the next segment has durably stored the latest terms and votes', () => {
     world.append([], [vote('c', 7, 'n2'), vote('quiet', 3, 'n1')]);
     appendMany('c', 1, 2);
     world.disk.faults.slow({ operation: 'write', path: world.path(2), ms: 50 });
     world.log.append({ states: [], starts: [], runs: [run('c', 3, 1, { fill: 1300 })] }, () => {});
     release('c', 2);
-    expect(segments()[0], 'meanwhile').to.equal(1);
+    expect(segments()[0], 'while the write is in flight').to.equal(1);
     checkpoint('c', 2);
     world.disk.faults.hasten();
     world.crash().open();
     expect(summary(world.recovered)).to.deep.equal({ c: 'term 7 for n2,', quiet: 'term 3 for n1,' });
   });
 
-  it('leaves a row of segments that opens, wherever the power goes', () => {
+  it('leaves a recoverable sequence of segments after a power failure at any step', () => {
     let given_back = 0;
     for (let steps = 0; steps < 30; steps++)
       for (const seed of [0, 1, 2, 3]) {
@@ -205,12 +205,12 @@ describe('log that is given back', () => {
           expect(world.read(place)).to.deep.equal(run('c', first, 1, { fill: 1300 }).bytes);
         release('s0', 1);
         release('c', 10);
-        expect(segments()[0], 'goes on').to.be.at.least(5);
+        expect(segments()[0], 'compaction continues').to.be.at.least(5);
       }
-    expect(given_back, 'segments that went before the power did').to.be.greaterThan(3);
+    expect(given_back, 'segments deleted before the power failure').to.be.greaterThan(3);
   });
 
-  it('never has two removals on their way at once: between them the folder is synced', () => {
+  it('deletes one segment at a time, and syncs the directory between deletions', () => {
     appendMany('c', 1, 12);
     world.disk.faults.slow({ operation: 'syncFolder', ms: 10 });
     release('c', 12);
@@ -220,7 +220,7 @@ describe('log that is given back', () => {
     }
   });
 
-  it('has numbers that are never used again', () => {
+  it('never reuses a segment number', () => {
     appendMany('c', 1, 8);
     release('c', 8);
     const last = newest();
@@ -233,7 +233,7 @@ describe('log that is given back', () => {
     expect(newest()).to.be.greaterThan(last);
   });
 
-  it('is still read by those who were reading, and then by nobody', () => {
+  it('completes in-flight reads before deleting a segment, and fails later reads with RELEASED', () => {
     const places = appendMany('c', 1, 8);
     const said: string[] = [];
     const read = (i: number) =>
@@ -245,9 +245,9 @@ describe('log that is given back', () => {
     read(1);
     release('c', 8);
     world.time.pass(20);
-    expect(segments()[0], 'while it is read').to.equal(1);
+    expect(segments()[0], 'the segment stays while a read is in flight').to.equal(1);
     read(1);
-    expect(said, 'not inside the call').to.deep.equal([]);
+    expect(said, 'the callback is asynchronous').to.deep.equal([]);
     world.time.pass(20);
     expect(said).to.deep.equal(['RELEASED']);
     world.time.pass(100);
@@ -256,11 +256,11 @@ describe('log that is given back', () => {
     for (const i of [0, 2, 5]) read(i);
     world.time.pass(100);
     expect(said.slice(3)).to.deep.equal(['RELEASED', 'RELEASED', 'RELEASED']);
-    expect(world.disk.openFiles, 'the one that is written to, and the next').to.equal(2);
+    expect(world.disk.openFiles, 'the active and the preallocated segment').to.equal(2);
     expect(world.fatal).to.deep.equal([]);
   });
 
-  it('goes even if a read could not open it', () => {
+  it('deletes a segment even if a read failed to open it', () => {
     const world = new LogWorld(4096).open();
     const places: LogPlace[] = [];
     for (let i = 1; i <= 8; i++) places.push(...world.append([run('c', i, 1, { fill: 1300 })]));
@@ -279,7 +279,7 @@ describe('log that is given back', () => {
   });
 
   for (const operation of ['remove', 'syncFolder'] as const)
-    it(`ends as with any other failure of the disk when ${operation} fails, and comes back`, () => {
+    it(`reports a failed ${operation} as fatal, and resumes compaction after a restart`, () => {
       appendMany('c', 1, 8);
       world.disk.faults.fail({ operation, path: '/log', code: 'EIO', skip: 1 });
       release('c', 6);
@@ -295,7 +295,7 @@ describe('log that is given back', () => {
       expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 7-7 8-8' });
     });
 
-  it('makes room on a full disk at once', () => {
+  it('resumes blocked appends immediately when compaction frees space on a full disk', () => {
     appendMany('c', 1, 8);
     world.disk.faults.leave(1000);
     appendMany('c', 9, 1);
@@ -312,7 +312,7 @@ describe('log that is given back', () => {
     expect([durable, world.log.space()]).to.deep.equal([true, 'ok']);
   });
 
-  it('is not waited for longer than its removal takes when the log is closed', () => {
+  it('waits only for the current deletion when the log is closed', () => {
     appendMany('c', 1, 12);
     world.disk.faults.slow({ operation: 'remove', ms: 50 });
     world.log.release('c', 12);

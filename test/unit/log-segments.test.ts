@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { LogPlace } from '../../node/storage/log.js';
 import { LogWorld, run, summary, vote } from './log-world.js';
 
-describe('the log over many segments', () => {
+describe('write-ahead log segments', () => {
   let world: LogWorld;
   beforeEach(() => {
     world = new LogWorld();
@@ -15,7 +15,7 @@ describe('the log over many segments', () => {
     return places;
   };
 
-  it('goes on in the next one when one is full', () => {
+  it('continues in the next segment when a segment is full', () => {
     world.open();
     const places = appendMany(40);
     expect(new Set(places.map((place) => place.segment)).size).to.be.greaterThan(4);
@@ -26,7 +26,7 @@ describe('the log over many segments', () => {
     expect(world.append([run('c', 41)])).to.have.length(1);
   });
 
-  it('starts each with the newest hard state of every group', () => {
+  it('starts each segment with the latest hard state of every Raft group', () => {
     world.open();
     world.append([], [vote('s0', 3, 'n2'), vote('c', 1, '')]);
     world.append([], [vote('c', 2, 'n1')]);
@@ -43,21 +43,21 @@ describe('the log over many segments', () => {
     }
   });
 
-  it('has the next one made before it is needed, and only that', () => {
+  it('preallocates exactly one segment ahead', () => {
     world.open();
     expect(world.names()).to.deep.equal(['0000000001.log', '0000000002.log']);
     const last = appendMany(20).at(-1)?.segment ?? 0;
     expect(world.names()).to.have.length(last + 1);
   });
 
-  it('keeps few files open, and reads from all', () => {
+  it('reads from all segments while keeping few files open', () => {
     world.open();
     const places = appendMany(120);
     for (const place of [...places, ...places.reverse()]) expect(world.read(place)).to.be.instanceOf(Buffer);
     expect(world.disk.openFiles).to.be.at.most(10);
   });
 
-  it('reads from many at once', () => {
+  it('serves concurrent reads from many segments', () => {
     world.open();
     const places = appendMany(120);
     let right = 0;
@@ -71,14 +71,14 @@ describe('the log over many segments', () => {
     expect(world.disk.openFiles).to.be.at.most(10);
   });
 
-  it('begins with a small one however large the others are', () => {
+  it('makes the first segment small, regardless of the configured segment size', () => {
     world = new LogWorld(4 << 20).open();
     expect(world.contents(1).length).to.equal(1 << 20);
     world.time.pass(1000);
     expect(world.contents(2).length).to.equal(4 << 20);
   });
 
-  it('uses those that are there, whatever length is set now', () => {
+  it('uses existing segments even if the configured segment size has changed', () => {
     world.open();
     world.append([run('c', 1)]);
     const larger = new LogWorld(16_384);
@@ -88,7 +88,7 @@ describe('the log over many segments', () => {
     expect([1, 2, 3].map((id) => larger.contents(id).length)).to.deep.equal([8192, 8192, 16_384]);
   });
 
-  it('makes one to fit for a batch that no other can hold', () => {
+  it('creates a larger segment for an oversized write batch', () => {
     world.open();
     const small = run('c', 1);
     const large = run('c', 2, 1, { fill: 50_000 });
@@ -100,7 +100,7 @@ describe('the log over many segments', () => {
     expect(places.slice(0, 2).map((place) => world.read(place))).to.deep.equal([small.bytes, large.bytes]);
   });
 
-  it('even if that is the first of all', () => {
+  it('accepts an oversized write batch as the first append', () => {
     world.open();
     world.append([run('c', 1, 1, { fill: 50_000 })], [vote('c', 1, 'n1')]);
     world.append([run('c', 2)]);
@@ -108,7 +108,7 @@ describe('the log over many segments', () => {
     expect(summary(world.recovered)).to.deep.equal({ c: 'term 1 for n1, 1-1 2-2' });
   });
 
-  it('clears away one that was being made when the node stopped', () => {
+  it('deletes a partly preallocated segment at startup', () => {
     world.open();
     world.files.open('/data/n1/log/0000000003.tmp', { create: true }, () => {});
     world.kill().open();

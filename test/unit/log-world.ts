@@ -98,7 +98,7 @@ export class LogWorld {
     const outcome = this.tryOpen();
     this.time.settle();
     if (outcome.error) throw outcome.error;
-    expect(this.opened, 'the log').to.not.equal(null);
+    expect(this.opened, 'the log is open').to.not.equal(null);
     return this;
   }
 
@@ -106,8 +106,9 @@ export class LogWorld {
   refusal(): StorageError {
     const outcome = this.tryOpen();
     this.time.settle();
-    if (!(outcome.error instanceof StorageError)) throw new Error(`not refused: ${outcome.error?.message}`);
-    expect(this.disk.openFiles, 'open files after a refusal').to.equal(0);
+    if (!(outcome.error instanceof StorageError))
+      throw new Error(`expected a storage error, got: ${outcome.error?.message}`);
+    expect(this.disk.openFiles, 'open files after a failed open').to.equal(0);
     return outcome.error;
   }
 
@@ -118,7 +119,7 @@ export class LogWorld {
       result = places;
     });
     this.time.settle();
-    if (result === null) throw new Error('the append did not end');
+    if (result === null) throw new Error('the append did not complete');
     return result;
   }
 

@@ -10,19 +10,19 @@ import { realWorld } from '../../node/world-real.js';
 import { call } from './files-compliance.js';
 import { describeRun, LogWorld, run, summary, vote } from './log-world.js';
 
-describe('the log', () => {
+describe('write-ahead log', () => {
   let world: LogWorld;
   beforeEach(() => {
     world = new LogWorld();
   });
 
-  it('begins with nothing, in a folder that it makes', () => {
+  it('creates its directory and starts empty', () => {
     world.open();
     expect(summary(world.recovered)).to.deep.equal({});
     expect(world.log.space()).to.equal('ok');
   });
 
-  it('leaves a segment behind before it has entries: by that a log is told from a folder whose log was lost', () => {
+  it('creates a segment before any append, so that an empty log is distinguishable from a lost log', () => {
     const segments = () => world.names().filter((name) => parseSegmentName(name)?.finished === true);
     expect(segments()).to.deep.equal([]);
     world.open().crash();
@@ -30,7 +30,7 @@ describe('the log', () => {
     expect(summary(world.open().recovered)).to.deep.equal({});
   });
 
-  it('gives back after a power cut what was appended, in order, and where it stands', () => {
+  it('recovers appended entries and their locations in order after a power failure', () => {
     world.open();
     const runs = [run('c', 1, 3), run('s0', 1, 1), run('c', 4, 2)];
     const places = [...world.append(runs.slice(0, 2), [vote('c', 2, 'n1')]), ...world.append(runs.slice(2))];
@@ -41,14 +41,14 @@ describe('the log', () => {
     expect(places.map((place) => world.read(place))).to.deep.equal(runs.map((one) => one.bytes));
   });
 
-  it('tells of a run what describe told, and nothing of its bytes', () => {
+  it('recovers only the parsed header and the location of an entry batch', () => {
     world.open();
     const [place] = world.append([run('c', 1, 3, { term: 7 })]);
     world.crash().open();
     expect(world.recovered.get('c')?.runs).to.deep.equal([{ group: 'c', first: 1, count: 3, term: 7, place }]);
   });
 
-  it('remembers the newest term and vote of each group', () => {
+  it('recovers the latest term and vote of each Raft group', () => {
     world.open();
     world.append([], [vote('c', 1, 'n1'), vote('s0', 5, '')]);
     world.append([], [vote('c', 2, 'n3')]);
@@ -56,7 +56,7 @@ describe('the log', () => {
     expect(summary(world.recovered)).to.deep.equal({ c: 'term 2 for n3,', s0: 'term 5 for ,' });
   });
 
-  it('says that a batch is durable only once it is', () => {
+  it('acknowledges a write batch only once it is durable', () => {
     for (let steps = 0; steps < 6; steps++) {
       world = new LogWorld().open();
       let durable = false;
@@ -72,7 +72,7 @@ describe('the log', () => {
     }
   });
 
-  it('takes the next append inside the answer to the last, and none before it', () => {
+  it("accepts the next append in the previous append's callback, but not earlier", () => {
     world.open();
     const answers: string[] = [];
     world.log.append({ states: [], starts: [], runs: [run('c', 1)] }, () => {
@@ -84,10 +84,10 @@ describe('the log', () => {
     expect(answers).to.deep.equal(['first', 'second']);
   });
 
-  describe('cuts what a later run of the group replaces', () => {
+  describe('with entries overwritten by a later entry batch', () => {
     const cases: [string, [number, number][], string][] = [
       [
-        'a run that is replaced',
+        'replaces a whole entry batch',
         [
           [1, 3],
           [1, 1],
@@ -95,7 +95,7 @@ describe('the log', () => {
         '1-1',
       ],
       [
-        'the end of a run',
+        'truncates the end of an entry batch',
         [
           [1, 5],
           [4, 1],
@@ -103,7 +103,7 @@ describe('the log', () => {
         '1-3 4-4',
       ],
       [
-        'many runs',
+        'discards several entry batches',
         [
           [1, 2],
           [3, 2],
@@ -113,7 +113,7 @@ describe('the log', () => {
         '1-1 2-2',
       ],
       [
-        'a run cut before, again',
+        'truncates an entry batch twice',
         [
           [1, 9],
           [6, 3],
@@ -122,7 +122,7 @@ describe('the log', () => {
         '1-2 3-3',
       ],
       [
-        'everything',
+        'replaces all entries',
         [
           [1, 3],
           [4, 2],
@@ -131,7 +131,7 @@ describe('the log', () => {
         '1-8',
       ],
       [
-        'nothing when it continues',
+        'truncates nothing if the later batch continues the log',
         [
           [1, 2],
           [3, 2],
@@ -147,7 +147,7 @@ describe('the log', () => {
         expect(summary(world.recovered)).to.deep.equal({ c: `term 0 for , ${left}`, s0: 'term 0 for , 1-1' });
       });
 
-    it('and keeps the place of a run that is cut in its middle', () => {
+    it('keeps the location of a truncated entry batch', () => {
       world.open();
       const [place] = world.append([run('c', 1, 5)]);
       world.append([run('c', 3, 1)]);
@@ -155,7 +155,7 @@ describe('the log', () => {
       expect(world.recovered.get('c')?.runs[0]).to.deep.include({ first: 1, count: 2, place });
     });
 
-    it('within one batch as well', () => {
+    it('truncates an entry batch that is overwritten in the same write batch', () => {
       world.open();
       world.append([run('c', 1, 5), run('c', 3, 1)]);
       world.crash().open();
@@ -163,14 +163,14 @@ describe('the log', () => {
     });
   });
 
-  it('refuses a log in which entries of a group are missing', () => {
+  it("fails to open if a Raft group's entries have a gap", () => {
     world.open();
     world.append([run('c', 1, 2)]);
     world.append([run('c', 4, 1)]);
     expect(world.crash().refusal().message).to.match(/entries of c before 4 are missing/);
   });
 
-  it('counts the bytes that are in use', () => {
+  it('reports the bytes in use, also after a restart', () => {
     world.open();
     const before = world.log.bytes();
     for (let i = 1; i <= 30; i++) world.append([run('c', i, 1, { fill: 900 })]);
@@ -180,7 +180,7 @@ describe('the log', () => {
     expect(world.log.bytes()).to.equal(bytes);
   });
 
-  it('closes after the append that is under way, and then everything', () => {
+  it('finishes the in-flight append on close, then closes all files', () => {
     world.open();
     for (let i = 1; i <= 30; i++) world.append([run('c', i, 1, { fill: 900 })]);
     const order: string[] = [];
@@ -198,7 +198,7 @@ describe('the log', () => {
     expect(world.recovered.get('c')?.runs).to.have.length(31);
   });
 
-  it('closes its files only after the reads that are under way, whichever segment they are from', () => {
+  it('closes its files only after the in-flight reads of all segments finish', () => {
     const world = new LogWorld().open();
     const places = Array.from({ length: 12 }, (_, i) => world.append([run('c', i + 1, 1, { fill: 2000 })])[0]);
     expect(new Set(places.map((place) => place?.segment)).size).to.be.greaterThan(2);
@@ -211,7 +211,7 @@ describe('the log', () => {
     expect(world.disk.openFiles).to.equal(0);
   });
 
-  it('does the same on a real disk', async () => {
+  it('appends, recovers, reads and compacts on a real disk', async () => {
     const root = mkdtempSync(join(tmpdir(), 'concord-log-'));
     const { files, scheduler } = realWorld();
     const options = {
@@ -246,7 +246,7 @@ describe('the log', () => {
     rmSync(root, { recursive: true });
   });
 
-  it('holds what it promised through any history of appends, deaths and power cuts', () => {
+  it('keeps every acknowledged entry through random appends, crashes and power failures', () => {
     const step = fc.oneof(
       {
         weight: 8,

@@ -19,18 +19,18 @@ function shown(value: unknown): string[] {
   return rows.map((row) => rowText(row, look));
 }
 
-describe('a long value on the screen', () => {
+describe('long values in the TUI', () => {
   const nested = [[[[[[['deep']]]]]]];
   const order = { lines: Array.from({ length: 300 }, (_, n) => ({ sku: `A-${n}`, n })), last: 'THE-END' };
   for (const [what, value] of [
     ['an object', order],
-    ['a text', 'some words, and more. '.repeat(500)],
-    ['wide letters', '宽字é'.repeat(20_000)],
+    ['a string', 'some words, and more. '.repeat(500)],
+    ['wide characters', '宽字é'.repeat(20_000)],
     ['a megabyte', 'x'.repeat(1_000_000)],
     ['bytes', Buffer.alloc(33, 7)],
-    ['what lies deep inside', nested],
+    ['a deeply nested value', nested],
   ] as const)
-    it(`is all there, with its size: ${what}`, () => {
+    it(`shows the whole value and its size: ${what}`, () => {
       const [first, ...rows] = shown(value);
       const last = rows.pop();
       expect(first).to.match(/^ {2}✓ [\d.]+ [km]?B +n1 2\.0ms$/i);
@@ -40,13 +40,13 @@ describe('a long value on the screen', () => {
       for (const row of rows) expect(widthOf(row)).to.be.at.most(WIDTH);
     });
 
-  it('is no matter for a short one', () => {
+  it('shows a short value compactly', () => {
     expect(shown({ a: 1 })).to.have.length(1);
     expect(shown('x'.repeat(500))).to.have.length.below(8);
   });
 });
 
-describe('a long text on the screen', () => {
+describe('long text output in the TUI', () => {
   const shownAfter = (result: unknown) => {
     const line = 'help';
     const screen = watched();
@@ -58,13 +58,13 @@ describe('a long text on the screen', () => {
     return { first: rowText(output[0] ?? [], look), below };
   };
 
-  it('is shown from its beginning', () => {
+  it('scrolls to the start of a long text', () => {
     const { first, below } = shownAfter({ word: null, usage: null, text: 'line\n'.repeat(100) });
     expect(first).to.match(/^. help/);
     expect(below).to.be.above(50);
   });
 
-  it('is where it always is when it is short', () => {
+  it('stays scrolled to the bottom for a short text', () => {
     expect(shownAfter({ text: 'one\ntwo' }).below).to.equal(0);
   });
 });

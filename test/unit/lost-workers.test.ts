@@ -5,9 +5,9 @@ import { ANN, BEN, P, served, shard, values } from './work-shard.js';
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
 
-describe('a message whose worker', () => {
-  describe('died before it received it', () => {
-    it('has not failed, however many dead workers it went to', () => {
+describe('message redelivery', () => {
+  describe('worker that dies before receiving the message', () => {
+    it('counts no failure, even after several such deliveries', () => {
       const { replica, produce, ask, end, consume } = shard();
       const dead = [21, 22, 23, 24, 25, 26, 27];
       for (const session of dead) ask(session, 'queue.consume', [1, MINUTE, 0, false]);
@@ -19,7 +19,7 @@ describe('a message whose worker', () => {
       expect(consume(BEN)).to.deep.equal([[1, 'a', 8, 0]]);
     });
 
-    it('has failed after all, if that happens too often to be chance: some confirm only after they have looked at it', () => {
+    it('dead-letters the message if this happens too often, because some workers confirm only after inspecting a message', () => {
       const { replica, produce, given, end, states } = shard();
       produce('a');
       for (let session = 100; session < 125; session++) {
@@ -31,8 +31,8 @@ describe('a message whose worker', () => {
     });
   });
 
-  describe('lives, and does not confirm that it came,', () => {
-    it('is back after 30 s at most, and has not failed', () => {
+  describe('live worker that does not confirm receipt', () => {
+    it('redelivers the message after at most 30 s without counting a failure', () => {
       const { replica, produce, given, consume } = shard();
       produce('a');
       given(ANN, 1, 10 * MINUTE);
@@ -42,7 +42,7 @@ describe('a message whose worker', () => {
       expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 0]]);
     });
 
-    it('is its own from when it does, for as long as it asked for', () => {
+    it('starts the requested visibility timeout when the worker confirms', () => {
       const { replica, produce, given, confirm, consume } = shard();
       produce('a');
       given(ANN, 1, 10 * MINUTE);
@@ -51,33 +51,33 @@ describe('a message whose worker', () => {
       replica.wait(10 * MINUTE - 1);
       expect(consume(BEN)).to.deep.equal([]);
       replica.wait(1);
-      expect(consume(BEN), 'and now it has failed').to.deep.equal([[1, 'a', 2, 1]]);
+      expect(consume(BEN), 'the timeout now counts as a failure').to.deep.equal([[1, 'a', 2, 1]]);
     });
 
-    it('is its own also when it does so late, unless somebody else has it', () => {
+    it('accepts a late confirmation unless another worker has the message', () => {
       const { replica, produce, given, confirm, consume, ack } = shard();
       for (const value of ['a', 'b']) produce(value);
       given(ANN, 2);
       replica.wait(30_000);
       expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 0]]);
       confirm(ANN);
-      expect(consume(BEN), 'Ann has the other one').to.deep.equal([]);
+      expect(consume(BEN), 'Ann has the other message').to.deep.equal([]);
       expect([ack(ANN, 1, 1), ack(ANN, 2, 1)]).to.deep.equal([[[2, 2]], [[0, 1]]]);
     });
 
-    it('is told of it again for as long as nobody else has it, and not of what it cannot have', () => {
+    it('repeats to a retrying worker only the messages that no other worker has received', () => {
       const { replica, produce, consume } = shard();
       for (const value of ['a', 'b']) produce(value);
       const ask = () => values(replica.run(ANN, 1, 'queue.consume', [2, 0, 0, false], { name: 'jobs' }).outcome);
       expect(ask()).to.have.length(2);
       replica.wait(30_000);
       consume(BEN);
-      expect(ask(), 'its answer was lost').to.deep.equal([[2, 'b', 1, 0]]);
+      expect(ask(), 'the response was lost, so Ann retries').to.deep.equal([[2, 'b', 1, 0]]);
       replica.run(ANN, 2, 'queue.size', [], { confirmed: 1 });
       expect(consume(P)).to.deep.equal([]);
     });
 
-    it('is not its own again when it was given back before the confirmation came', () => {
+    it("ignores a confirmation that arrives after the worker's nack", () => {
       const { produce, ask, nack, confirm, consume } = shard();
       ask(ANN, 'queue.consume', [1, MINUTE, 0, false]);
       produce('a');
@@ -87,7 +87,7 @@ describe('a message whose worker', () => {
     });
   });
 
-  describe('had several when it died', () => {
+  describe('worker that dies with several messages in flight', () => {
     /** Workers that are started again and again: one of the messages kills whoever has it. All that were done. */
     function work({ replica, consume, ack, end }: ReturnType<typeof shard>, killer: string, times: number): unknown[] {
       const done: unknown[] = [];
@@ -107,7 +107,7 @@ describe('a message whose worker', () => {
       return done;
     }
 
-    it('is dead only if it is the one that kills workers: the others are done', () => {
+    it('dead-letters only the poison message and completes the others', () => {
       const jobs = shard();
       for (const value of ['a', 'b', 'poison', 'c', 'd']) jobs.produce(value);
       expect(work(jobs, 'poison', 20)).to.have.members(['a', 'b', 'c', 'd']);
@@ -115,13 +115,13 @@ describe('a message whose worker', () => {
       expect(jobs.replica.look('queue.look', ['dead', 9, 0, 9], 'jobs')).to.have.nested.property('[0][4]', 5);
     });
 
-    it('comes back alone, to a worker that gets nothing else for a minute', () => {
+    it('redelivers each message alone, and gives its worker no other message for a minute', () => {
       const { replica, produce, consume, end, states } = shard();
       for (let i = 1; i <= 4; i++) produce(i);
       consume(ANN, 2);
       end(ANN);
       replica.wait(1000);
-      expect(states(), 'for workers that have something the two are yet to come').to.deep.equal([2, 2, 0, 0]);
+      expect(states(), 'the two quarantined messages count as delayed').to.deep.equal([2, 2, 0, 0]);
       expect(consume(BEN, 9, HOUR)).to.deep.equal([[1, 1, 2, 0]]);
       expect(consume(BEN, 9)).to.deep.equal([]);
       replica.wait(MINUTE);
@@ -132,7 +132,7 @@ describe('a message whose worker', () => {
       ]);
     });
 
-    it('comes in its place, behind those of a higher priority', () => {
+    it('redelivers a quarantined message in priority order', () => {
       const { replica, produce, consume, end } = shard();
       for (const value of ['a', 'b']) produce(value);
       consume(ANN, 9);
@@ -148,7 +148,7 @@ describe('a message whose worker', () => {
       ]);
     });
 
-    it('comes to a busy worker too: one gets nothing new until it is done with what it has, and the others go on', () => {
+    it('withholds new messages from one busy worker until it can take the quarantined message, while other workers continue', () => {
       const { replica, run, produce, ask, consume, end } = shard();
       for (let i = 1; i <= 3; i++) produce(i);
       consume(ANN);
@@ -157,13 +157,13 @@ describe('a message whose worker', () => {
       end(ANN);
       for (const session of [BEN, P]) ask(session, 'queue.consume', [1, MINUTE, 0, false]);
       replica.wait(1000);
-      expect(served(run(21, 'queue.enqueue', [Buffer.from([4])])), 'Ben is the first in line').to.deep.equal([
+      expect(served(run(21, 'queue.enqueue', [Buffer.from([4])])), 'Ben is the first waiter').to.deep.equal([
         [P, [[4, 4, 1, 0]]],
       ]);
       expect(served(run(BEN, 'queue.ack', [[[2, 1]], []]))).to.deep.equal([[BEN, [[1, 1, 2, 1]]]]);
     });
 
-    it('is apart for longer each time, for some take long to kill', () => {
+    it('lengthens the quarantine each time, because a poison message may take long to crash its worker', () => {
       const { replica, produce, consume, end, states } = shard();
       for (const value of ['slow poison', 'b']) produce(value);
       const live = (session: number) => {
@@ -177,12 +177,13 @@ describe('a message whose worker', () => {
       consume(ANN, 9);
       end(ANN);
       replica.wait(1000);
-      expect(live(21), 'after a minute it was not alone any more').to.deep.equal([[2, 'b', 2, 0]]);
-      for (const session of [22, 23, 24, 25, 26]) expect(live(session), 'for four minutes it is').to.deep.equal([]);
-      expect(states(), 'b has waited long enough, for anybody').to.deep.equal([1, 0, 0, 1]);
+      expect(live(21), 'the first quarantine ended after a minute').to.deep.equal([[2, 'b', 2, 0]]);
+      for (const session of [22, 23, 24, 25, 26])
+        expect(live(session), 'the next quarantine lasts four minutes').to.deep.equal([]);
+      expect(states(), 'b has waited long enough to be ready for any worker').to.deep.equal([1, 0, 0, 1]);
     });
 
-    it('may have company again once a worker has said what became of it', () => {
+    it("ends a message's quarantine once a worker reports its outcome", () => {
       const { replica, produce, consume, nack, end } = shard();
       for (const value of ['a', 'b']) produce(value);
       consume(ANN, 9);
@@ -196,7 +197,7 @@ describe('a message whose worker', () => {
       expect(consume(BEN, 9)).to.have.length(2);
     });
 
-    it('has failed, whatever there was beside it, while a member may be of an earlier release', () => {
+    it('counts a failure for every message while a member may run an earlier release', () => {
       const { produce, consume, end } = shard({}, true);
       for (const value of ['a', 'b']) produce(value);
       consume(ANN, 2);

@@ -40,7 +40,7 @@ function anchorsOf(page: string): string[] {
   });
 }
 
-describe('the manual', () => {
+describe('manual', () => {
   const { scripts, engines } = JSON.parse(read('package.json'));
 
   for (const page of PAGES) {
@@ -51,13 +51,13 @@ describe('the manual', () => {
       expect(broken.map(({ path, anchor = '' }) => `${path}#${anchor}`).join(' ')).to.equal('');
     });
 
-    it(`names in ${page} only npm scripts that exist`, () => {
+    it(`mentions only existing npm scripts in ${page}`, () => {
       const named = [...read(page).matchAll(/npm run (?:-s )?([\w:]+)/g)].map(([, script]) => script);
       expect(Object.keys(scripts)).to.include.members(named);
     });
   }
 
-  it('has no page that cannot be reached from the README', () => {
+  it('makes every page reachable from the README', () => {
     const reached = new Set(['README.md']);
     for (const page of reached) for (const { path } of linksOf(page)) if (PAGES.includes(path)) reached.add(path);
     expect(PAGES.filter((page) => !reached.has(page))).to.deep.equal([]);

@@ -120,19 +120,19 @@ class Keeping {
   }
 }
 
-describe('the leader of `c`', () => {
-  it('founds the map, and each shard gets as many replicas as the cluster was told to have', () => {
+describe("placement controller on the coordination group's leader", () => {
+  it('bootstraps the cluster map with the configured number of replicas per shard', () => {
     const keeping = new Keeping(1).pass(10_000);
     expect([keeping.c.map.facts?.copies, keeping.copies]).to.deep.equal([1, [1]]);
   });
 
-  it('goes by what the map says of replicas, whatever its own configuration has', () => {
+  it('uses the replica count in the cluster map instead of its own configuration', () => {
     const keeping = new Keeping(1);
     keeping.c.found(8, 3);
     expect(keeping.pass(10_000).copies).to.deep.equal([3]);
   });
 
-  it('replaces a member that was away for long, and not before', () => {
+  it('replaces a member only after it has been down for `replace_ms`', () => {
     const keeping = new Keeping(3).pass(1000);
     keeping.c.join('n4');
     keeping
@@ -144,7 +144,7 @@ describe('the leader of `c`', () => {
     expect(keeping.voters).to.deep.equal(['n1', 'n3', 'n4']);
   });
 
-  it('lets those go on voting that are there when fewer are needed, and not one that is down', () => {
+  it('keeps live members as voters when the voter set shrinks', () => {
     const keeping = new Keeping(3).pass(1000);
     keeping.c.join('n4');
     keeping.c.join('n5');
@@ -154,7 +154,7 @@ describe('the leader of `c`', () => {
     expect(keeping.up('n1').pass(1000).voters).to.deep.equal(['n3', 'n4', 'n5']);
   });
 
-  it('lets a member go at once though another one is down: its shards go to those that are there', () => {
+  it('removes a member promptly while another is down, by moving its shards to live nodes', () => {
     const keeping = new Keeping(3).pass(1000);
     keeping.c.join('n4');
     keeping.c.join('n5');
@@ -166,7 +166,7 @@ describe('the leader of `c`', () => {
     expect(keeping.copies).to.deep.equal([3]);
   });
 
-  it('brings a shard elsewhere when the node that it was on its way to goes down, and not for a moment only', () => {
+  it('retargets a shard move if the target node stays down', () => {
     const keeping = new Keeping(3).pass(1000);
     keeping.c.join('n4');
     keeping.c.join('n5');
@@ -182,7 +182,7 @@ describe('the leader of `c`', () => {
     expect(keeping.c.map.member('n2')?.state).to.equal('removed');
   });
 
-  it('counts on one that was replaced as soon as it answers again, though nothing else happens', () => {
+  it('assigns shards to a replaced member again as soon as it responds, without any other event', () => {
     const keeping = new Keeping(3).pass(1000);
     keeping.c.join('n4');
     keeping.pass(1000).down('n2').pass(REPLACE_MS).pass(10_000);
@@ -190,7 +190,7 @@ describe('the leader of `c`', () => {
     expect(keeping.up('n2').wait(2000).nodes).to.include('n2');
   });
 
-  it('lets a lost member go without one under repair that waits for it, and counts on that one afterwards', () => {
+  it('removes a lost member without the vote of a repairing node that waits for it, and makes that node a voter afterwards', () => {
     const keeping = new Keeping(3).pass(1000);
     keeping.c.join('n4');
     keeping.pass(1000).down('n3');
@@ -203,7 +203,7 @@ describe('the leader of `c`', () => {
     expect(keeping.copies).to.deep.equal([3]);
   });
 
-  it('waits for the files of a member that leaves though its link is down for a moment, and not for those of a lost one', () => {
+  it("waits for a leaving member's files during a brief outage, but not once the member is lost", () => {
     const keeping = new Keeping(3).pass(1000);
     keeping.c.join('n4');
     keeping.pass(1000).lastCopies.add('n2');
@@ -213,7 +213,7 @@ describe('the leader of `c`', () => {
     expect(keeping.wait(10_000).c.map.member('n2')?.state).to.equal('removed');
   });
 
-  it('keeps a member with the last copy of a file, also in the moment between its vote and its place as a learner', () => {
+  it('keeps a leaving member that has the last copy of a file, even between its voter and learner roles', () => {
     const keeping = new Keeping(3).pass(1000);
     keeping.c.join('n4');
     keeping.pass(1000).lastCopies.add('n2');
@@ -224,7 +224,7 @@ describe('the leader of `c`', () => {
     expect(keeping.wait(2000).c.map.member('n2')?.state).to.equal('removed');
   });
 
-  it('gives one that was removed and comes again as much time as anybody', () => {
+  it('restarts the replacement timeout for a removed member that rejoins', () => {
     const keeping = new Keeping(3).down('n4').pass(1000);
     keeping.linked.add('n4');
     keeping.c.join('n4');

@@ -4,9 +4,9 @@ import { Messages } from '../../node/services/messages/messages.js';
 import { type ShownRow, shownRows } from './message-store-rows.js';
 import { drain, fill, stored } from './message-words.js';
 
-describe('the store of messages', () => {
-  describe('with bodies away', () => {
-    it('lets go of those first that are farthest from being consumed, and answers as before', () => {
+describe('message store paging', () => {
+  describe('with evicted bodies', () => {
+    it('evicts the bodies farthest from the front of a queue first, and returns the same messages', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 4000, 256);
       fill(store, 1, 1000, 256, 'near');
@@ -16,16 +16,16 @@ describe('the store of messages', () => {
       expect(store.resident).to.be.within(500_000, 640_000);
       drain(store, 900, 256);
       drain(store, 900, 256, 'near');
-      expect(stateStore.reads, 'the front stayed').to.equal(0);
+      expect(stateStore.reads, 'the front stayed in memory').to.equal(0);
       drain(store, 3100, 256);
-      expect(stateStore.reads, 'the rest is read back, a chunk at a time').to.be.within(10, 16);
+      expect(stateStore.reads, 'the rest is read back one page at a time').to.be.within(10, 16);
       const near = before.filter(([key]) => key.startsWith(hex('near')));
       const rest = restoredFrom(near);
       drain(rest, 900, 256, 'near');
       expect(shownRows(store)).to.deep.equal(shownRows(rest));
     });
 
-    it('brings back what is left of a chunk, not what went from its front', () => {
+    it('reads back only the unconsumed part of a message page', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 240, 256);
       stateStore.checkpoint(store);
@@ -37,24 +37,24 @@ describe('the store of messages', () => {
       drain(store, 39, 256);
     });
 
-    it('never lets go of what the state store has not', () => {
+    it('never evicts a body that is not yet in the state store', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 500, 256);
       const { resident } = store;
       store.shrink(0);
-      expect(store.resident, 'not yet in a cut').to.equal(resident);
+      expect(store.resident, 'not yet in a checkpoint').to.equal(resident);
       store.cut();
       while (!stateStore.take(store, 1 << 20));
       store.shrink(0);
-      expect(store.resident, 'told, not flushed').to.equal(resident);
+      expect(store.resident, 'written but not flushed').to.equal(resident);
       stateStore.flush(store);
       fill(store, 501, 501, 256);
       store.shrink(0);
-      expect(store.resident, 'the chunk of the new one').to.be.within(256, 65_536);
+      expect(store.resident, 'the page of the new message').to.be.within(256, 65_536);
       drain(store, 501, 256);
     });
 
-    it('has the same rows, wherever the bodies are and however the messages came', () => {
+    it("produces the same rows regardless of eviction and of the store's history", () => {
       const { stateStore, open, store } = stored();
       fill(store, 1, 1000, 256);
       drain(store, 300, 256);
@@ -72,7 +72,7 @@ describe('the store of messages', () => {
       expect(shownRows(other)).to.deep.equal(rows);
     });
 
-    it('breaks off when the state store has not what it has to have', () => {
+    it('throws if a page in the state store is missing or inconsistent', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 3, 10);
       stateStore.checkpoint(store);
@@ -106,8 +106,8 @@ describe('the store of messages', () => {
     });
   });
 
-  describe('read back after a restart', () => {
-    it('is clean, and reads bodies when they are wanted', () => {
+  describe('after a restart', () => {
+    it('starts with nothing dirty, and loads bodies on demand', () => {
       const { stateStore, open, store } = stored();
       fill(store, 1, 1000, 256);
       stateStore.checkpoint(store);
@@ -116,13 +116,13 @@ describe('the store of messages', () => {
       expect([loaded.size, loaded.of('jobs').bytes, loaded.dirty]).to.deep.equal([1000, 256_000, 0]);
       expect([loaded.resident, stateStore.reads]).to.deep.equal([0, 0]);
       drain(loaded, 250, 256);
-      expect(stateStore.reads, 'the first chunk').to.equal(1);
+      expect(stateStore.reads, 'the first page').to.equal(1);
       drain(loaded, 750, 256);
-      expect(stateStore.checkpoint(loaded), 'all of them went').to.equal(4);
+      expect(stateStore.checkpoint(loaded), 'all four pages are deleted').to.equal(4);
       expect(stateStore.rows.size).to.equal(0);
     });
 
-    it('knows what was gone', () => {
+    it('does not restore deleted messages', () => {
       const { stateStore, open, store } = stored();
       fill(store, 1, 1000, 256);
       stateStore.checkpoint(store);
@@ -141,7 +141,7 @@ describe('the store of messages', () => {
       expect(stateStore.rows.size).to.equal(0);
     });
 
-    it('takes no row that it cannot have written', () => {
+    it('rejects malformed rows', () => {
       const { stateStore, open, store } = stored();
       fill(store, 1, 20, 8);
       stateStore.checkpoint(store);
@@ -166,19 +166,19 @@ describe('the store of messages', () => {
       expect(() => load([first, disordered])).to.throw('out of order');
     });
 
-    it('goes on behind the last message', () => {
+    it('continues appending after the last restored message', () => {
       const { stateStore, open, store } = stored();
       fill(store, 1, 10, 256);
       stateStore.checkpoint(store);
       const loaded = open();
       stateStore.restore(loaded);
       fill(loaded, 11, 20, 256);
-      expect(stateStore.checkpoint(loaded), 'all of them in one row').to.equal(1);
+      expect(stateStore.checkpoint(loaded), 'all messages in one row').to.equal(1);
       expect(stateStore.rows.size).to.equal(1);
       drain(loaded, 20, 256);
     });
 
-    it('writes no bodies again but those of a small chunk', () => {
+    it('does not rewrite the bodies of a large restored page on append', () => {
       const { stateStore, open, store } = stored();
       fill(store, 1, 100, 256);
       stateStore.checkpoint(store);
@@ -192,7 +192,7 @@ describe('the store of messages', () => {
     });
   });
 
-  describe('fetching ahead', () => {
+  describe('prefetching', () => {
     /** A store of queues with 4,000 messages of 256 bytes each, all bodies away. */
     function away(...queues: string[]) {
       const { stateStore, store } = stored();
@@ -202,7 +202,7 @@ describe('the store of messages', () => {
       return { stateStore, store };
     }
 
-    it('has bodies in memory before they are wanted, where messages are consumed', () => {
+    it('loads bodies ahead of consumption, only for queues that are being consumed', () => {
       const { stateStore, store } = away('jobs', 'idle');
       let missed = 0;
       for (let turn = 0; turn < 35; turn++) {
@@ -211,13 +211,13 @@ describe('the store of messages', () => {
         missed += stateStore.reads - reads;
         store.prefetch(1 << 20);
       }
-      expect(missed, 'the first one only').to.equal(1);
-      expect(store.resident, 'what is left, and no more').to.be.within(100_000, 300_000);
+      expect(missed, 'only the first read misses').to.equal(1);
+      expect(store.resident, 'only the remaining messages are in memory').to.be.within(100_000, 300_000);
       drain(store, 1, 256, 'idle');
-      expect(stateStore.reads, 'nobody had taken from this one').to.equal(17);
+      expect(stateStore.reads, 'the idle queue was not prefetched').to.equal(17);
     });
 
-    it('has nothing to do for a queue that was consumed to its end', () => {
+    it('loads nothing for a queue that has been fully consumed', () => {
       const { stateStore, store } = away('jobs');
       drain(store, 4000, 256);
       const { reads } = stateStore;
@@ -226,14 +226,14 @@ describe('the store of messages', () => {
       expect(store.resident).to.equal(0);
     });
 
-    it('takes no more at a time than it is told, but for a chunk, and nothing without consumption', () => {
+    it('exceeds the byte budget by at most one page, and loads nothing without consumption', () => {
       const { stateStore, store } = away('jobs');
       store.prefetch(1 << 20);
       expect(stateStore.reads).to.equal(0);
       drain(store, 300, 256);
       const { reads } = stateStore;
       store.prefetch(3200);
-      expect(stateStore.reads - reads, 'a chunk').to.equal(1);
+      expect(stateStore.reads - reads, 'one page').to.equal(1);
       store.prefetch(100_000);
       expect(stateStore.reads - reads, 'two more').to.equal(3);
       for (let turn = 0; turn < 10_000; turn++) store.prefetch(1 << 20);
@@ -241,10 +241,10 @@ describe('the store of messages', () => {
       expect(credit, 'in proportion').to.be.within(3, 6);
       store.shrink(0);
       store.prefetch(1 << 20);
-      expect(stateStore.reads - reads, 'what was let go is not fetched again').to.equal(credit);
+      expect(stateStore.reads - reads, 'evicted bodies are not prefetched again').to.equal(credit);
     });
 
-    it('serves all queues that are consumed', () => {
+    it('prefetches for every queue that is being consumed', () => {
       const { stateStore, store } = away('a', 'b', 'c');
       for (const queue of ['a', 'b', 'c']) drain(store, 50, 256, queue);
       store.prefetch(200_000);

@@ -25,7 +25,7 @@ type Step =
   | { do: 'shift'; queue: string; count: number }
   | { do: 'remove'; queue: string; which: readonly number[] }
   | { do: 'lend'; queue: string; count: number }
-  | { do: 'give back'; queue: string; which: readonly number[] }
+  | { do: 'requeue'; queue: string; which: readonly number[] }
   | { do: 'cut' }
   | { do: 'write'; bytes: number; to_end: boolean }
   | { do: 'shrink'; bytes: number }
@@ -86,7 +86,7 @@ const steps = fc.array(
       weight: 4,
       arbitrary: fc
         .tuple(queue, fc.array(fc.nat(2000), { maxLength: 30 }))
-        .map(([to, which]): Step => ({ do: 'give back', queue: to, which })),
+        .map(([to, which]): Step => ({ do: 'requeue', queue: to, which })),
     },
     { weight: 5, arbitrary: fc.constant<Step>({ do: 'cut' }) },
     {
@@ -129,7 +129,7 @@ class Pair {
       case 'lend':
         for (let i = 0; i < step.count; i++) this.lend(step.queue);
         break;
-      case 'give back':
+      case 'requeue':
         for (const which of step.which) this.giveBack(step.queue, which);
         break;
       case 'cut':
@@ -137,7 +137,7 @@ class Pair {
         this.atCut = copyOf(this.lists);
         this.appended = false;
         this.store.cut();
-        expect(this.store.dirty, 'nothing has changed since the cut').to.equal(0);
+        expect(this.store.dirty, 'nothing has changed since the checkpoint started').to.equal(0);
         break;
       case 'write':
         if (this.atCut !== undefined) this.write(step.bytes, step.to_end, this.atCut);
@@ -146,7 +146,7 @@ class Pair {
         this.store.shrink(step.bytes);
         if (this.atCut === undefined && this.store.dirty === 0) {
           const spare = this.appended ? QUEUES.length * 65_536 : 0;
-          expect(this.store.resident, 'all is clean, but chunks may be kept for more').to.be.at.most(
+          expect(this.store.resident, 'everything is evictable, except pages that are open for appends').to.be.at.most(
             step.bytes + spare,
           );
         }
@@ -160,8 +160,8 @@ class Pair {
         this.stateStore.restore(this.store);
         this.lists = copyOf(this.flushed);
         this.atCut = undefined;
-        expect(this.store.dirty, 'what was loaded is clean').to.equal(0);
-        expect(this.store.resident, 'bodies stay in the state store until they are wanted').to.equal(0);
+        expect(this.store.dirty, 'a restored store has nothing dirty').to.equal(0);
+        expect(this.store.resident, 'bodies stay in the state store until they are needed').to.equal(0);
         break;
     }
   }
@@ -229,7 +229,7 @@ class Pair {
     const backlog = this.store.of(name);
     const at = list.length === 0 ? 0 : which % list.length;
     const one = list[at];
-    expect(backlog.remove(this.next + 1), 'an id to come').to.equal(false);
+    expect(backlog.remove(this.next + 1), 'a future ID').to.equal(false);
     if (one === undefined) return;
     same(backlog.body(one.id), one.body);
     expect(backlog.remove(one.id)).to.equal(true);
@@ -244,10 +244,7 @@ class Pair {
     if (!all) return;
     const there = new Map([...atCut].map(([name, list]) => [name, new Set(list.map(({ id }) => id))]));
     for (const [name, id] of this.stateStore.messagesTold())
-      expect(
-        there.get(name)?.has(id),
-        `message ${id}, told for the first time or again, was there at the cut`,
-      ).to.equal(true);
+      expect(there.get(name)?.has(id), `written message ${id} existed when the checkpoint started`).to.equal(true);
     this.stateStore.flush(this.store);
     expect(shownRows(this.stateStore.restored())).to.deep.equal(shownRows(storeOf(atCut)));
     this.flushed = atCut;
@@ -259,8 +256,8 @@ class Pair {
   }
 }
 
-describe('the store of messages, whatever happens to it,', () => {
-  it('has what lists would have, and puts into the state store what they held at the cut', () => {
+describe('message store under random operations', () => {
+  it("matches a list model, and writes each checkpoint's state to the state store", () => {
     fc.assert(
       fc.property(steps, (list) => {
         const pair = new Pair();
@@ -268,7 +265,7 @@ describe('the store of messages, whatever happens to it,', () => {
           pair.take(step);
           pair.check();
         }
-        expect(shownRows(pair.store), 'rows are those of a store with no past').to.deep.equal(
+        expect(shownRows(pair.store), "the rows do not depend on the store's history").to.deep.equal(
           shownRows(storeOf(pair.lists)),
         );
         for (const name of QUEUES) pair.giveBack(name);
@@ -276,7 +273,7 @@ describe('the store of messages, whatever happens to it,', () => {
         while (pair.atCut !== undefined) pair.take({ do: 'write', bytes: 1000, to_end: true });
         pair.stateStore.checkpoint(pair.store);
         pair.store.shrink(0);
-        expect(pair.stateStore.rows.size, 'of nothing nothing is left').to.equal(0);
+        expect(pair.stateStore.rows.size, 'an empty store leaves no rows').to.equal(0);
         expect(pair.store.resident).to.equal(0);
       }),
       { numRuns: 80 },

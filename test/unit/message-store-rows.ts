@@ -28,9 +28,9 @@ export class StoredMessages {
     const tell = (key: Buffer, value: Buffer | null) => {
       const hex = key.toString('hex');
       const before = this.slices[this.slices.length - 1]?.[0] ?? '';
-      if (hex <= before) throw new Error(`row ${hex} is told behind ${before}`);
+      if (hex <= before) throw new Error(`row ${hex} is out of order after ${before}`);
       if (value === null && !this.rows.has(hex))
-        throw new Error(`row ${hex} is deleted and never stood in the state store`);
+        throw new Error(`row ${hex} is deleted but was never in the state store`);
       const told = value && Buffer.from(value);
       this.slices.push([hex, told]);
       bytes += key.length + (value?.length ?? 0);

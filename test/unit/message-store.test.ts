@@ -5,9 +5,9 @@ import { expect } from 'chai';
 import { shownRows } from './message-store-rows.js';
 import { bodyOf, drain, fill, stored } from './message-words.js';
 
-describe('the store of messages', () => {
+describe('message store', () => {
   describe('in memory', () => {
-    it('keeps the bytes of a body as they are, and not the memory they came in', () => {
+    it('copies each body, so that the caller can reuse its buffer', () => {
       const { store } = stored();
       const lengths = [0, 1, 5000, 65_535, 65_536, 65_537, 300_000, 2];
       const memory = lengths.map((bytes, i) => bodyOf(i + 1, bytes));
@@ -24,7 +24,7 @@ describe('the store of messages', () => {
       }
     });
 
-    it('leaves a body that was handed out as it is, whatever comes and goes', () => {
+    it('never modifies a body that it has returned', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 10, 100);
       const body = store.of('jobs').first()?.body;
@@ -36,7 +36,7 @@ describe('the store of messages', () => {
       expect(body?.equals(bodyOf(1, 100))).to.equal(true);
     });
 
-    it('finds and removes any message, and no other', () => {
+    it('finds and removes a message by ID, and ignores unknown IDs', () => {
       const { store } = stored();
       const jobs = store.of('jobs');
       for (let id = 5; id <= 5000; id += 5) jobs.append(id, bodyOf(id, 10));
@@ -49,7 +49,7 @@ describe('the store of messages', () => {
       expect([jobs.size, jobs.bytes]).to.deep.equal([999, 9990]);
     });
 
-    it('holds no more for a queue that is always nearly empty, however much goes through', () => {
+    it('uses constant memory for a nearly empty queue, regardless of throughput', () => {
       const { store } = stored();
       const body = bodyOf(1, 256);
       const before = heapUsed();
@@ -62,7 +62,7 @@ describe('the store of messages', () => {
       expect(store.indexed).to.be.at.most(8192);
     });
 
-    it('gives memory back as messages go, wherever they stood', () => {
+    it('frees memory when messages are removed from any position', () => {
       const { store } = stored();
       fill(store, 1, 10_000, 256);
       const full = store.resident;
@@ -73,17 +73,17 @@ describe('the store of messages', () => {
       expect(store.resident).to.be.at.most(65_536);
     });
 
-    it('holds little for queues that are empty, however many there were', () => {
+    it('uses bounded memory for empty queues, regardless of their number', () => {
       const { store } = stored();
       for (let i = 0; i < 5000; i++) {
         fill(store, 1, 20, 256, `q${i}`);
         drain(store, 20, 256, `q${i}`);
       }
       expect([store.queues, store.size, store.bytes]).to.deep.equal([0, 0, 0]);
-      expect(store.resident + store.indexed, 'for the next messages of some').to.be.at.most(300 * 10_000);
+      expect(store.resident + store.indexed, 'some buffers are kept for reuse').to.be.at.most(300 * 10_000);
     });
 
-    it('keeps nothing on the heap for a message, and 24 bytes beside its body at most', () => {
+    it('allocates no heap object per message, and at most 24 index bytes per message', () => {
       const { stateStore, store } = stored();
       const count = 1_000_000;
       const body = Buffer.alloc(16, 7);
@@ -96,12 +96,12 @@ describe('the store of messages', () => {
       stateStore.flush(store);
       store.shrink(0);
       expect(store.resident).to.equal(0);
-      expect(heapUsed() - before, 'bytes of heap when all bodies are away').to.be.at.most(8 * count);
+      expect(heapUsed() - before, 'heap bytes when all bodies are evicted').to.be.at.most(8 * count);
     });
   });
 
-  describe('at a cut', () => {
-    it('tells nothing of a message that came and went since the last one', () => {
+  describe('in a checkpoint', () => {
+    it('writes nothing for a message that was added and removed since the last checkpoint', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 1000, 100);
       drain(store, 1000, 100);
@@ -109,22 +109,22 @@ describe('the store of messages', () => {
       expect(stateStore.checkpoint(store)).to.equal(0);
     });
 
-    it('tells what changed since the last one, once', () => {
+    it('writes each change since the last checkpoint exactly once', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 1000, 100);
       expect(store.dirty).to.be.within(100_000, 200_000);
-      expect(stateStore.checkpoint(store), 'chunks of 256').to.equal(4);
+      expect(stateStore.checkpoint(store), 'pages of 256 messages').to.equal(4);
       expect(store.dirty).to.equal(0);
       expect(stateStore.checkpoint(store)).to.equal(0);
       fill(store, 1001, 1003, 100);
       drain(store, 5, 100);
       const bytes = stateStore.bytesTold;
-      expect(stateStore.checkpoint(store), 'three came, five went').to.equal(2);
-      expect(stateStore.bytesTold - bytes, 'no more than these').to.be.within(300, 500);
+      expect(stateStore.checkpoint(store), 'three added, five removed').to.equal(2);
+      expect(stateStore.bytesTold - bytes, 'only the changes are written').to.be.within(300, 500);
       expect(shownRows(stateStore.restored())).to.deep.equal(shownRows(store));
     });
 
-    it('never writes a body again because another message goes', () => {
+    it('does not rewrite a body when a message in the same page is removed', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 10_000, 100);
       stateStore.checkpoint(store);
@@ -138,7 +138,7 @@ describe('the store of messages', () => {
       expect(shownRows(stateStore.restored())).to.deep.equal(shownRows(store));
     });
 
-    it('writes a chunk again when little of it is left: one dead message does not keep the place of all others', () => {
+    it("rewrites a nearly empty page, so that one remaining message does not pin the page's space", () => {
       const { stateStore, store } = stored();
       fill(store, 1, 256, 200);
       stateStore.checkpoint(store);
@@ -150,7 +150,7 @@ describe('the store of messages', () => {
       expect(shownRows(stateStore.restored())).to.deep.equal(shownRows(store));
     });
 
-    it('tells no body of a message that went before it, though its neighbours stay', () => {
+    it('omits the bodies of removed messages from a page that still has other messages', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 256, 200);
       for (let id = 1; id <= 256; id++) if (id % 8 !== 0) store.of('jobs').remove(id);
@@ -161,14 +161,14 @@ describe('the store of messages', () => {
       expect(shownRows(stateStore.restored())).to.deep.equal(shownRows(store));
     });
 
-    it('tells of a chunk of which all is gone no more than that', () => {
+    it('writes only row deletions for a page whose messages were all removed', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 512, 100);
       drain(store, 10, 100);
       stateStore.checkpoint(store);
       drain(store, 10, 100);
       stateStore.checkpoint(store);
-      expect(stateStore.rows.size, 'bodies and states of one, bodies of the other').to.equal(3);
+      expect(stateStore.rows.size, 'bodies and states of the first page, bodies of the second').to.equal(3);
       drain(store, 492, 100);
       const bytes = stateStore.bytesTold;
       expect(stateStore.checkpoint(store, 1), 'in slices of one row').to.equal(3);
@@ -177,7 +177,7 @@ describe('the store of messages', () => {
       expect(stateStore.checkpoint(store)).to.equal(0);
     });
 
-    it('makes neither tiny chunks of messages that trickle in, nor writes many of them again', () => {
+    it('merges slowly arriving messages into pages, with bounded rewriting', () => {
       const { stateStore, store } = stored();
       for (let id = 1; id <= 1000; id++) {
         fill(store, id, id, 256);
@@ -186,11 +186,11 @@ describe('the store of messages', () => {
         expect(stateStore.bytesTold - bytes).to.be.at.most(20_000);
         store.shrink(0);
       }
-      expect(stateStore.rows.size, 'chunks').to.be.at.most(20);
+      expect(stateStore.rows.size, 'pages').to.be.at.most(20);
       drain(store, 1000, 256);
     });
 
-    it('tells messages as they stood at it, though they go before they are told', () => {
+    it("writes the messages as of the checkpoint's start, even if they are removed before being written", () => {
       const { stateStore, store } = stored();
       fill(store, 1, 100, 1000);
       const then = shownRows(store);
@@ -201,11 +201,11 @@ describe('the store of messages', () => {
       while (!stateStore.take(store, 20_000));
       stateStore.flush(store);
       expect(shownRows(stateStore.restored())).to.deep.equal(then);
-      expect(stateStore.checkpoint(store), 'and that they went').to.equal(3);
+      expect(stateStore.checkpoint(store), 'the next checkpoint records the removals').to.equal(3);
       expect(shownRows(stateStore.restored())).to.deep.equal(shownRows(store));
     });
 
-    it('tells messages of a queue that is empty and forgotten by then', () => {
+    it('writes the messages of a queue that was emptied and dropped after the checkpoint started', () => {
       const { stateStore, store } = stored();
       const pass = (queue: string) => {
         fill(store, 1, 3, 100, queue);
@@ -226,7 +226,7 @@ describe('the store of messages', () => {
       expect(stateStore.rows.size).to.equal(1);
     });
 
-    it('tells which of its neighbours were gone at it, though more go before that is told', () => {
+    it("writes the removals as of the checkpoint's start, even if more messages are removed later", () => {
       const { stateStore, store } = stored();
       fill(store, 1, 1000, 100);
       stateStore.checkpoint(store);
@@ -242,17 +242,17 @@ describe('the store of messages', () => {
       expect(shownRows(stateStore.restored())).to.deep.equal(shownRows(store));
     });
 
-    it('keeps few bytes of stored messages that are all gone, until the state store has heard of it', () => {
+    it('uses little memory for removed pages that the next checkpoint has yet to delete', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 20_000, 100);
       stateStore.checkpoint(store);
       drain(store, 20_000, 100);
       expect(store.resident + store.indexed).to.be.at.most(2 * 65_536);
-      expect(stateStore.checkpoint(store), 'a row a chunk').to.equal(Math.ceil(20_000 / 256));
+      expect(stateStore.checkpoint(store), 'one row per page').to.equal(Math.ceil(20_000 / 256));
       expect(stateStore.rows.size).to.equal(0);
     });
 
-    it('stops when a slice is full, and goes on there', () => {
+    it('pauses when a slice is full, and resumes at the same position', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 20_000, 100);
       stateStore.checkpoint(store);
@@ -262,16 +262,16 @@ describe('the store of messages', () => {
       for (let all = false; !all; calls++) {
         const { told } = stateStore;
         all = stateStore.take(store, 100);
-        expect(stateStore.told - told, 'rows of a small slice').to.be.at.most(4);
+        expect(stateStore.told - told, 'rows in one small slice').to.be.at.most(4);
       }
-      expect(stateStore.told, 'all chunks but the last').to.equal(Math.floor(20_000 / 256));
+      expect(stateStore.told, 'all pages except the last').to.equal(Math.floor(20_000 / 256));
       expect(calls).to.be.greaterThan(20);
       stateStore.flush(store);
       store.cut();
-      expect(stateStore.take(store, 1), 'nothing changed: nothing to tell').to.equal(true);
+      expect(stateStore.take(store, 1), 'nothing changed, so there is nothing to write').to.equal(true);
     });
 
-    it('is one at a time', () => {
+    it('allows only one checkpoint at a time', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 10, 100);
       store.cut();

@@ -19,7 +19,7 @@ export function drain(store: Messages, count: number, bytes: number, queue = 'jo
   for (let i = 0; i < count; i++) {
     const first = store.of(queue).first();
     if (first === undefined) throw new Error(`${queue} is empty after ${i} messages`);
-    if (!first.body.equals(bodyOf(first.id, bytes))) throw new Error(`message ${first.id} has another body`);
+    if (!first.body.equals(bodyOf(first.id, bytes))) throw new Error(`message ${first.id} has an unexpected body`);
     store.of(queue).remove(first.id);
   }
 }

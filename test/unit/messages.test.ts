@@ -13,9 +13,9 @@ import { anyMessage, someMessage, someValue } from './values.js';
 
 const KINDS = Object.keys(MESSAGES) as MessageName[];
 
-describe('the catalogue of messages', () => {
+describe('protocol message schema', () => {
   for (const kind of KINDS)
-    it(`${kind} comes back as it went`, () => {
+    it(`round-trips a ${kind} message`, () => {
       fc.assert(
         fc.property(someMessage(kind), (message) => {
           expect(decodeMessage(Buffer.from(encodeMessage(message)))).to.deep.equal(message);
@@ -24,26 +24,26 @@ describe('the catalogue of messages', () => {
       );
     });
 
-  it('uses no number twice, nor do the operations', () => {
+  it('assigns a unique number to every message and every operation', () => {
     for (const catalogue of [MESSAGES, OPERATIONS]) {
       const numbers = Object.values(catalogue).map((type) => type.number);
       expect(new Set(numbers).size).to.equal(numbers.length);
     }
   });
 
-  it('has no two services that call something by the same name', () => {
+  it('has no duplicate operation, metric or limit names across services', () => {
     for (const kind of ['operations', 'metrics', 'limits'] as const) {
       const names = SERVICES.flatMap((service) => Object.keys(service[kind]));
       expect(names, kind).to.have.length(Object.keys(declared(kind)).length);
     }
   });
 
-  it('takes nothing but arrays with a number that stands in it', () => {
+  it('rejects anything but an array that starts with a known message number', () => {
     for (const bad of [null, 5, 'hello', {}, [], ['1'], [0], [9999], [-1], [1.5], [[1]]])
       expect(() => fromArray(bad), JSON.stringify(bad)).to.throw(FieldError);
   });
 
-  it('takes no message with a field too few or too many', () => {
+  it('rejects a message with a missing or extra field', () => {
     fc.assert(
       fc.property(anyMessage, (message) => {
         const fields = toArray(message);
@@ -53,7 +53,7 @@ describe('the catalogue of messages', () => {
     );
   });
 
-  it('names message and field of a wrong value', () => {
+  it('names the message and the field of an invalid value', () => {
     expect(() => fromArray([4, -1])).to.throw(FieldError, 'ping.correlation: expected u32');
     expect(() => fromArray([23, 1, 's0', 2 ** 53, 1])).to.throw(FieldError, 'pending.term: expected u53');
     expect(() => fromArray([11, 1, 1, 'x'.repeat(17), '', '', 18, Buffer.alloc(0)])).to.throw(
@@ -64,13 +64,13 @@ describe('the catalogue of messages', () => {
     expect(() => fromArray([22, 1, 'TIMEOUT', '', 1, {}])).to.throw('failure.definite: expected flag');
   });
 
-  it('takes no list longer than its limit', () => {
+  it('rejects a list that exceeds its length limit', () => {
     const strays = Array.from({ length: LIMITS.groups_max + 1 }, () => ['s0', 1]);
     expect(() => fromArray([45, 1, strays])).to.throw('heartbeat_reply.strays');
     expect(() => fromArray([45, 1, strays.slice(1)])).to.not.throw();
   });
 
-  it('fit a frame when they tell a cache of as many lines as may be, with the longest names', () => {
+  it('fits the largest `recalls` message, with the longest keys, into one frame', () => {
     const key = '湖'.repeat(LIMITS.name_length_max);
     const all = <T>(one: T): T[] => Array.from({ length: LIMITS.recalls_max }, () => one);
     const [session, grant] = [Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER];
@@ -79,7 +79,7 @@ describe('the catalogue of messages', () => {
     expect(encodeMessage(message).length).to.be.below(LIMITS.frame_bytes_max);
   });
 
-  it('gives a message or an error for any value and any bytes', () => {
+  it('returns a message or throws FieldError for arbitrary field values', () => {
     fc.assert(
       fc.property(fc.array(someValue), fc.constantFrom(...KINDS), (values, kind) => {
         try {
@@ -93,14 +93,14 @@ describe('the catalogue of messages', () => {
     );
   });
 
-  it('does not send a value that would arrive as another', () => {
+  it('rejects encoding a value that would not round-trip', () => {
     const bad = { kind: 'answer', correlation: 1, value: { at: new Date(0) } } as Message;
     expect(() => encodeMessage(bad)).to.throw(ConcordError, 'a Date at 2.at');
   });
 });
 
 describe('clip', () => {
-  it('makes any text one that its field takes and every encoder carries', () => {
+  it('returns an encodable string within the length limit for any input', () => {
     const units = fc.array(fc.integer({ min: 0, max: 0xffff }), { maxLength: 50 });
     fc.assert(
       fc.property(units, fc.nat(30), (codes, max) => {
@@ -111,7 +111,7 @@ describe('clip', () => {
     );
   });
 
-  it('leaves a text that fits as it is', () => {
+  it('leaves a valid string within the limit unchanged', () => {
     expect(clip('déjà 😀', 100)).to.equal('déjà 😀');
   });
 });

@@ -77,7 +77,7 @@ const DEEDS: Record<string, Deed> = {
       'connections_silent',
     ],
   },
-  'a client enqueues, dequeues and asks for the size': {
+  'a client enqueues, dequeues and queries the size': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       const queue = client.queue();
@@ -115,7 +115,7 @@ const DEEDS: Record<string, Deed> = {
       'client_outgoing_bytes',
     ],
   },
-  'workers do their jobs, fail, are late, reject one and die': {
+  'workers complete, fail, time out and reject jobs, and one worker dies': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       const produce = (dedup: string, expire_ms = 0) =>
@@ -162,7 +162,7 @@ const DEEDS: Record<string, Deed> = {
       'queue_process_seconds',
     ],
   },
-  'there are more queues than have metrics by name': {
+  'there are more queues than the limit for per-queue metrics': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(Promise.all(Array.from({ length: 101 }, (_, i) => client.queue(`q${i}`).enqueue('x'))));
@@ -178,7 +178,7 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['client_connections_led'],
   },
-  'a command comes whose token is older than one that was seen': {
+  'a command has a stale fencing token': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(client.queue().enqueue('x', { fence: 'deploy:9' }));
@@ -187,7 +187,7 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['fence_marks', 'fenced_total'],
   },
-  'clients wait for locks of each other, until time, orders and deaths put an end to it': {
+  'clients contend for locks, with timeouts, a deadlock, a revocation and a crash': {
     happens: async (cluster) => {
       const a = await cluster.result(cluster.client('a'));
       const b = await cluster.result(cluster.client('b', { ttl_ms: 1000 }));
@@ -227,7 +227,7 @@ const DEEDS: Record<string, Deed> = {
       'semaphore_waiters',
     ],
   },
-  'caches read, write and recall lines, give one back, and one dies together with its backup': {
+  'caches read, write, recall and evict cache lines, and an owner dies with its backup replica': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
@@ -269,7 +269,7 @@ const DEEDS: Record<string, Deed> = {
       'cache_losses_total',
     ],
   },
-  'a file is put while a node is away, a bit of it rots, and what belongs to no file goes': {
+  'a file is written while a node is down, a chunk is corrupted, and an unreferenced chunk is collected': {
     options: { files: { keep_ms: 1000 } },
     happens: async (cluster) => {
       const client = await FileClient.of(cluster);
@@ -295,7 +295,7 @@ const DEEDS: Record<string, Deed> = {
       'file_chunks_removed_total',
     ],
   },
-  'a session is opened where another node leads, and its first command comes before the news of it': {
+  "a session's first command reaches a shard leader that does not know the session yet": {
     happens: async (cluster) => {
       await lead(cluster, 'n2', 's0');
       const client = await cluster.result(cluster.client('a'));
@@ -307,7 +307,7 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['commands_parked', 'commands_parked_bytes'],
   },
-  'a client falls silent': {
+  'a client stops sending keepalives': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a', { ttl_ms: 1000 }));
       await cluster.result(client.queue().enqueue('x'));
@@ -317,7 +317,7 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['keepalives_total', 'sessions_expired_total'],
   },
-  'the leader is cut off, and its links with it': {
+  'the leader is partitioned and loses its links': {
     happens: async (cluster) => {
       const old = 'n1';
       cluster.isolate(old);
@@ -328,7 +328,7 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['leaderships_lost_total', 'member_links_lost_total'],
   },
-  'a command comes while leadership is handed over': {
+  'a command arrives during a leadership transfer': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       const load = new Load(cluster, client, { depth: 32, pause_ms: 0 });
@@ -341,7 +341,7 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['proposals_refused_total'],
   },
-  'somebody asks for a group that there is not': {
+  'a client sends a request for an unknown Raft group': {
     happens: async (cluster) => {
       const stranger = await new Stranger(cluster, 'n1').connected();
       const { number } = OPERATIONS['queue.size'];
@@ -358,7 +358,7 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['members', 'member_names'],
   },
-  'an entry of a later version is committed': {
+  'an entry of a newer version is committed': {
     happens: async (cluster) => {
       const leader = cluster.replica('n1', 's0');
       leader?.propose(proposalOf(Buffer.from([255, 1])), null);
@@ -366,7 +366,7 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['entries_ignored_total'],
   },
-  'a member was away for longer than the log goes back': {
+  'a member needs a snapshot because the log was compacted while it was down': {
     options: SMALL,
     happens: async (cluster) => {
       cluster.kill('n3');
@@ -392,7 +392,7 @@ const DEEDS: Record<string, Deed> = {
       'snapshot_received_bytes_total',
     ],
   },
-  'another leads while one sends a snapshot': {
+  'leadership changes during a snapshot transfer': {
     options: SMALL,
     happens: async (cluster) => {
       cluster.kill('n3');
@@ -469,14 +469,14 @@ const DEEDS: Record<string, Deed> = {
     },
     grows: ['last_backup_time_seconds'],
   },
-  'somebody is let in': {
+  'a user is created': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(client.command('user.set', ['ann', [['operate', '', '']], 0, null, 0]));
     },
     grows: ['users'],
   },
-  'a node comes back and replays its log': {
+  'a node restarts and replays its log': {
     happens: async (cluster) => {
       cluster.kill('n3');
       cluster.start('n3');
@@ -494,14 +494,14 @@ async function fillUp(cluster: WatchedCluster): Promise<void> {
     await cluster.result(Promise.all(Array.from({ length: 10 }, () => client.queue().enqueue(body))));
 }
 
-describe('metrics move', () => {
-  it('each in one of these tests, of metrics-process.test.ts, or of users.test.ts', () => {
+describe('node metrics', () => {
+  it('covers every metric in a scenario here, in the process metric tests or in the login tests', () => {
     const tested = [...Object.values(DEEDS).flatMap(({ grows }) => grows), ...PROCESS_METRICS, ...LOGIN_METRICS];
     expect([...tested].sort()).to.deep.equal(Object.keys(METRICS).sort());
   });
 
   Object.entries(DEEDS).forEach(([deed, { happens, grows, options }], nth) => {
-    describe(`when ${deed}:`, () => {
+    describe(`metrics that increase when ${deed}`, () => {
       let grown: ReadonlySet<string>;
 
       before(async () => {
@@ -522,7 +522,7 @@ describe('metrics move', () => {
     });
   });
 
-  it('with the members: who joins gets rows, who has left has none', async () => {
+  it('adds series for a member that joins, and removes them when it leaves', async () => {
     const cluster = new WatchedCluster(SEED);
     cluster.start(...cluster.ids);
     await lead(cluster, 'n1', 'c', 's0');

@@ -12,7 +12,7 @@ type ProcessMetric = (typeof PROCESS_METRICS)[number];
 /** Attempts to use more of something: the collector may take away what was made for it. */
 const ATTEMPTS_MAX = 100;
 
-describe('metrics of a process', () => {
+describe('process metrics', () => {
   let metrics: Metrics;
   let waste: unknown[];
 
@@ -42,32 +42,32 @@ describe('metrics of a process', () => {
     expect.fail(`${name} has not grown`);
   }
 
-  it('start_time_seconds is a moment in the past', () => {
+  it('reports a start_time_seconds in the past', () => {
     expect(value('start_time_seconds'))
       .to.be.above(1.7e9)
       .and.at.most(Date.now() / 1000);
   });
 
-  it('disk_free_bytes is a part of disk_size_bytes', () => {
+  it('reports disk_free_bytes of at most disk_size_bytes', () => {
     expect(value('disk_free_bytes')).to.be.within(1, value('disk_size_bytes'));
   });
 
-  it('cpu_seconds_total grows with work', () => {
+  it('increases cpu_seconds_total with CPU work', () => {
     growsBy('cpu_seconds_total', () => Array.from({ length: 100_000 }, Math.random).sort(), 'user');
     expect(value('cpu_seconds_total', 'system')).to.be.above(0);
   });
 
-  it('resident_memory_bytes and external_memory_bytes grow with buffers', () => {
+  it('increases resident_memory_bytes and external_memory_bytes when buffers are allocated', () => {
     growsBy('external_memory_bytes', () => Buffer.alloc(1 << 20, 1));
     growsBy('resident_memory_bytes', () => Buffer.alloc(4 << 20, 1));
   });
 
-  it('heap_used_bytes and heap_total_bytes grow with objects', () => {
+  it('increases heap_used_bytes and heap_total_bytes when objects are allocated', () => {
     growsBy('heap_used_bytes', () => Array.from({ length: 10_000 }, (_, i) => ({ i })));
     growsBy('heap_total_bytes', () => Array.from({ length: 100_000 }, (_, i) => ({ i })));
   });
 
-  it('event_loop_delay_seconds tells how long the loop stood still, beyond the interval of the looks', async () => {
+  it('reports in event_loop_delay_seconds how long the event loop was blocked beyond the sampling interval', async () => {
     const looks = () => value('event_loop_delay_seconds', '', '_count');
     while (looks() < 2) await sleep(5);
     const before = value('event_loop_delay_seconds', '', '_sum');

@@ -49,8 +49,8 @@ function clusterBut(...down: string[]): FakeCluster {
 const run = (cluster: FakeCluster, line: string, keeper: FakeKeeper | null = null): Promise<Reply> =>
   execute(line, contextOf(cluster, keeper), new AbortController().signal);
 
-describe('the word metrics', () => {
-  it('turns the pages of nodes that have more than one answer holds', async () => {
+describe('`metrics` command', () => {
+  it('fetches all pages from a node whose metrics exceed one response', async () => {
     const cluster = new FakeCluster({
       metrics: ({ argument }: Asked) => {
         const { from } = argument as { from: number };
@@ -68,7 +68,7 @@ describe('the word metrics', () => {
     }
   });
 
-  it('asks every node with the pattern, and has a row for each value', async () => {
+  it('queries every node with the pattern, and returns one row per value', async () => {
     const cluster = clusterBut();
     const { result } = await run(cluster, 'metrics disk_*');
     expect(cluster.asked.map(({ argument, options }) => [options?.node, argument])).to.deep.equal(
@@ -83,7 +83,7 @@ describe('the word metrics', () => {
     });
   });
 
-  it('asks one node that is named, and says who answered', async () => {
+  it('queries only the specified node, and reports which node responded', async () => {
     const cluster = clusterBut();
     const reply = await run(cluster, 'metrics @n2');
     expect(cluster.asked.map(({ argument, options }) => [options?.node, argument])).to.deep.equal([
@@ -93,7 +93,7 @@ describe('the word metrics', () => {
     expect(reply.result).to.have.length(FOLLOWER.length);
   });
 
-  it('tells of a node that does not answer that it is not up, whatever the pattern', async () => {
+  it('reports `concord_up` 0 for an unreachable node, regardless of the pattern', async () => {
     const { result } = await run(clusterBut('n3'), 'metrics disk');
     expect((result as { node: string }[]).filter(({ node }) => node === 'n3')).to.deep.equal([
       { node: 'n3', name: 'concord_up', labels: {}, value: 0 },
@@ -106,14 +106,14 @@ describe('the word metrics', () => {
     expect(killed.result).to.deep.include({ node: 'n2', name: 'concord_up', labels: {}, value: 0 });
   });
 
-  it('fails when nobody answers, or when a node refuses the question', async () => {
+  it('fails if no node responds, or if a node rejects the query', async () => {
     expect((await run(clusterBut('n1', 'n2', 'n3'), 'metrics')).error?.code).to.equal('UNREACHABLE');
     expect((await run(clusterBut('n2'), 'metrics @n2')).error?.code).to.equal('UNREACHABLE');
     const crowded = new FakeCluster({ metrics: new ConcordError('INVALID', '2500 values are more than one answer') });
     expect((await run(crowded, 'metrics')).error).to.include({ code: 'INVALID' });
   });
 
-  it('answers programs with exact numbers', async () => {
+  it('outputs exact numbers in JSON', async () => {
     const json = JSON.parse(renderJson(await run(clusterBut(), 'metrics @n2')));
     expect(json).to.include({ command: 'metrics @n2', ok: true, error: null, node: 'n2' });
     expect(json.result[3]).to.deep.equal({
@@ -124,7 +124,7 @@ describe('the word metrics', () => {
     });
   });
 
-  it('shows people a column for each node and one for limits, in the order of the catalogue', async () => {
+  it('prints a table with one column per node and one for limits, in registry order', async () => {
     expect(renderText(await run(clusterBut('n3'), 'metrics'), 'metrics').split('\n')).to.deep.equal([
       'metric                                                n1      n2         n3  limit',
       'up                                                    -       1          0   -',
@@ -138,14 +138,14 @@ describe('the word metrics', () => {
     expect(renderText(await run(new FakeCluster({ metrics: [] }), 'metrics nothing'), 'metrics')).to.equal('(none)');
   });
 
-  it('shows limits alone when they alone are meant', async () => {
+  it('prints a row for a limit even if only the limit matches the pattern', async () => {
     const limits = new FakeCluster({ metrics: [row('commands_parked_limit', {}, 16_384)] });
     expect(renderText(await run(limits, 'metrics *_limit @n1'), 'metrics')).to.equal(
       'metric           n1  limit\ncommands_parked   -  16.4k',
     );
   });
 
-  it('shows a screen of 80 columns everything that a person looks for', async () => {
+  it('shows names, values and limits within an 80-column screen', async () => {
     const look = lookOf({ ascii: false, colour: false });
     const rows = replyRows(await run(clusterBut('n3'), 'metrics'), 78, look);
     const lines = rows.map((one) => rowText(one, look).trimEnd());
@@ -156,13 +156,13 @@ describe('the word metrics', () => {
     expect(lines[6]).to.match(/^ +disk_sync_seconds\{quantile=0\.99\} +3\.25ms +420us/);
   });
 
-  it('has a pattern that need not be quoted, and no more than one', () => {
+  it('accepts at most one pattern, with or without quotes', () => {
     expect(parse('metrics disk_*_seconds')).to.deep.include({ arguments: { pattern: 'disk_*_seconds' } });
     expect(parse('metrics("*sync?")')).to.deep.include({ arguments: { pattern: '*sync?' } });
     expect(() => parse('metrics a b')).to.throw(/too many arguments/);
   });
 
-  it('completes the names of metrics, each with its help', () => {
+  it('completes metric names with their help text', () => {
     const { from, candidates } = complete('metrics disk_s', 14, NO_NAMES);
     expect(from).to.equal(8);
     expect(candidates.map(({ text }) => text)).to.deep.equal(['disk_sync_seconds', 'disk_size_bytes', 'disk_space']);

@@ -9,8 +9,8 @@ import { METRIC_PREFIX, METRICS, type MetricRow } from '../../protocol/metrics.j
 import { OPERATIONS } from '../../protocol/operations.js';
 import { failureOf } from './failure.js';
 
-describe('the catalogue of metrics', () => {
-  it('has help and a unit for every one, and names in the style of Prometheus', () => {
+describe('metric definitions', () => {
+  it('gives every metric a help text, a unit and a Prometheus-style name', () => {
     for (const [name, { kind, unit, help }] of Object.entries(METRICS)) {
       expect(name, name).to.match(/^[a-z]+(_[a-z]+)*$/);
       expect(help, name).to.match(/^[A-Z0-9].*\.$/);
@@ -21,12 +21,12 @@ describe('the catalogue of metrics', () => {
     }
   });
 
-  it('has no name that could be a part of another', () => {
+  it('uses no name that ends in `_sum`, `_count`, `_bucket` or `_limit`', () => {
     for (const name of Object.keys(METRICS)) expect(name).to.not.match(/_(sum|count|bucket|limit)$/);
   });
 });
 
-describe('the registry of metrics', () => {
+describe('metrics registry', () => {
   let metrics: Metrics;
 
   beforeEach(() => {
@@ -40,7 +40,7 @@ describe('the registry of metrics', () => {
     return `${name.slice(METRIC_PREFIX.length)}${pairs.length === 0 ? '' : `{${pairs.join(',')}}`} ${value}`;
   };
 
-  it('reads counters and gauges when it is asked, not before', () => {
+  it('reads counters and gauges only when queried', () => {
     let reads = 0;
     metrics.add('keepalives_total', {}, () => ++reads);
     expect(reads).to.equal(0);
@@ -48,15 +48,15 @@ describe('the registry of metrics', () => {
     expect(metrics.rows()).to.deep.equal([['concord_keepalives_total', {}, 2]]);
   });
 
-  it('tells what may not grow beyond a limit beside that limit', () => {
+  it('reports a bounded gauge together with its limit', () => {
     metrics.limited('reads_waiting', { group: 's0' }, 100, () => 7);
     expect(told()).to.deep.equal(['reads_waiting{group=s0} 7', 'reads_waiting_limit{group=s0} 100']);
   });
 
-  it('tells of a histogram quantiles, sum and count, and its buckets to who names them', () => {
+  it("reports a histogram's quantiles, sum and count, and its buckets only on request", () => {
     const times = new Durations();
     metrics.histogram('read_seconds', { group: 'c' }, times);
-    expect(told(), 'of none').to.deep.equal(['read_seconds_sum{group=c} 0', 'read_seconds_count{group=c} 0']);
+    expect(told(), 'empty histogram').to.deep.equal(['read_seconds_sum{group=c} 0', 'read_seconds_count{group=c} 0']);
     for (const ms of [1, 1, 1, 50]) times.recordMs(ms);
     expect(told()).to.deep.equal([
       'read_seconds{group=c,quantile=0.5} 0.001024',
@@ -74,7 +74,7 @@ describe('the registry of metrics', () => {
     ]);
   });
 
-  it('tells of a tally what it has counted', () => {
+  it("reports a tally's counts by operation and outcome", () => {
     const tally = new Tally();
     metrics.tally('commands_total', tally);
     expect(told()).to.deep.equal([]);
@@ -88,7 +88,7 @@ describe('the registry of metrics', () => {
     ]);
   });
 
-  it('tells of what clients named as much as it is told, and only so many names', () => {
+  it('reports series for user-chosen names, up to a maximum number of names', () => {
     const names = ['build', 'a lock'];
     metrics.named('lock_contended_seconds', 'lock', () => names.map((name, i) => [i + 0.5, name]));
     expect(told()).to.deep.equal(['lock_contended_seconds{lock=build} 0.5', 'lock_contended_seconds{lock=a lock} 1.5']);
@@ -96,7 +96,7 @@ describe('the registry of metrics', () => {
     expect(told()).to.have.length(32);
   });
 
-  it('has rows for the members that there are, also those that came later', () => {
+  it('reports series for the current members, including members that joined later', () => {
     const there = ['n2', 'n3'];
     const members = metrics.each('peer', () => there);
     members.add('member_up', (peer) => Number(peer !== 'n3'));
@@ -112,7 +112,7 @@ describe('the registry of metrics', () => {
     ]);
   });
 
-  it('tells everything in the order of the catalogue, whatever came first', () => {
+  it('lists metrics in definition order, regardless of registration order', () => {
     metrics.histogram('disk_batch_bytes', {}, new Histogram());
     metrics.add('member_up', { peer: 'n2' }, () => 1);
     metrics.add('term', { group: 's0' }, () => 3);
@@ -121,7 +121,7 @@ describe('the registry of metrics', () => {
     expect(names).to.deep.equal(['up', 'term', 'disk_batch_bytes_sum', 'disk_batch_bytes_count', 'member_up']);
   });
 
-  it('refuses an answer that would be too large, and says what to do', () => {
+  it('rejects a query with too many results, and suggests a pattern', () => {
     for (let i = 0; i < 4001; i++) metrics.add('term', { group: `s${i}` }, () => i);
     metrics.add('up', {}, () => 1);
     const error = failureOf(() => metrics.rows());
@@ -130,7 +130,7 @@ describe('the registry of metrics', () => {
     expect(told('up')).to.deep.equal(['up 1']);
   });
 
-  it('comes in pages, each of which fits an answer', () => {
+  it('splits results into pages that each fit one response', () => {
     for (let i = 0; i < 4500; i++) metrics.add('term', { group: `s${i}` }, () => i);
     const pages = [metrics.page('term', 0)];
     for (let next = pages[0]?.next; next != null; next = pages.at(-1)?.next) pages.push(metrics.page('term', next));
@@ -138,7 +138,7 @@ describe('the registry of metrics', () => {
     expect(pages.flatMap(({ rows }) => rows.map(([, , value]) => value))).to.deep.equal([...Array(4500).keys()]);
   });
 
-  it('has no room for series without end', () => {
+  it('limits the total number of registered series', () => {
     const add = () => {
       for (let i = 0; i < 100_000; i++) metrics.add('term', { group: `s${i}` }, () => i);
     };
@@ -146,10 +146,10 @@ describe('the registry of metrics', () => {
   });
 });
 
-describe('a pattern for names', () => {
+describe('metric name pattern', () => {
   const meant = (pattern: string, name: string) => matcherOf(pattern)(METRIC_PREFIX + name);
 
-  it('without * and ? is looked for anywhere', () => {
+  it('matches a substring if the pattern has no wildcard', () => {
     expect(meant('', 'up')).to.equal(true);
     expect(meant('sync', 'disk_sync_seconds_count')).to.equal(true);
     expect(meant('concord_disk', 'disk_sync_seconds')).to.equal(true);
@@ -157,7 +157,7 @@ describe('a pattern for names', () => {
     expect(meant('.', 'up')).to.equal(false);
   });
 
-  it('with them fits the whole name, with its prefix or without', () => {
+  it('matches the whole name, with or without its prefix, if the pattern has a wildcard', () => {
     expect(meant('disk_*', 'disk_sync_seconds')).to.equal(true);
     expect(meant('concord_disk_*_seconds', 'disk_sync_seconds')).to.equal(true);
     expect(meant('disk_*_seconds', 'disk_sync_seconds_count')).to.equal(false);
@@ -167,7 +167,7 @@ describe('a pattern for names', () => {
     expect(meant('*', '')).to.equal(true);
   });
 
-  it('means what the regular expression of the same sense means', () => {
+  it('matches the same names as the equivalent regular expression', () => {
     const letters = fc.string({ unit: fc.constantFrom('a', 'b', '_'), maxLength: 12 });
     const patterns = fc.string({ unit: fc.constantFrom('a', 'b', '*', '?'), maxLength: 8 });
     fc.assert(
@@ -179,12 +179,12 @@ describe('a pattern for names', () => {
     );
   });
 
-  it('is soon decided, however many stars it has', () => {
+  it('avoids exponential backtracking for a pattern with many stars', () => {
     expect(meant('*a'.repeat(127), 'a'.repeat(120))).to.equal(false);
   });
 });
 
-describe('counting leaderships', () => {
+describe('leadership counters', () => {
   let counts: Leadership;
   const counted = () => ({ started: counts.started, won: counts.won, lost: counts.lost, changes: counts.changes });
   const see = (term: number, vote: string, leader: string, repairing = false) =>
@@ -194,7 +194,7 @@ describe('counting leaderships', () => {
     counts = new Leadership('n1', 3);
   });
 
-  it('counts an election that it stood in, won, and lost its office in', () => {
+  it('counts an election that the node started and won, and the later loss of leadership', () => {
     see(4, 'n1', '');
     expect(counted()).to.deep.equal({ started: 1, won: 0, lost: 0, changes: 0 });
     see(4, 'n1', 'n1');
@@ -203,20 +203,20 @@ describe('counting leaderships', () => {
     expect(counted()).to.deep.equal({ started: 1, won: 1, lost: 1, changes: 1 });
   });
 
-  it('counts no election for votes given to others, nor for one before the start', () => {
+  it('counts no election for a vote for another node, or for a term from before startup', () => {
     see(3, 'n1', '');
     see(4, 'n2', 'n2');
     see(5, '', 'n3');
     expect(counted()).to.deep.equal({ started: 0, won: 0, lost: 0, changes: 2 });
   });
 
-  it('counts no election of one that enters a term without standing in it, being under repair', () => {
+  it('counts no election if a node under repair enters a term without campaigning', () => {
     see(4, 'n1', '', true);
     see(5, 'n2', 'n2');
     expect(counted()).to.deep.equal({ started: 0, won: 0, lost: 0, changes: 1 });
   });
 
-  it('counts an election again for each term, and a leader again only in another', () => {
+  it('counts one election per term, and at most one leader change per term', () => {
     see(4, 'n1', '');
     see(5, 'n1', '');
     see(6, 'n2', 'n2');
@@ -226,7 +226,7 @@ describe('counting leaderships', () => {
     expect(counted()).to.deep.equal({ started: 2, won: 0, lost: 0, changes: 2 });
   });
 
-  it('counts what it lost and won again within a turn', () => {
+  it('counts a leadership that is lost and regained within one loop iteration', () => {
     see(4, 'n1', 'n1');
     see(6, 'n1', 'n1');
     expect(counted()).to.deep.equal({ started: 2, won: 2, lost: 1, changes: 2 });

@@ -36,24 +36,24 @@ function mistakes(query: string): string[] {
   }
   // Those that a pattern leaves out.
   for (const [, names = ''] of query.matchAll(/concord_\(([a-z_|]+)\)/g))
-    for (const name of names.split('|')) if (!(name in METRICS)) wrong.push(`no metric concord_${name} to leave out`);
+    for (const name of names.split('|')) if (!(name in METRICS)) wrong.push(`no metric concord_${name} to exclude`);
   return wrong;
 }
 
-describe('what Prometheus and Grafana are asked', () => {
+describe('Prometheus alerts and Grafana dashboard', () => {
   const { groups } = parse(text('prometheus/alerts.yml')) as { groups: { rules: Rule[] }[] };
   const { panels } = JSON.parse(text('grafana/concord.json')) as { panels: Panel[] };
 
-  it('is found out when it is wrong', () => {
+  it('detects unknown metrics and labels in a query', () => {
     expect(mistakes('sum(concord_read_seconds_bucket{job="x", group="c"})')).to.deep.equal([]);
     expect(mistakes('concord_leaders + concord_read_seconds')).to.have.length(2);
     expect(mistakes('concord_leads{queue="a"}')).to.deep.equal(['concord_leads has no queue']);
     expect(mistakes('{__name__!~"concord_(log_runs|log_walks)"}')).to.deep.equal([
-      'no metric concord_log_walks to leave out',
+      'no metric concord_log_walks to exclude',
     ]);
   });
 
-  it('is there, for every alert, which says what to do', () => {
+  it('uses valid metrics in every alert, and gives each alert a summary and a description', () => {
     for (const { alert, expr, annotations } of groups.flatMap(({ rules }) => rules)) {
       expect(mistakes(expr), alert).to.deep.equal([]);
       expect(annotations.summary, alert).to.be.a('string');
@@ -61,7 +61,7 @@ describe('what Prometheus and Grafana are asked', () => {
     }
   });
 
-  it('is there, for every panel, in the order of the questions', () => {
+  it('uses valid metrics in every panel, and lists the dashboard sections in the expected order', () => {
     for (const { title, targets = [] } of panels)
       for (const { expr } of targets) expect(mistakes(expr), title).to.deep.equal([]);
     const questions = panels.filter(({ targets }) => targets === undefined).map(({ title }) => title);

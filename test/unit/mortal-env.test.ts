@@ -32,12 +32,12 @@ const handlers = (name: string): SocketHandlers => ({
   close: () => closed.push(name),
 });
 
-describe('a mortal environment', () => {
+describe('killable client environment', () => {
   beforeEach(() => {
     closed.length = 0;
   });
 
-  it('cuts every connection at its end, and tells their owners as of any other cut', async () => {
+  it('closes every connection when killed, and calls the close handler of each', async () => {
     const { env, open } = recorded();
     const world = mortalEnv(env);
     world.env.network.connect('a:1', handlers('a'));
@@ -49,7 +49,7 @@ describe('a mortal environment', () => {
     expect(closed).to.have.members(['a', 'b']);
   });
 
-  it('lets none come up afterwards', async () => {
+  it('closes a connection that is opened after the kill', async () => {
     const { env, open } = recorded();
     const world = mortalEnv(env);
     world.kill();

@@ -8,7 +8,7 @@ import { newcomer } from './map-words.js';
 
 const IDS = ['n1', 'n2', 'n3', 'n4'];
 
-describe('a shard that is wanted elsewhere', () => {
+describe('moving the replicas of a shard', () => {
   let world: GroupsWorld;
 
   const leaderOf = (group: string) => IDS.find((id) => world.replica(id, group).raft.settled) ?? '';
@@ -56,13 +56,13 @@ describe('a shard that is wanted elsewhere', () => {
     world.until(() => placement()?.epoch === epoch + 1 && placement()?.settled === true);
   }
 
-  it('is brought there by its leader', () => {
+  it('changes the voters of the shard to the nodes in the cluster map', () => {
     moved('n1', 'n2', 'n3');
     moved('n2', 'n3', 'n4');
     expect(voters()).to.deep.equal(['n2', 'n3', 'n4']);
   });
 
-  it('is not there while a change is under way that was begun when it was wanted elsewhere', () => {
+  it('does not report a move as complete while a membership change for an earlier placement is in progress', () => {
     moved('n1', 'n2', 'n3');
     world.lead('n1', 's0');
     const onMap = () => world.node(leaderOf('c')).map.placement('s0');
@@ -74,13 +74,13 @@ describe('a shard that is wanted elsewhere', () => {
     enter(placeEntry([['s0', epoch + 1, ['n1', 'n2', 'n3'], '']]));
     world.until(() => onMap()?.epoch === epoch + 2);
     world.pass(50);
-    expect(onMap()?.settled, 'n4 may still get its part').to.equal(false);
+    expect(onMap()?.settled, 'n4 can still become a voter').to.equal(false);
     world.unreached.clear();
     world.until(() => onMap()?.settled === true);
     expect(now()).to.deep.equal({ voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] });
   });
 
-  it('is not brought back by one who leads it next and has not heard that more was wanted since', () => {
+  it("does not undo a move when a node with a stale cluster map becomes the shard's leader", () => {
     world.lead('n1', 'c');
     world.lead('n1', 's0');
     // It cannot get there before n2 hears no more.
@@ -90,7 +90,9 @@ describe('a shard that is wanted elsewhere', () => {
     world.unreached.add('n2/c');
     world.unreached.delete('n1/s0');
     world.until(() => world.node('n1').map.placement('s0')?.settled === true);
-    expect(world.node('n2').map.placement('s0')?.settled, 'n2 believes it is on its way').to.equal(false);
+    expect(world.node('n2').map.placement('s0')?.settled, 'the stale map on n2 shows the move as in progress').to.equal(
+      false,
+    );
     moved('n1', 'n2', 'n4');
     world.lead('n2', 's0');
     world.pass(5000);

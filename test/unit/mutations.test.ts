@@ -5,23 +5,23 @@ import { MUTATIONS } from '../mutations/mistakes.js';
 import type { Mutation } from '../mutations/mutation.js';
 import { projectRoot, simulatorFiles } from '../mutations/source.js';
 
-describe('the list of mutations', () => {
+describe('list of mutations (injected bugs)', () => {
   const root = projectRoot();
 
-  it('names each mutation once, in kebab-case', () => {
+  it('gives each mutation a unique kebab-case name', () => {
     const names = MUTATIONS.map(({ name }) => name);
     expect(new Set(names).size).to.equal(names.length);
     for (const name of names) expect(name).to.match(/^[a-z]+(-[a-z]+)*$/);
   });
 
-  it('says of each what was got wrong and where that is known from', () => {
+  it('describes the bug and names its source for each mutation', () => {
     for (const { name, mistake, source } of MUTATIONS) {
       expect(mistake, name).to.match(/^\p{Lu}.*\.$/u);
       expect(source, name).to.not.equal('');
     }
   });
 
-  it('holds no two that make the same edits', () => {
+  it('contains no two mutations with the same edits', () => {
     const edits = MUTATIONS.map((mutation) => JSON.stringify(mutation.edits));
     expect(new Set(edits).size).to.equal(edits.length);
   });

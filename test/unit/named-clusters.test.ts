@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { clustersFile, namedCluster } from '../../tui/named-clusters.js';
 import { DEFAULTS, type ShellOptions, withAddresses } from '../../tui/options.js';
 
-describe('a cluster by its name', () => {
+describe('named clusters', () => {
   let home = '';
   const before = { ...process.env };
   beforeEach(() => {
@@ -25,20 +25,20 @@ describe('a cluster by its name', () => {
   const connect = async (given: Partial<ShellOptions>, usual = true) =>
     (await withAddresses({ ...DEFAULTS, ...given }, usual)).connect;
 
-  it('stands in a file of the user, by the customs of XDG', () => {
+  it("locates clusters.yaml in the user's XDG configuration directory", () => {
     expect(clustersFile('/home/ann', '')).to.equal('/home/ann/.config/concord/clusters.yaml');
     expect(clustersFile('/home/ann', 'relative')).to.equal('/home/ann/.config/concord/clusters.yaml');
     expect(clustersFile('/home/ann', '/etc/ann')).to.equal('/etc/ann/concord/clusters.yaml');
   });
 
-  it('has its addresses there, in a line or a list', async () => {
+  it('resolves a name to addresses given as a comma-separated string or a list', async () => {
     written('prod: a:1, b:2\nstage: ["[::1]:3"]\n');
     expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1', 'b:2']);
     expect(await connect({ connect: ['stage'] })).to.deep.equal(['[::1]:3']);
     expect(await connect({ connect: ['c:4'] })).to.deep.equal(['c:4']);
   });
 
-  it('may have a file with the secret for it, which counts from where it is said, and less than a flag', async () => {
+  it('resolves secret_file relative to clusters.yaml, and lets --secret-file override it', async () => {
     written('prod: { nodes: "a:1,b:2", secret_file: prod.secret }\n');
     const login = async (given: Partial<ShellOptions>) =>
       (await withAddresses({ ...DEFAULTS, connect: ['prod'], ...given }, true)).login;
@@ -47,14 +47,14 @@ describe('a cluster by its name', () => {
     expect(await login({ secretFile: '/run/secret' })).to.deep.equal({ by: 'secret', file: '/run/secret' });
   });
 
-  it('may stand in UTF-16, as PowerShell writes it', async () => {
+  it('reads clusters.yaml in UTF-16 as written by PowerShell, and rejects invalid UTF-8', async () => {
     writeFileSync(clustersFile(), Buffer.from('\uFEFFprod: a:1\r\n', 'utf16le'));
     expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1']);
     writeFileSync(clustersFile(), Buffer.from('# n\u00E4chste\nprod: a:1\n', 'latin1'));
     expect(() => namedCluster('prod', clustersFile())).to.throw('line 1, column 4: invalid UTF-8');
   });
 
-  it('is told to be unknown, or written wrong, with what to do', () => {
+  it('reports an unknown name or a malformed entry, and suggests a fix', () => {
     const file = clustersFile();
     expect(() => namedCluster('prod', file)).to.throw(
       `nor a cluster name in ${file}; add "prod: host:port,..." to that file`,
@@ -67,7 +67,7 @@ describe('a cluster by its name', () => {
     expect(() => namedCluster('prod', file)).to.throw('expected lines such as');
   });
 
-  it('may be that of CONCORD_CONNECT, where nothing else is said and nothing is broken or measured', async () => {
+  it('uses CONCORD_CONNECT only if no option selects a cluster and the command allows a default cluster', async () => {
     written('prod: a:1\n');
     process.env['CONCORD_CONNECT'] = 'prod';
     expect(await connect({})).to.deep.equal(['a:1']);

@@ -33,8 +33,8 @@ function begun(group: string, from: Tables, into: Tables): void {
   for (const key of [...rows.keys()].sort()) into.feed(...(rows.get(key) as [Buffer, Buffer]));
 }
 
-describe('a new cluster from a backup', () => {
-  it('has one member, which has all shards, and sessions that are over', () => {
+describe('restoring a backup to a new cluster', () => {
+  it('leaves one member that hosts all shards, and expires the old sessions', () => {
     const before = new Tables();
     const { cluster: map, sessions } = coordinationMachine(before);
     const old = (id: string) => [id, `${id}:1`, `${id}-data`] as const;
@@ -53,7 +53,7 @@ describe('a new cluster from a backup', () => {
     expect([...left.all()].map(({ client, ttl_ms }) => [client, ttl_ms])).to.deep.equal([['worker', 0]]);
   });
 
-  it('never gives a number of a message again, not even in a queue that the backup does not know', () => {
+  it('never reuses a message ID, even in a queue that is not in the backup', () => {
     const before = new Tables();
     const ids = new MessageIds(before);
     ids.next('known');
@@ -65,7 +65,7 @@ describe('a new cluster from a backup', () => {
     expect(next.next('made after the backup')).to.equal(LEAP + 1);
   });
 
-  it('never gives a version of a key again, not even of one that was forgotten or is new', () => {
+  it('never reuses a key version, even for a deleted or new key', () => {
     const before = new Tables();
     const values = new Values();
     const keys = new Entries(before, values);
@@ -80,7 +80,7 @@ describe('a new cluster from a backup', () => {
   });
 
   for (const floor of [0, 5])
-    it(`rejects all tokens of the old cluster in a shard whose floor was ${floor}`, () => {
+    it(`rejects all fencing tokens of the old cluster in a shard whose token low-water mark was ${floor}`, () => {
       const before = new Tables();
       const old = new Fences(before);
       old.raise(floor);
@@ -97,7 +97,7 @@ describe('a new cluster from a backup', () => {
       ]);
     });
 
-  it('rejects the token of a lock that was held in the backup, even before its session has ended', () => {
+  it('rejects the fencing token of a lock held in the backup, even before its session has ended', () => {
     const before = new Tables();
     const old = new Replica(coordinationMachine(before).machine);
     const session = answer(old.run(0, 0, 'session.open', ['worker', 10_000]).outcome) as number;
@@ -111,12 +111,12 @@ describe('a new cluster from a backup', () => {
     expect(new Replica(machine).look('lock.fence', ['held', token])).to.deep.equal([false, INDEX]);
   });
 
-  it('leaves alone what is not about the cluster, sessions or numbers', () => {
+  it('does not change rows unrelated to membership, sessions or counters', () => {
     const row = [Buffer.from('fences.seen\0lock'), encode(7)] as const;
     expect(changesFor(CLUSTER, INDEX)(...row)).to.deep.equal(row);
   });
 
-  it('goes on behind all entries of the old cluster, with one voter', () => {
+  it('continues at a log index above all entries of the old cluster, with one voter', () => {
     const configuration = { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] };
     const head = newHead({ space: 9, index: 40, term: 3, time: 1000, configuration, rows: 2 }, CLUSTER, 1);
     const alone = { voters: ['m1'], outgoing: [], learners: [] };

@@ -21,7 +21,7 @@ election_ms: 3000
 /** A certificate takes three files, which are not read here. */
 const CERTIFIED = { cert: 'node.crt', key: 'node.key', ca: 'ca.crt' };
 
-describe("a node's configuration", () => {
+describe('node configuration', () => {
   let folder: string;
   let path: string;
 
@@ -46,10 +46,10 @@ describe("a node's configuration", () => {
       expect(error).to.have.property('code', 'BAD_CONFIG');
       return (error as Error).message;
     }
-    return 'nothing is wrong';
+    return 'no error';
   }
 
-  it('begins with a backup on one node, which needs no peers', () => {
+  it('accepts --from only for a single-node cluster, and does not require peers with it', () => {
     const from = '/tmp/all.backup';
     expect(read({ ...FLAGS, peers: undefined, from })).to.include({ from });
     expect(read({ ...FLAGS, peers: 'n1=127.0.0.1:7101', from })).to.include({ from });
@@ -57,7 +57,7 @@ describe("a node's configuration", () => {
     expect(complaint({ ...FLAGS, peers: undefined, join: '127.0.0.1:7102', from })).to.contain('list only n1');
   });
 
-  it('is complete with the flags that have no default', () => {
+  it('fills in defaults if only the required flags are given', () => {
     expect(read(FLAGS)).to.deep.equal({
       id: 'n1',
       cluster: 'concord',
@@ -105,17 +105,17 @@ describe("a node's configuration", () => {
     });
   });
 
-  it('lets a node that is none of the first members join through them', () => {
+  it('uses the peers as join addresses if the node is not an initial member', () => {
     const { peers, join } = read({ ...FLAGS, id: 'n9' });
     expect([...peers.keys()]).to.deep.equal([]);
     expect(join).to.deep.equal(['127.0.0.1:7101', '127.0.0.1:7102', '127.0.0.1:7103']);
   });
 
-  it('needs another port for HTTP', () => {
+  it('rejects an HTTP address that equals the listen address', () => {
     expect(() => read({ ...FLAGS, http: FLAGS.listen })).to.throw('http: must use a different port than listen');
   });
 
-  it('may stand in a file, whose paths are made absolute', () => {
+  it('reads settings from a file, and resolves relative paths against its directory', () => {
     const { id, cluster, data, peers, election_ms, heartbeat_ms } = read({}, FILE);
     expect({ id, cluster, data, election_ms, heartbeat_ms }).to.deep.equal({
       id: 'n2',
@@ -127,7 +127,7 @@ describe("a node's configuration", () => {
     expect([...peers.keys()]).to.deep.equal(['n1', 'n2']);
   });
 
-  it('takes flags over the file', () => {
+  it('lets flags override the file', () => {
     const flags = {
       id: 'n1',
       cluster: 'flagged',
@@ -151,13 +151,13 @@ describe("a node's configuration", () => {
     expect([...read({ peers: PEERS }, FILE).peers.keys()]).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
-  it('names a member instead of all, to join a cluster that is there', () => {
+  it('accepts join addresses instead of peers', () => {
     const { peers, join: members } = read({ ...FLAGS, peers: undefined, join: '127.0.0.1:7102, 127.0.0.1:7103' });
     expect(peers.size).to.equal(0);
     expect(members).to.deep.equal(['127.0.0.1:7102', '127.0.0.1:7103']);
   });
 
-  it('takes faults only when told to, by flag or file; to hold writes is one of them', () => {
+  it('enables fault injection only by flag or file, and faults_hold_writes implies faults', () => {
     const faults = (words: string[], file: string) => {
       writeFileSync(path, file);
       const { faults, faults_hold_writes } = readConfig([...words, '--config', path], '1.2.3');
@@ -170,7 +170,7 @@ describe("a node's configuration", () => {
     expect(faults([], `${FILE}faults_hold_writes: true\n`)).to.deep.equal([true, true]);
   });
 
-  it('may stand in variables, which count more than the file and less than flags', () => {
+  it('lets environment variables override the file, and flags override environment variables', () => {
     writeFileSync(path, FILE);
     const variables = {
       CONCORD_NODE_CONFIG: path,
@@ -192,13 +192,13 @@ describe("a node's configuration", () => {
     });
   });
 
-  it('takes no notice of variables that others make up, and tells of them', () => {
+  it('ignores unknown CONCORD_NODE_ environment variables, and lists them', () => {
     const variables = { CONCORD_NODE_PORT: 'tcp://10.0.0.1:7101', CONCORD_NODE_CONFIG: '' };
     const argv = Object.entries(FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
     expect(readTold(argv, '1', { variables, addresses: [] }).strange).to.deep.equal(['CONCORD_NODE_PORT']);
   });
 
-  it('can be shown, each value with its origin', () => {
+  it('prints each setting with its value and origin for --check', () => {
     const argv = Object.entries(FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
     const told = readTold([...argv, '--check'], '1', { variables: {}, addresses: [] });
     expect(told.check).to.equal(true);
@@ -208,7 +208,7 @@ describe("a node's configuration", () => {
     expect(toldText(told)).to.match(/^peers +n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103 +--peers$/m);
   });
 
-  it('lets others in when it has a certificate, or when it is told to ask nobody', () => {
+  it('allows a non-loopback listen address with a certificate or --insecure', () => {
     const open = { ...FLAGS, listen: '10.0.0.11:7101' };
     const { cert, key, ca } = read({ ...open, ...CERTIFIED });
     expect([cert, key, ca]).to.deep.equal([resolve('node.crt'), resolve('node.key'), resolve('ca.crt')]);
@@ -217,25 +217,25 @@ describe("a node's configuration", () => {
     ).to.have.property('insecure', true);
   });
 
-  describe('tells others where it is reached', () => {
+  describe('advertised address when listening on 0.0.0.0', () => {
     const everywhere = ['--id', 'n1', '--data', 'd', '--join', 'a:1', '--listen', '0.0.0.0:7101', '--insecure'];
     const at = (addresses: string[], ...more: string[]) =>
       readTold([...everywhere, ...more], '1', { variables: {}, addresses }).config.advertise;
 
-    it('by the one address that it has', () => {
+    it("defaults to the machine's only IPv4 address", () => {
       expect(at(['10.0.0.11', 'fd00::11'])).to.equal('10.0.0.11:7101');
     });
-    it('by what it is told, where it has several', () => {
+    it('requires --advertise if the machine has several addresses', () => {
       expect(at(['10.0.0.11', '10.1.0.11'], '--advertise', 'm1.example:7101')).to.equal('m1.example:7101');
       expect(() => at(['10.0.0.11', '10.1.0.11'])).to.throw(/advertise: set it to .*10.0.0.11:7101, 10.1.0.11:7101/);
     });
-    it('as its peers name it', () => {
+    it("uses the node's own entry in the peer list", () => {
       const flags = { id: 'n1', data: 'd', listen: '0.0.0.0:7101', peers: 'n1=10.1.0.11:7101', ...CERTIFIED };
       expect(read(flags).advertise).to.equal('10.1.0.11:7101');
     });
   });
 
-  describe('is refused', () => {
+  describe('validation', () => {
     for (const listen of [
       '0.0.0.0:7101',
       '192.168.0.1:7101',
@@ -244,101 +244,113 @@ describe("a node's configuration", () => {
       '10.0.0.1:1',
       '127.1:80',
     ])
-      it(`when it would listen on ${listen}: on the loopback only`, () => {
+      it(`rejects the non-loopback listen address ${listen} without a certificate`, () => {
         expect(complaint({ ...FLAGS, listen })).to.match(/^command line: listen: .*only on loopback/);
       });
 
     for (const listen of ['127.0.0.1', '127.0.0.1:', ':7101', '127.0.0.1:70000', 'localhost', '[::1]', '::1:7101'])
-      it(`when ${listen} is no address to listen on`, () => {
+      it(`rejects the malformed listen address ${listen}`, () => {
         expect(complaint({ ...FLAGS, listen })).to.match(/^command line: listen: /);
       });
 
-    it('not when it listens anywhere on the loopback', () => {
+    it('accepts any loopback listen address', () => {
       for (const listen of ['127.0.0.1:0', '127.8.9.10:7101', 'localhost:65535', '[::1]:7101'])
-        expect(complaint({ ...FLAGS, listen }), listen).to.equal('nothing is wrong');
+        expect(complaint({ ...FLAGS, listen }), listen).to.equal('no error');
     });
 
     const cases: [why: string, flags: Record<string, string | undefined>, complaint: RegExp][] = [
-      ['without an id', { id: undefined }, /^command line: id: /],
-      ['with an id that is no name', { id: '1n' }, /^command line: id: must be a letter followed by up to 31/],
-      ['without a folder', { data: undefined }, /^command line: data: /],
-      ['without peers', { peers: undefined }, /^command line: peers: /],
+      ['rejects a missing id', { id: undefined }, /^command line: id: /],
       [
-        'when it would begin a cluster and join another',
+        'rejects an id that does not start with a letter',
+        { id: '1n' },
+        /^command line: id: must be a letter followed by up to 31/,
+      ],
+      ['rejects a missing data directory', { data: undefined }, /^command line: data: /],
+      ['rejects a missing peer list', { peers: undefined }, /^command line: peers: /],
+      [
+        'rejects peers combined with join',
         { join: '127.0.0.1:7102' },
         /^command line: peers: cannot be combined with join/,
       ],
-      ['when a peer has no name', { peers: '127.0.0.1:7101' }, /--peers.*name=host:port/],
-      ['when a peer has no port', { peers: `${PEERS},n4=127.0.0.1` }, /peers\.n4: must be host:port/],
-      ['when a peer is there twice', { peers: `${PEERS},n2=127.0.0.1:7109` }, /--peers.*n2 is listed twice/],
+      ['rejects a peer without a name', { peers: '127.0.0.1:7101' }, /--peers.*name=host:port/],
+      ['rejects a peer without a port', { peers: `${PEERS},n4=127.0.0.1` }, /peers\.n4: must be host:port/],
+      ['rejects a peer that is listed twice', { peers: `${PEERS},n2=127.0.0.1:7109` }, /--peers.*n2 is listed twice/],
       [
-        'when two peers are one',
+        'rejects two peers with the same address',
         { peers: `${PEERS},n4=127.0.0.1:7102` },
         /n2 and n4 have the same address 127.0.0.1:7102/,
       ],
-      ['when a peer has no good name', { peers: `${PEERS},4=127.0.0.1:7104` }, /^command line: peers\.4: /],
-      ['with a cluster name that holds a #', { cluster: 'a#b' }, /^command line: cluster: /],
-      ['with half a certificate', { cert: 'a', ca: 'b' }, /^command line: cert, key and ca must be set together/],
-      ['with a number that is none', { 'election-ms': 'soon' }, /--election-ms.*an integer/],
+      ['rejects a peer with an invalid name', { peers: `${PEERS},4=127.0.0.1:7104` }, /^command line: peers\.4: /],
+      ['rejects a cluster name that contains #', { cluster: 'a#b' }, /^command line: cluster: /],
       [
-        'with a budget for less log than four segments',
+        'rejects cert and ca without key',
+        { cert: 'a', ca: 'b' },
+        /^command line: cert, key and ca must be set together/,
+      ],
+      ['rejects a non-numeric value for an integer setting', { 'election-ms': 'soon' }, /--election-ms.*an integer/],
+      [
+        'rejects a log budget smaller than four segments',
         { 'log-budget': '1048576' },
         /^command line: log_budget must be at least 4 times segment_bytes/,
       ],
-      ['with a number out of bounds', { 'segment-bytes': '10' }, /^command line: segment_bytes: /],
-      ['with heartbeats too rare', { 'heartbeat-ms': '400' }, /heartbeat_ms must be at most a third of election_ms/],
-      ['with a flag that does not exist', { 'no-such': '1' }, /^command line: unknown option '--no-such'/],
+      ['rejects a number that is out of range', { 'segment-bytes': '10' }, /^command line: segment_bytes: /],
+      [
+        'rejects a heartbeat interval above a third of the election timeout',
+        { 'heartbeat-ms': '400' },
+        /heartbeat_ms must be at most a third of election_ms/,
+      ],
+      ['rejects an unknown flag', { 'no-such': '1' }, /^command line: unknown option '--no-such'/],
     ];
     for (const [why, flags, message] of cases)
       it(why, () => {
         expect(complaint({ ...FLAGS, ...flags })).to.match(message);
       });
 
-    it('with more members than may be', () => {
+    it('rejects more than 64 members', () => {
       const peers = Array.from({ length: 65 }, (_, i) => `n${i}=127.0.0.1:${7000 + i}`).join(',');
       expect(complaint({ ...FLAGS, peers })).to.match(/at most 64 members/);
     });
 
-    it('with words that nobody asked for', () => {
+    it('rejects positional arguments', () => {
       expect(() => readConfig(['--id', 'n1', 'start'], '1')).to.throw(ConcordError, /too many arguments/);
     });
 
-    it('with nothing that it has to know', () => {
+    it('lists every required setting that is missing', () => {
       expect(complaint({})).to.equal('command line: id: is required; listen: is required; data: is required');
     });
 
-    it('with all its mistakes named at once', () => {
+    it('reports all errors in one message', () => {
       const message = complaint({ ...FLAGS, id: '?', listen: '0.0.0.0:1', 'segment-bytes': '1' });
       for (const part of ['id: ', 'listen: ', 'segment_bytes: ']) expect(message).to.contain(part);
     });
 
     const files: [why: string, file: string | Buffer, complaint: RegExp][] = [
       [
-        'of another version',
+        'with an unsupported version',
         FILE.replace('version: 1', 'version: 2'),
         /version: must be 1: run the version of Concord/,
       ],
-      ['with a setting that does not exist', `${FILE}\nelection: 5\n`, /: election: unknown setting$/],
-      ['that is no YAML', '{', /node\.yaml: /],
-      ['in an older code page', Buffer.from(`${FILE}# é`, 'latin1'), /line 9, column 3: invalid UTF-8/],
-      ['that is no map', '- 1', /must contain a YAML map of settings/],
-      ['with a setting of another type', FILE.replace('3000', 'soon'), /election_ms: /],
+      ['with an unknown setting', `${FILE}\nelection: 5\n`, /: election: unknown setting$/],
+      ['that is not valid YAML', '{', /node\.yaml: /],
+      ['that is not valid UTF-8', Buffer.from(`${FILE}# é`, 'latin1'), /line 9, column 3: invalid UTF-8/],
+      ['that is not a YAML map', '- 1', /must contain a YAML map of settings/],
+      ['with a setting of the wrong type', FILE.replace('3000', 'soon'), /election_ms: /],
     ];
     for (const [why, file, message] of files)
-      it(`with a file ${why}, by the path of the file`, () => {
+      it(`rejects a file ${why}, and reports its path`, () => {
         const told = complaint({}, file);
         expect(told).to.match(message);
         expect(told).to.contain(path);
       });
 
-    it('by the flag or variable that overrides the file', () => {
+    it('names the flag or variable that overrode the file with an invalid value', () => {
       expect(complaint({ 'election-ms': '2' }, FILE)).to.match(/^command line: election_ms: must be/);
       expect(complaint({ 'heartbeat-ms': '2000' }, FILE)).to.contain(`command line and ${path}: heartbeat_ms`);
       const around = { variables: { CONCORD_NODE_ELECTION_MS: '2' }, addresses: [] };
       expect(() => readConfig(['--config', path], '1', around)).to.throw(/^CONCORD_NODE_ELECTION_MS: election_ms: /);
     });
 
-    it('with a file that is not there, by its path', () => {
+    it('rejects a missing file, and reports its path', () => {
       expect(() => readConfig(['--config', join(folder, 'missing.yaml')], '1')).to.throw(ConcordError, /missing\.yaml/);
     });
   });

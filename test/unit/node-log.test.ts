@@ -10,7 +10,7 @@ import { openNodeLog } from '../../node/observe/log.js';
 import { checkDestination } from '../../node/observe/log-destination.js';
 import { until } from '../integration/until.js';
 
-describe("a node's log", () => {
+describe('node log output', () => {
   let folder: string;
   const read = (name: string) => (fs.existsSync(join(folder, name)) ? fs.readFileSync(join(folder, name), 'utf8') : '');
   const events = (name: string) => [...read(name).matchAll(/"msg":"(.*?)"/g)].map(([, event]) => event);
@@ -25,18 +25,18 @@ describe("a node's log", () => {
     ['warn', ['peer down', 'internal error', 'audit']],
     ['error', ['internal error', 'audit']],
   ] as const)
-    it(`keeps audit records and events from the level ${log_level} up`, () => {
+    it(`writes audit records, and events at level ${log_level} or above`, () => {
       const log = openNodeLog(folder, 'n1', { log_level });
       for (const event of ['role', 'peer down', 'internal error', 'audit']) log.event(event, {});
       log.flush();
       expect(events('node.log')).to.deep.equal(expected);
     });
 
-  it('names the setting if the file cannot be opened', () => {
+  it('names the log_file setting in the error if the file cannot be opened', () => {
     expect(() => openNodeLog(folder, 'n1', { log_file: join(folder, 'no/such.log') })).to.throw(/such.log.*log_file/);
   });
 
-  it('rejects a directory, and a file in a missing directory other than the data directory', () => {
+  it('rejects a destination that is a directory, or is in a missing directory other than the data directory', () => {
     const data = join(folder, 'data');
     const missing = join(folder, 'no/such.log');
     expect(() => checkDestination(tmpdir(), '/var/lib/concord')).to.throw(/is a directory/);
@@ -45,7 +45,7 @@ describe("a node's log", () => {
     checkDestination(join(data, 'my.log'), data);
   });
 
-  it('warns in the previous file if it cannot reopen the path', async () => {
+  it('logs a warning to the old file if reopening the path fails', async () => {
     const log = openNodeLog(folder, 'n1');
     fs.renameSync(join(folder, 'node.log'), join(folder, 'node.log.1'));
     fs.mkdirSync(join(folder, 'node.log'));
@@ -73,7 +73,7 @@ describe("a node's log", () => {
     expect(read('node.log.old')).to.equal('older\n'.repeat(30));
   });
 
-  describe('in a process of its own @long', () => {
+  describe('in a child process @long', () => {
     /** `then` runs with the open log. */
     function start(then: string, before = '', settings = {}) {
       const program = `
@@ -85,14 +85,14 @@ describe("a node's log", () => {
     }
     const ONE_LINE = "log.event('starting', {}); log.flush()";
 
-    it('goes to standard output if that is the journal of systemd', async () => {
+    it('writes to standard output if that is the systemd journal', async () => {
       const journal = `const { dev, ino } = (await import('node:fs')).fstatSync(1, { bigint: true });
         process.env.JOURNAL_STREAM = dev + ':' + ino`;
       expect(await text(start(ONE_LINE, journal).stdout)).to.contain('"msg":"starting"');
       expect(fs.readdirSync(folder)).to.deep.equal([]);
     });
 
-    it("stays in node.log if systemd's variables are only inherited", async () => {
+    it('writes to node.log if the systemd variables are only inherited', async () => {
       const inherited = "Object.assign(process.env, { JOURNAL_STREAM: '8:1', SYSTEMD_EXEC_PID: process.ppid })";
       expect(await text(start(ONE_LINE, inherited).stdout)).to.equal('');
       expect(events('node.log')).to.deep.equal(['starting']);

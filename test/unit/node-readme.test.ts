@@ -13,7 +13,7 @@ function list(): string {
 }
 
 describe('node/docs/metrics.md', () => {
-  it('lists every metric as the catalogue has it, and no other', () => {
+  it('lists exactly the metrics in the registry', () => {
     const page = pageWith('node/docs/metrics.md', 'metrics', list());
     expect(page).to.equal(withPart(page, 'metrics', list()));
     const named = [...page.matchAll(/^\| `concord_(\w+)`/gm)].map((match) => match[1]);

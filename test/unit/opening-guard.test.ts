@@ -8,7 +8,7 @@ import { seeded, VirtualTime } from './virtual-time.js';
 
 const DATA = '/data/base/data.mdb';
 
-describe('the guard of an opening', () => {
+describe('crash-loop guard for opening the state store', () => {
   const time = new VirtualTime();
   let disk: SimulatedDisk;
 
@@ -16,7 +16,7 @@ describe('the guard of an opening', () => {
     const outcome: { error?: Error | null; value?: T } = {};
     make((error, value) => Object.assign(outcome, { error, value }));
     time.pass(0);
-    if (outcome.error !== null) throw outcome.error ?? new Error('no answer');
+    if (outcome.error !== null) throw outcome.error ?? new Error('the callback was not called');
     return outcome.value as T;
   }
   /** A process starts and is about to open the state store. */
@@ -47,20 +47,20 @@ describe('the guard of an opening', () => {
   beforeEach(makeStore);
 
   for (const operation of ['open', 'remove', 'syncFolder'] as const)
-    it(`does not fail if the disk has no space for ${operation}`, () => {
+    it(`does not fail if ${operation} fails because the disk is full`, () => {
       disk.faults.fail({ operation, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
       const opening = start();
       expect(opening.suspect).to.equal(false);
       end(opening);
     });
 
-  it('has nothing to guard where there is no state store yet', () => {
+  it('records no attempts if there is no state store yet', () => {
     disk = new SimulatedDisk(time);
     attempts(() => disk.kill());
     expect([start().suspect, disk.paths()]).to.deep.equal([false, []]);
   });
 
-  it('lets a state store be opened that was always loaded', () => {
+  it('does not flag a state store that always loads successfully', () => {
     for (let i = 0; i < 5; i++) {
       const opening = start();
       expect(opening.suspect).to.equal(false);
@@ -70,7 +70,7 @@ describe('the guard of an opening', () => {
     expect(disk.paths()).to.deep.equal([DATA]);
   });
 
-  it('gives a state store some chances, and then no more', () => {
+  it('flags a state store as suspect after the maximum number of failed attempts', () => {
     attempts(() => disk.kill());
     for (let i = 0; i < 3; i++) {
       expect(start().suspect).to.equal(true);
@@ -78,7 +78,7 @@ describe('the guard of an opening', () => {
     }
   });
 
-  it('forgets attempts that failed once one has come to its end', () => {
+  it('resets the count of failed attempts after a successful attempt', () => {
     start();
     disk.kill();
     end(start());
@@ -86,12 +86,12 @@ describe('the guard of an opening', () => {
     attempts(() => disk.kill());
   });
 
-  it('counts attempts that the power cut ended, whatever was not synced', () => {
+  it('counts attempts that ended in a power failure, even if unsynced writes are lost', () => {
     attempts(() => disk.crash({ random: seeded(1), fate: 'lost' }));
     expect(start().suspect).to.equal(true);
   });
 
-  it('takes no end cut short for more attempts', () => {
+  it('does not flag the state store after a crash while the attempt markers are being removed', () => {
     for (let steps = 1; steps < 14; steps++) {
       makeStore();
       for (let i = 1; i < ATTEMPTS_MAX; i++) {
@@ -105,7 +105,7 @@ describe('the guard of an opening', () => {
     }
   });
 
-  it('lets a new state store be opened once the damaged one is set aside', () => {
+  it('allows a new state store after the corrupt one is quarantined', () => {
     attempts(() => disk.kill());
     const opening = start();
     expect(opening.suspect).to.equal(true);
@@ -114,7 +114,7 @@ describe('the guard of an opening', () => {
     expect(start().suspect).to.equal(false);
   });
 
-  it('passes on what goes wrong with the marks', () => {
+  it('propagates an I/O error from writing the attempt markers', () => {
     disk.faults.fail({ operation: 'syncFolder', path: '/data/base', code: 'EIO' });
     expect(() => start()).to.throw(/EIO/);
   });

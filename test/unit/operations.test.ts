@@ -8,14 +8,14 @@ import { Replica } from './replica.js';
 
 const A = 11;
 
-describe('an operation', () => {
+describe('operation validation', () => {
   /** The first command of a session, with a body that may be anything. */
   const send = (operation: OperationName, argument: unknown, name = ''): Outcome | undefined =>
     new Replica(shardMachine('s0')).run(A, 1, operation, argument as never, { name }).outcome;
   const text = (outcome: Outcome | undefined): string =>
     outcome?.form === 'refusal' ? `${outcome.code}: ${outcome.message}` : `${outcome?.form}`;
 
-  it('is sent in its form', () => {
+  it('rejects a read sent as a command, and a command sent as a read', () => {
     expect(text(send('queue.size', []))).to.equal('INVALID: this operation is a read, but was sent as a command');
     const { machine } = coordinationMachine();
     const { number } = OPERATIONS['sem.set'];
@@ -24,14 +24,14 @@ describe('an operation', () => {
     );
   });
 
-  it('is about something that may be called so, whatever its argument', () => {
+  it('rejects an invalid queue name or key before checking the argument', () => {
     expect(text(send('queue.enqueue', [1], 'a\u0007'))).to.equal(
       'INVALID: a queue name must not contain control characters',
     );
     expect(text(send('line.read', [], ''))).to.match(/^INVALID: a key must have 1 to 255 characters/);
   });
 
-  it('rejects a malformed argument with the message that its declaration gives', () => {
+  it("rejects a malformed argument with the message from the operation's declaration", () => {
     expect(text(send('queue.enqueue', [1]))).to.equal(
       'INVALID: invalid argument for queue.enqueue: expected [body], with the body as bytes',
     );

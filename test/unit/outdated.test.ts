@@ -2,34 +2,34 @@
 import { expect } from 'chai';
 import { outdatedAmong } from '../../node/network/outdated.js';
 
-describe('a member of the first release', () => {
+describe('detection of members that run an older release', () => {
   const outdated = (said: Record<string, number>, met: Record<string, string>, ...votes: string[]) =>
     outdatedAmong(['n2', 'n3'], { said: new Map(Object.entries(said)), met, heard: new Map() }, 2, (id) =>
       votes.includes(id),
     );
 
-  it('holds up every group, for a group may move to it', () => {
+  it('reports an outdated non-voter, because any Raft group can move to it', () => {
     expect(outdated({ n2: 2, n3: 1 }, {}, 'n2')).to.equal('n3');
     expect(outdated({ n2: 2, n3: 2 }, {}, 'n2', 'n3')).to.equal('');
   });
 
-  it('may be one that has not been met yet: that holds up the groups in which it has a vote', () => {
+  it('reports a member of unknown version only if it is a voter in the Raft group', () => {
     expect(outdated({ n2: 2 }, {}, 'n2', 'n3')).to.equal('n3');
     expect(outdated({ n2: 2 }, {}, 'n2')).to.equal('');
   });
 
-  it('is none that was met by an earlier process of this node, and told its starts', () => {
+  it('does not report a member whose boot ID an earlier process of this node recorded', () => {
     expect(outdated({ n2: 2 }, { n3: '7-00cc' }, 'n2', 'n3')).to.equal('');
-    expect(outdated({ n2: 2, n3: 1 }, { n3: '7-00cc' }), 'unless it has gone back').to.equal('n3');
+    expect(outdated({ n2: 2, n3: 1 }, { n3: '7-00cc' }), 'unless the member was downgraded').to.equal('n3');
   });
 
-  it('is one that was met under a name from before what is new', () => {
+  it('reports a member whose recorded boot ID predates the required version', () => {
     const outdated = (start: string) =>
       outdatedAmong(['n3'], { said: new Map(), met: { n3: start }, heard: new Map() }, 3, () => true);
     expect([outdated('7-000000cc'), outdated('8-000000cc-3')]).to.deep.equal(['n3', '']);
   });
 
-  it('is none of which others say that it understands more, unless this node has heard otherwise from it', () => {
+  it('accepts the version that other nodes report for a member, unless the member itself reported an older one', () => {
     const heard = new Map([['n3', 2]]);
     const outdated = (said: [string, number][]) =>
       outdatedAmong(['n3'], { said: new Map(said), met: {}, heard }, 2, () => true);

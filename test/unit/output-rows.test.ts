@@ -21,11 +21,11 @@ const QUEUE = {
   settings: { concurrency: null, maxDeliver: 5, visibility: 30_000, dedupWindow: 300_000, paused: false },
 };
 
-describe('lines that have no answer', () => {
+describe('TUI output of commands without a reply', () => {
   const long = `write k ${'v'.repeat(200)}`;
   const rows = (entries: readonly OutputEntry[]) => outputRows(entries, 60, look, 0).map((row) => rowText(row, look));
 
-  it('say what became of them, however long they are', () => {
+  it('shows "queued" or "not run" even if the command line must be truncated', () => {
     const queued = { form: 'queued', id: 2, line: long, asked: false } as const;
     expect(rows([{ form: 'dropped', id: 1, line: long }, queued])).to.deep.equal([
       `› write k ${'v'.repeat(39)}…   not run`,
@@ -33,7 +33,7 @@ describe('lines that have no answer', () => {
     ]);
   });
 
-  it('leave room for the command that runs, however many wait', () => {
+  it('collapses a long list of queued commands, to leave space for the running command', () => {
     const entries = Array.from(
       { length: 600 },
       (_, id): OutputEntry => ({ form: 'queued', id, line: `write k${id} 5`, asked: false }),
@@ -48,8 +48,8 @@ describe('lines that have no answer', () => {
   });
 });
 
-describe('the answer to a command on the screen', () => {
-  it('goes on below between two words, whatever their colours', () => {
+describe('TUI output of a reply', () => {
+  it('wraps between words, regardless of their colours', () => {
     expect(shown('kill n3', { node: 'n3' }, 30)).to.deep.equal([
       '  ✓ killed n3: `start n3`',
       '    restarts it       n1 2.0ms',
@@ -61,7 +61,7 @@ describe('the answer to a command on the screen', () => {
     ]);
   });
 
-  it('is not an error where somebody gave the command up and nothing has come of it', () => {
+  it('shows a cancelled command as an error only if it may have taken effect', () => {
     const rows = (command: string, definite: boolean) => {
       const error = new ConcordError('CANCELLED', undefined, { definite });
       const given = { ...failed(command, error, null), ...understood(command) };
@@ -72,13 +72,13 @@ describe('the answer to a command on the screen', () => {
     expect(rows('enqueue 5', false)[0]).to.include('CANCELLED outcome unknown');
   });
 
-  it('tells which nodes have a copy of a key', () => {
+  it('shows which nodes have a key in their cache', () => {
     const said = (states: object) => shown('line city', { key: 'city', owner: 4, states }, 100)[0]?.trimEnd();
     expect(said({ n1: 'M', n2: 'I' })).to.match(/^ {2}✓ cache state of city: M on n1 and I on n2 /);
     expect(said({})).to.match(/^ {2}✓ no node has city in its cache /);
   });
 
-  it('has all that one looks for in a list of files, on 80 columns', () => {
+  it('fits the important columns of a file listing into 80 columns', () => {
     const file = {
       path: 'readme',
       version: 1,
@@ -93,7 +93,7 @@ describe('the answer to a command on the screen', () => {
     ]);
   });
 
-  it('has a single message in full, whose body a table would cut', () => {
+  it('shows a single message in full if a table would truncate its body', () => {
     const message = {
       id: 1,
       body: { url: `https://example.com/${'a/'.repeat(12)}` },
@@ -108,7 +108,7 @@ describe('the answer to a command on the screen', () => {
     expect(shown('consume jobs', [{ ...message, body: 5 }], 60)[1]).to.equal('    ID  BODY  RECEIPT      DELIVERIES');
   });
 
-  it('has all of each message that was taken out for good', () => {
+  it('never truncates the body of a message consumed with --auto-ack', () => {
     const message = (id: number, body: unknown) => ({ id, body, receipt: null, deliveries: 1, failures: 0 });
     const long = `${'some words, and more. '.repeat(400)}THE END`;
     for (const bodies of [[long], [long, 5], [Buffer.alloc(40, 1), 5], [[[[[[[['deep']]]]]]], 5]]) {
@@ -123,13 +123,13 @@ describe('the answer to a command on the screen', () => {
     expect(shown('consume jobs --auto-ack', [message(1, 5), message(2, 6)], 76)).to.have.length(4);
   });
 
-  it('says last what else there is to say', () => {
+  it('shows notes after the result', () => {
     const reply = succeeded('enqueue 3.10', { result: { queue: 'default', id: 1 }, notes: ['one', 'two'] }, 2);
     const rows = replyRows(reply, 60, look).map((row) => rowText(row, look));
     expect(rows.slice(1)).to.deep.equal(['    one', '    two']);
   });
 
-  it('is a sentence where a queue was changed', () => {
+  it('describes a change to a queue in a sentence', () => {
     const said = (command: string) => shown(command, QUEUE, 100)[0]?.replace(/ +n1 2\.0ms$/, '');
     expect(said('queue jobs set concurrency=3 visibility=2m')).to.equal(
       '  ✓ set concurrency=3 and visibility=2m on queue jobs',

@@ -12,7 +12,7 @@ import { selfSigned } from '../../protocol/tls/self-signed.js';
 import { withKnownMembers } from '../../tui/named-clusters.js';
 import { findOwnNode, ownConnection } from '../../tui/own-node.js';
 
-describe('the node of this machine', () => {
+describe('discovery of the node on this machine', () => {
   let folder: string;
   beforeEach(() => {
     folder = mkdtempSync(join(tmpdir(), 'concord-own-'));
@@ -24,7 +24,7 @@ describe('the node of this machine', () => {
     return node && ownConnection(node);
   }
 
-  it('is found through CONCORD_NODE_CONFIG, with the members from its identity and its variables', () => {
+  it('finds the node through CONCORD_NODE_CONFIG, and the other members in its identity file and variables', () => {
     const file = join(folder, 'node.yaml');
     writeFileSync(file, 'listen: 0.0.0.0:7101\ndata: data\ncert: cert.pem\nkey: key.pem\n');
     writeFileSync(join(folder, 'key.pem'), '');
@@ -35,30 +35,30 @@ describe('the node of this machine', () => {
     expect(found?.login).to.include({ by: 'node', key: join(folder, 'key.pem') });
   });
 
-  it('is found through variables alone, also without data or a certificate', () => {
+  it('finds the node through environment variables alone, even without data or a certificate', () => {
     const variables = { CONCORD_NODE_LISTEN: '127.0.0.1:1', CONCORD_NODE_JOIN: 'a:1,b:1', CONCORD_NODE_DATA: folder };
     expect(connectionOf(variables)?.connect).to.deep.equal(['127.0.0.1:1', 'a:1', 'b:1']);
   });
 
-  it('is an error if CONCORD_NODE_CONFIG names a missing file', () => {
+  it('throws if CONCORD_NODE_CONFIG names a missing file', () => {
     expect(() => findOwnNode({ CONCORD_NODE_CONFIG: join(folder, 'missing.yaml') })).to.throw('missing.yaml');
   });
 
-  it('keeps the recorded addresses when it has lost its data', async () => {
+  it('keeps the recorded member addresses after the node loses its data', async () => {
     const file = join(folder, 'members.txt');
     for (const addresses of [['a:1', 'b:1'], ['a:1']])
       await new MemberAddressWriter(join(folder, 'cert.pem'), () => addresses, file).write();
     expect(readMemberAddresses(file)).to.deep.equal(['a:1', 'b:1']);
   });
 
-  it('adds the recorded addresses only to a named cluster that has one of them', () => {
+  it('adds the recorded member addresses to a named cluster only if it lists one of them', () => {
     const file = join(folder, 'members.txt');
     writeFileSync(file, 'a:1\nb:1\n');
     expect(withKnownMembers({ addresses: ['b:1'], secretFile: null }, file)).to.deep.equal(['b:1', 'a:1']);
     expect(withKnownMembers({ addresses: ['z:1'], secretFile: null }, file)).to.deep.equal(['z:1']);
   });
 
-  it('adds the recorded addresses to an outdated named cluster whose secret is for its certificate', () => {
+  it("adds the recorded member addresses to a stale named cluster if its secret matches the node's certificate", () => {
     const [file, secretFile] = [join(folder, 'members.txt'), join(folder, 'concord.secret')];
     const { cert } = selfSigned('concord');
     writeFileSync(file, 'new:1\nb:1\n');

@@ -6,13 +6,13 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { ownHome, ownUid } from '../../tui/cluster/user-folder.js';
 
-describe('the user of this process', () => {
-  it('is known by number and home', () => {
+describe('user of the current process', () => {
+  it('returns the UID and the home directory', () => {
     expect(ownUid()).to.equal(process.getuid?.());
     expect(ownHome()).to.match(/^\//);
   });
 
-  it('needs no name to have a cluster, though its folder is too long for a socket', function () {
+  it('derives a data directory and a short socket path for a UID without a name', function () {
     const uid = 54_321;
     const modules = [
       import.meta.resolve('../../tui/cluster/socket-path.js'),

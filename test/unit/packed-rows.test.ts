@@ -15,7 +15,7 @@ describe('packed rows', () => {
   const bytes = (maxLength: number) => fc.uint8Array({ maxLength }).map((array) => Buffer.from(array));
   const rows = fc.array(fc.tuple(bytes(40), fc.option(bytes(300), { nil: null })), { maxLength: 60 });
 
-  it('come out as they went in, however full the packer was', () => {
+  it('round-trips puts and deletes for any packer capacity', () => {
     fc.assert(
       fc.property(rows, fc.integer({ min: 1, max: 4_000 }), (entries, bytes_full) => {
         const packer = new RowPacker(bytes_full);
@@ -32,7 +32,7 @@ describe('packed rows', () => {
     );
   });
 
-  it('have the name of their part before their keys, and values that may be written in place', () => {
+  it('prefixes each key with the store name, and lets a value be written in place', () => {
     const packer = new RowPacker(1 << 20);
     packer.prefix = Buffer.from('locks');
     packer.room(Buffer.from('a'), 3).write('one');
@@ -48,7 +48,7 @@ describe('packed rows', () => {
     ]);
   });
 
-  it('are refused when they are cut short anywhere but between rows', () => {
+  it('rejects input that is truncated in the middle of a row', () => {
     fc.assert(
       fc.property(rows, fc.nat(), (entries, at) => {
         const packer = new RowPacker(1 << 20);
@@ -66,7 +66,7 @@ describe('packed rows', () => {
     );
   });
 
-  it('know the longest key', () => {
+  it('rejects a key above the maximum length', () => {
     const packer = new RowPacker(100);
     const key = Buffer.alloc(ROW_KEY_BYTES_MAX + 1);
     expect(() => packer.put(key, key)).to.throw(RangeError);
@@ -74,7 +74,7 @@ describe('packed rows', () => {
     expect(unpack(packer.take())).to.have.length(1);
   });
 
-  it('own their memory, so that it can change hands', () => {
+  it('gives each batch its own ArrayBuffer, so that it can be transferred', () => {
     const packer = new RowPacker(1 << 20);
     packer.put(Buffer.from('a'), Buffer.from('1'));
     const first = packer.take();

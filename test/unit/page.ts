@@ -16,7 +16,7 @@ export function withPart(page: string, name: string, text: string): string {
   const begin = `<!-- generated: ${name} -->`;
   const start = page.indexOf(begin) + begin.length;
   const end = page.indexOf('<!-- end -->', start);
-  if (!page.includes(begin) || end < 0) throw new Error(`the page has no part ${name}`);
+  if (!page.includes(begin) || end < 0) throw new Error(`the page has no generated section ${name}`);
   return `${page.slice(0, start)}\n${text}\n${page.slice(end)}`;
 }
 

@@ -152,7 +152,7 @@ class Shard {
 }
 
 describe('queue data in the state store', () => {
-  it('stores no row counts and no derived rows before the switch, and rebuilds the indexes at a start', () => {
+  it('stores no row counts or derived rows before the v4 rules, and rebuilds the indexes at startup', () => {
     const shard = new Shard();
     shard.fill();
     const before = shard.view();
@@ -164,7 +164,7 @@ describe('queue data in the state store', () => {
     expect(ofQueues(stored)).to.deep.equal(ofQueues([...shard.tables.rows()].map(([key]) => key)));
   });
 
-  it('wants a checkpoint of the derived rows at the switch, and reads little at later starts', () => {
+  it('marks the derived rows dirty on switching to the v4 rules, and reads few bytes at later startups', () => {
     const shard = new Shard();
     shard.fill();
     expect(shard.restart()).to.be.above(450_000);
@@ -175,7 +175,7 @@ describe('queue data in the state store', () => {
     expect(shard.view()).to.deep.equal(before);
   });
 
-  it('counts results and schedule bodies as unwritten by their size', () => {
+  it('counts job results and schedule bodies as dirty bytes by their size', () => {
     const shard = new Shard();
     shard.finish(60_000, 10);
     expect(shard.tables.dirty).to.be.within(600_000, 620_000);
@@ -184,7 +184,7 @@ describe('queue data in the state store', () => {
     expect(shard.tables.dirty).to.be.within(1_000_000, 1_020_000);
   });
 
-  it('does not read the state store for each job of a queue that uses none of these features', () => {
+  it('does not read the state store per job for a queue without job events, message groups or schedules', () => {
     const shard = new Shard().switchRules();
     shard.fill();
     shard.restart();
@@ -194,7 +194,7 @@ describe('queue data in the state store', () => {
     expect(shard.disk.reads).to.equal(0);
   });
 
-  it('evicts all displaced events in the same entry before the switch', () => {
+  it('evicts all job events above the byte limit in one log entry before the v4 rules', () => {
     const shard = new Shard({ job_events_bytes_max: 1200 });
     shard.finish(1, 1100);
     shard.finish(1150);
@@ -202,7 +202,7 @@ describe('queue data in the state store', () => {
     expect(shard.events()).to.deep.equal([1050, 51]);
   });
 
-  it('evicts displaced events over several entries after the switch, and only from the same queue', () => {
+  it('evicts job events over several log entries under the v4 rules, and only from the same queue', () => {
     const shard = new Shard({ job_events_bytes_max: 1200 }).switchRules();
     shard.ask('queue.keep', [HOUR], 'other');
     shard.finish(10, 1, 'other');
@@ -221,7 +221,7 @@ describe('queue data in the state store', () => {
     ]);
   });
 
-  it('limits the bytes of due schedules in one entry only after the switch', () => {
+  it('limits the bytes of due schedules per log entry only under the v4 rules', () => {
     const shard = new Shard();
     for (let i = 0; i < 7; i++) shard.schedule(`s${i}`, 999_000);
     const sizeAfter = (ms: number) => shard.replica.wait(ms) && shard.replica.look('queue.size', [], 'jobs');
@@ -230,7 +230,7 @@ describe('queue data in the state store', () => {
     expect([sizeAfter(1000), sizeAfter(0)]).to.deep.equal([12, 14]);
   });
 
-  it('plans schedules only up to 16 MiB of bodies in one entry after the switch', () => {
+  it('plans at most 16 MiB of schedule bodies per log entry under the v4 rules', () => {
     const shard = new Shard().switchRules();
     for (let i = 0; i < 18; i++) shard.schedule(`s${i}`, 999_000, '* * * * *');
     const unplanned = () => [...shard.replica.machine.unplanned()];
@@ -244,7 +244,7 @@ describe('queue data in the state store', () => {
     expect(unplanned()).to.have.length(1);
   });
 
-  it('gives the turn to the lowest waiting id of a message group, across checkpoints, restarts and the switch', () => {
+  it('activates the lowest waiting ID of a message group, across checkpoints, restarts and the switch to the v4 rules', () => {
     const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
     const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
     const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {

@@ -87,8 +87,8 @@ class Subject {
   }
 }
 
-describe('a table that outgrows memory', () => {
-  it('tells what has changed, and nothing of what came and went', () => {
+describe('paged table (rows kept in the state store)', () => {
+  it('checkpoints only changed rows, and omits a row added and deleted since the last checkpoint', () => {
     const subject = new Subject();
     for (const key of ['a', 'b', 'c']) subject.table.put(key, 1);
     subject.table.delete('b');
@@ -99,7 +99,7 @@ describe('a table that outgrows memory', () => {
     expect(subject.cut()).to.deep.equal([]);
   });
 
-  it('stays as the release before reads it, as long as there is little to read', () => {
+  it("keeps the previous release's format while the table is small", () => {
     const subject = new Subject();
     for (let i = 0; i < 100; i++) subject.table.put(`${i}`, i);
     subject.tables.countRows();
@@ -107,11 +107,11 @@ describe('a table that outgrows memory', () => {
     expect(subject.restart()).to.equal(100);
   });
 
-  it('reads nothing at a start but how many rows there are, once there are many and all members understand that', () => {
+  it('loads only the row count at startup if the table is large and all members support row counts', () => {
     const subject = new Subject();
     for (let i = 0; i < 5001; i++) subject.table.put(`${i}`, i);
     subject.cut();
-    expect(subject.restart(), 'written as earlier releases do').to.equal(5001);
+    expect(subject.restart(), 'stored in the format of earlier releases').to.equal(5001);
     subject.tables.countRows();
     expect(subject.cut()).to.deep.equal(['#']);
     expect(subject.restart()).to.equal(1);
@@ -119,7 +119,7 @@ describe('a table that outgrows memory', () => {
     expect(subject.table.get('77')).to.equal(77);
   });
 
-  it('asks the state store once for a row that is wanted again and again, there or not', () => {
+  it('reads the state store once for repeated lookups of a key, whether or not it exists', () => {
     const subject = new Subject();
     subject.table.put('a', 1);
     subject.cut();
@@ -155,7 +155,7 @@ describe('a table that outgrows memory', () => {
     expect(subject.store.scanned).to.be.at.most(2 * 200);
   });
 
-  it('goes on with a scan behind the row that was given last, whatever has changed since', () => {
+  it('continues a scan after the last returned row, even if the table changed during the scan', () => {
     const subject = new Subject();
     const { table } = subject;
     for (const key of ['a', 'b', 'c', 'd']) table.put(key, 1);
@@ -171,7 +171,7 @@ describe('a table that outgrows memory', () => {
     expect(seen).to.deep.equal(['a', 'b', 'cc', 'd']);
   });
 
-  it('is a sorted map, whatever is done to it', () => {
+  it('behaves as a sorted map under random puts, deletes, checkpoints and restarts', () => {
     const key = fc.constantFrom(...'abcdefgh');
     const step = fc.oneof(
       { weight: 6, arbitrary: fc.tuple(fc.constant('put'), key) },

@@ -7,7 +7,7 @@ function* repeat<T>(row: T): Iterable<T> {
   for (;;) yield row;
 }
 
-describe('a page of a list response', () => {
+describe('pagination of list responses', () => {
   it('ends at the row limit, and reports whether more rows follow', () => {
     expect(pageOf([1, 2, 3], 2)).to.deep.include({ rows: [1, 2], hasMore: true });
     expect(pageOf([1, 2], 2)).to.deep.include({ rows: [1, 2], hasMore: false });
@@ -20,7 +20,7 @@ describe('a page of a list response', () => {
     binaries: [1, Buffer.alloc(70_000)],
     'large numbers and maps': [2 ** 40, -1, 0.5, { name: 'x'.repeat(300), none: null }],
   }))
-    it(`fits the codec and a frame with rows of ${kind}`, () => {
+    it(`keeps a page within the codec and frame limits for rows of ${kind}`, () => {
       const { rows, hasMore } = pageOf(repeat(row), Number.POSITIVE_INFINITY);
       const bytes = encode([1, 2, rows]);
       expect(hasMore).to.equal(true);
@@ -35,7 +35,7 @@ describe('a page of a list response', () => {
     expect([other.add(1), other.add(Buffer.alloc(200)), other.add(2)]).to.deep.equal([true, false, false]);
   });
 
-  it('is replaced by TOO_BIG if clients would mistake it for the end of the list', () => {
+  it('returns TOO_BIG instead of a short page that clients would mistake for the end of the list', () => {
     const row = Buffer.alloc(LIMITS.frame_bytes_max / 4);
     expect(allOrTooBig(repeat(row), 3, '').form).to.equal('result');
     expect(allOrTooBig([row], 4, '').form).to.equal('result');

@@ -44,7 +44,7 @@ describe('cache.keys', () => {
   });
 });
 
-describe('a listing of the CLI', () => {
+describe('CLI listings with unavailable shards or nodes', () => {
   function queuesWithout(...lost: string[]) {
     const row = ['jobs', 1, 0, 0, 0, 0, 0, [1, 1, 1, 1, false]];
     const page = ({ options }: Asked) => (lost.includes(options?.group ?? '') ? new ConcordError('NO_LEADER') : [row]);
@@ -60,7 +60,7 @@ describe('a listing of the CLI', () => {
     expect(await code(contextOf(cluster), 'queues')).to.equal('NO_LEADER');
   });
 
-  it('returns the available queues, names the other shards and exits with 1', async () => {
+  it('returns the available queues, names the unavailable shards and exits with 1', async () => {
     const partial = await reply(queuesWithout('s1'), 'queues');
     expect(partial.result).to.have.length(1);
     expect(partial.notes?.[0]).to.contain('s1 is unavailable');

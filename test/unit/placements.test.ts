@@ -26,7 +26,7 @@ function limit(all: number, nodes: readonly string[]): number {
 }
 
 for (const shards of [1, 32, 64])
-  describe(`a plan for ${shards} shards`, () => {
+  describe(`placement plan for ${shards} shards`, () => {
     const eachChange = (check: (change: Change) => void) =>
       fc.assert(
         fc.property(someNodes, comeAndGo, (firstMembers, others) =>
@@ -35,7 +35,7 @@ for (const shards of [1, 32, 64])
         runs,
       );
 
-    it('has as many copies of each as are wanted, or as there are nodes, and lets one of them lead, whatever was before', () => {
+    it('gives each shard the requested replicas (at most one per node) and a leader among them, from any layout', () => {
       fc.assert(
         fc.property(anyState(shards), someNodes, fc.integer({ min: 1, max: 5 }), (state, nodes, copies) => {
           const planned = planPlacements(state, nodes, copies);
@@ -50,7 +50,7 @@ for (const shards of [1, 32, 64])
       );
     });
 
-    it('gives no node more than 1.25 times the mean, whatever was before', () => {
+    it('gives no node more than 1.25 times the mean of replicas or leaders, from any layout', () => {
       fc.assert(
         fc.property(anyState(shards), someNodes, (state, nodes) => {
           const { held, led } = loads(plan(state, nodes), nodes);
@@ -61,14 +61,14 @@ for (const shards of [1, 32, 64])
       );
     });
 
-    it('leaves no node with three replicas more than another', () => {
+    it('keeps the replica counts of any two nodes within two of each other', () => {
       eachChange(({ state, next }) => {
         const { held } = loads(plan(state, next), next);
         expect(Math.max(...held) - Math.min(...held)).to.be.at.most(2);
       });
     });
 
-    it('moves replicas only onto a node that joins, and no more than its share', () => {
+    it('moves replicas only to a joining node, and no more than its share', () => {
       eachChange(({ state, nodes, next, node }) => {
         if (next.length < nodes.length) return;
         const moved = moves(state, plan(state, next));
@@ -77,7 +77,7 @@ for (const shards of [1, 32, 64])
       });
     });
 
-    it('moves only the replicas that were on a node that is lost', () => {
+    it("moves only the lost node's replicas when a node leaves", () => {
       eachChange(({ state, nodes, next }) => {
         if (next.length > nodes.length) return;
         const left = state.flatMap(({ replicas }) => replicas.filter((id) => next.includes(id)));
@@ -86,7 +86,7 @@ for (const shards of [1, 32, 64])
       });
     });
 
-    it('hands over no more shards than a node that joins should lead, or one that is lost led', () => {
+    it("changes no more leaders than a joining node's share, or than a lost node had", () => {
       const names = [...NINE.slice(1), ...NINE];
       for (const { state, nodes, next, node } of changes(shards, ['n1'], names)) {
         const joins = next.length > nodes.length;
@@ -95,7 +95,7 @@ for (const shards of [1, 32, 64])
       }
     });
 
-    it('trims what all first members hold, and names no node for a shard that does not hold it', () => {
+    it('only removes replicas after bootstrap, when every initial member hosts every shard', () => {
       for (let count = 1; count <= NINE.length; count++) {
         const nodes = NINE.slice(0, count);
         const start = founded(shards, nodes);
@@ -106,7 +106,7 @@ for (const shards of [1, 32, 64])
       }
     });
 
-    it('stays the same while it is carried out, in whatever order and however far', () => {
+    it('returns the same plan from any partially applied state of that plan', () => {
       // Of each shard nothing was done yet, or its new replicas were added, or the old ones are gone too.
       const progress = fc.array(fc.constantFrom('before', 'added', 'done'), { minLength: shards, maxLength: shards });
       fc.assert(
@@ -124,7 +124,7 @@ for (const shards of [1, 32, 64])
       );
     });
 
-    it('takes as many moves one shard at a time, planned anew after each, as at once, also when nodes come and go meanwhile', () => {
+    it('needs no extra moves if it replans after each shard, even across membership changes', () => {
       const order = fc.infiniteStream(fc.nat());
       fc.assert(
         fc.property(
@@ -159,7 +159,7 @@ for (const shards of [1, 32, 64])
       );
     });
 
-    it('gives a node that is down nothing new where there are enough others, and lets it keep what it has', () => {
+    it('keeps the replicas of a node that is down, and adds none to it if there are enough other nodes', () => {
       fc.assert(
         fc.property(anyState(shards), someNodes, fc.subarray(NINE), (state, nodes, down) => {
           const planned = planPlacements(state, nodes, COPIES, down);
@@ -178,7 +178,7 @@ for (const shards of [1, 32, 64])
       );
     });
 
-    it('does not depend on the order in which nodes are named', () => {
+    it('does not depend on the order of the node list', () => {
       fc.assert(
         fc.property(anyState(shards), someNodes, (state, nodes) => {
           expect(plan(state, nodes)).to.deep.equal(plan(state, nodes.toSorted()));
@@ -188,7 +188,7 @@ for (const shards of [1, 32, 64])
     });
   });
 
-describe('a plan', () => {
+describe('placement plan for 4 shards', () => {
   it('leaves no node without a replica while another has two', () => {
     for (const { state, next } of changes(4, ['n1'], NINE.slice(1))) {
       const { held } = loads(plan(state, next), next);
@@ -196,7 +196,7 @@ describe('a plan', () => {
     }
   });
 
-  it('moves a replica that would not pay off when a node has more than 1.25 times the mean', () => {
+  it('makes an otherwise unnecessary move if a node has more than 1.25 times the mean of replicas', () => {
     // 4, 2, 2, 2 and 2 replicas: two more than another are left where they are, but the most is 1.25 x 12 / 5, rounded up: 3.
     const state = ['abc', 'abd', 'ace', 'ade'].map((ids) => ({ replicas: [...ids], leader: null }));
     const nodes = ['a', 'b', 'c', 'd', 'e'];

@@ -64,21 +64,21 @@ function queueCluster(): FakeCluster {
   });
 }
 
-describe('lines of a stream', () => {
+describe('splitting a stream into lines', () => {
   const lines = async (chunks: readonly (string | Buffer)[], max = 100) => {
     const all: unknown[] = [];
     for await (const line of linesOf(Readable.from(chunks.map((chunk) => Buffer.from(chunk))), max)) all.push(line);
     return all;
   };
 
-  it('are cut at line ends of all kinds, wherever the chunks are', async () => {
+  it('splits at LF, CR and CRLF, regardless of chunk boundaries', async () => {
     expect(await lines(['a\nb', 'c\r', '\n\n', 'é\u2028x\n'])).to.deep.equal(['a', 'bc', '', 'é\u2028x']);
     expect(await lines(['a\rb\r\rc', '\r', 'd\r\ne\n\rf'])).to.deep.equal(['a', 'b', '', 'c', 'd', 'e', '', 'f']);
     const split = [...Buffer.from('é€😀\nlast')].map((byte) => Buffer.from([byte]));
     expect(await lines(split)).to.deep.equal(['é€😀', 'last']);
   });
 
-  it('are neither kept whole nor dropped unseen when they are too long', async () => {
+  it('truncates an overlong line but keeps it above the limit, so that it can be reported', async () => {
     const long = 'x'.repeat(1000);
     const cut = 'x'.repeat(108);
     expect(await lines([`${long}\nb\n${long}`])).to.deep.equal([cut, 'b', cut]);
@@ -86,14 +86,14 @@ describe('lines of a stream', () => {
     expect(await lines(['x'.repeat(100), '\n', 'y'.repeat(100)])).to.deep.equal(['x'.repeat(100), 'y'.repeat(100)]);
   });
 
-  it('are UTF-8, or UTF-16 with its mark; of one that is neither there is the place', async () => {
+  it('decodes UTF-8, or UTF-16 with a byte order mark, and reports the position of invalid bytes', async () => {
     expect(await lines([Buffer.from('\uFEFFenqueue é\r\nsize\r\n', 'utf16le')])).to.deep.equal(['enqueue é', 'size']);
     const [before, wrong, behind] = await lines(['a\nb', Buffer.from([0xe9]), '\nc']);
     expect([before, behind]).to.deep.equal(['a', 'c']);
     expect(wrong).to.be.instanceOf(TextError).and.to.include({ line: 2, column: 2 });
   });
 
-  it('end in the error of their stream', async () => {
+  it('rejects with the error of the input stream', async () => {
     const input = new PassThrough();
     const reading = (async () => {
       for await (const _ of linesOf(input, 10)) input.destroy(new Error('EIO'));
@@ -104,10 +104,10 @@ describe('lines of a stream', () => {
   });
 });
 
-describe('a reply as JSON', () => {
+describe('JSON rendering of a reply', () => {
   const reply = succeeded('dequeue', { result: { a: [Buffer.from([0, 255])] }, node: 'n1' }, 2);
 
-  it('has all keys in their order, on one line, bytes as {"$bytes"}', () => {
+  it('prints all keys in a fixed order on one line, with bytes as {"$bytes"}', () => {
     expect(renderJson(reply)).to.equal(
       '{"command":"dequeue","ok":true,"result":{"a":[{"$bytes":"AP8="}]},"error":null,"node":"n1","group":null,"term":null,"index":null,"ms":2}',
     );
@@ -121,16 +121,16 @@ describe('a reply as JSON', () => {
     ]);
   });
 
-  it('has no line end inside, whatever it carries', () => {
+  it('escapes line breaks in the command and the result', () => {
     expect(renderJson({ ...reply, command: 'a\nb', result: 'c\nd' })).not.to.contain('\n');
   });
 });
 
-describe('a reply as text', () => {
+describe('text rendering of a reply', () => {
   const text = (word: Parameters<typeof renderText>[1], result: unknown) =>
     renderText(succeeded('', { result }, null), word);
 
-  it('is the value as it would be typed', () => {
+  it('prints a value in the syntax that a user would type', () => {
     expect(text('dequeue', 5)).to.equal('5');
     expect(text('dequeue', 'hello')).to.equal('hello');
     expect(text('dequeue', 'two\nlines')).to.equal('"two\\nlines"');
@@ -139,7 +139,7 @@ describe('a reply as text', () => {
     expect(renderText(succeeded('', { result: null, found: false }, null), 'dequeue')).to.equal('(empty)');
   });
 
-  it('is a record on one line, rows as an aligned table, nothing for exit', () => {
+  it('prints a record on one line, rows as an aligned table, and nothing for exit', () => {
     expect(text('enqueue', { queue: 'default', id: 12 })).to.equal('queue default  id 12');
     const rows = [
       { id: 'n1', role: 'leader', commit: 1042, missing: [], since: 252_000 },
@@ -159,14 +159,14 @@ describe('a reply as text', () => {
     expect(text('health', { healthy: false, problems: ['n3 is down'] })).to.equal('not healthy\n  n3 is down');
   });
 
-  it('says what failed and what to do, on one line', () => {
+  it('prints an error and its hint on one line', () => {
     const reply = failed('x', new ConcordError('NO_LEADER', 'c has no leader.'), null);
     expect(renderText(reply, null)).to.match(/^error NO_LEADER: c has no leader\. Retry shortly/);
     const asked = failed('sise', new ConcordError('UNKNOWN_WORD', 'did you mean size?'), null);
     expect(renderText(asked, null)).to.match(/^error UNKNOWN_WORD: did you mean size\? Run/);
   });
 
-  it('never lets a value move the cursor', () => {
+  it('never prints terminal control characters from a value', () => {
     const evil = '\u001b[2J\u202e';
     const reply = failed('x', new ConcordError('INVALID', evil), null);
     for (const shown of [
@@ -178,18 +178,18 @@ describe('a reply as text', () => {
       expect(shown).not.to.contain('\u001b').and.not.to.contain('\u202e');
   });
 
-  it('is vouched for by node, group, term, index and time', () => {
+  it('prints the response metadata: node, Raft group, term, index and latency', () => {
     const reply = succeeded('size', { result: 1, node: 'n2', group: 's0', term: 7, index: 1041, ms: 2.06 }, null);
     expect(renderProof(reply)).to.equal('n2  s0  term 7  index 1041  2.1 ms');
     expect(renderProof(succeeded('help', { result: {} }, null))).to.equal('');
   });
 });
 
-describe('an exit code', () => {
+describe('exit code', () => {
   const codeOf = (code: ErrorCode, definite?: boolean) =>
     exitCodeOf(failed('', new ConcordError(code, undefined, definite === undefined ? {} : { definite }), null));
 
-  it('tells failure, usage, no cluster and doubt apart', () => {
+  it('distinguishes failure, usage error, unreachable cluster and unknown outcome', () => {
     expect(exitCodeOf(succeeded('size', { result: 0 }, null))).to.equal(0);
     expect((['NO_LEADER', 'DEADLINE', 'INVALID'] as const).map((code) => codeOf(code))).to.deep.equal([1, 1, 1]);
     expect((['USAGE', 'UNKNOWN_WORD', 'CONFIRM', 'BAD_CONFIG'] as const).map((code) => codeOf(code))).to.deep.equal([
@@ -200,7 +200,7 @@ describe('an exit code', () => {
     expect([codeOf('CANCELLED', true), codeOf('UNREACHABLE', false)]).to.deep.equal([1, 4]);
   });
 
-  it('is 1 for a cluster that is not healthy', () => {
+  it('is 1 if the cluster is unhealthy', () => {
     expect(
       exitCodeOf(succeeded('health', { result: { healthy: false, problems: ['x'] }, unwell: true }, null)),
     ).to.equal(1);
@@ -208,7 +208,7 @@ describe('an exit code', () => {
 });
 
 describe('line mode', () => {
-  it('answers every command in order, one object a line', async () => {
+  it('replies to the commands in order, with one JSON object per line', async () => {
     const { out, notes, code } = await run(queueCluster(), ['enqueue(5)', 'enqueue(7)', 'dequeue'], { json: true });
     const replies = out
       .trimEnd()
@@ -223,7 +223,7 @@ describe('line mode', () => {
     expect(notes).to.equal('');
   });
 
-  it('never starts a command before the one in front of it has ended', async () => {
+  it('starts a command only after the previous one has finished', async () => {
     let under = 0;
     const cluster = new FakeCluster({
       'queue.size': async () => {
@@ -235,11 +235,11 @@ describe('line mode', () => {
     expect(await run(cluster, ['size', 'size', 'size'])).to.deep.include({ out: '0\n0\n0\n' });
   });
 
-  it('passes over empty lines and comments', async () => {
+  it('skips empty lines and comments', async () => {
     expect(await run(queueCluster(), ['', '# enqueue 5', '  ', 'size'])).to.deep.include({ out: '0\n', code: 0 });
   });
 
-  it('gives values alone to whoever asks for them, as they are', async () => {
+  it('prints only the unescaped value for a command with --raw', async () => {
     const cluster = queueCluster();
     const give = async (value: string, line = 'dequeue --raw') => {
       const { out, notes, code } = await run(cluster, [`enqueue ${value} --json`, line]);
@@ -254,12 +254,12 @@ describe('line mode', () => {
     expect(await run(cluster, ['dequeue --raw'], { json: true })).to.deep.include({ code: EXIT.usage });
   });
 
-  it('gives them for all lines where the shell asks for it, and other answers as ever', async () => {
+  it('prints raw values for every line with the global raw option, and other replies unchanged', async () => {
     const { out, code } = await run(queueCluster(), ['enqueue "two words"', 'dequeue'], { raw: true });
     expect({ out, code }).to.deep.equal({ out: 'queue default  id 1\ntwo words\n', code: 0 });
   });
 
-  it('lets no value have its way with a terminal', async () => {
+  it('escapes control characters and binary in raw output to a terminal', async () => {
     const cluster = queueCluster();
     const { out } = await run(
       cluster,
@@ -269,13 +269,13 @@ describe('line mode', () => {
     expect(out.split('\n').slice(2)).to.deep.equal(['\\u001b[2J', 'b', 'hex:00ff', '']);
   });
 
-  it('says aside what a number was taken for that comes back in other letters', async () => {
+  it('prints a note if a number is stored differently from how it was typed', async () => {
     const { out, notes } = await run(queueCluster(), ['enqueue 3.10', 'enqueue 72225e2', 'dequeue', 'dequeue']);
     expect(out.split('\n').slice(2)).to.deep.equal(['3.1', '"72225e2"', '']);
     expect(notes).to.equal('3.10 is stored as the number 3.1; to store a string, quote it: "3.10"\n');
   });
 
-  it('cuts long cells where people look at what is there, and never the only copy', async () => {
+  it('truncates long bodies only for peek on a terminal, and never for consumed messages', async () => {
     const body = encode(`${'x'.repeat(300)} THE END`);
     const cluster = new FakeCluster({
       'queue.peek': ({ argument }: Asked) =>
@@ -291,9 +291,9 @@ describe('line mode', () => {
     ]).to.deep.equal([true, true]);
   });
 
-  it('goes on after a failure, and tells the worst at the end', async () => {
+  it('continues after a failure, and exits with the code of the worst failure', async () => {
     const { out, notes, code } = await run(queueCluster(), ['size', 'size @n9', 'nonsense', 'size']);
-    expect(out, 'answers, and nothing else').to.equal('0\n0\n');
+    expect(out, 'only the results').to.equal('0\n0\n');
     expect(notes.split('\n').map((line) => line.split(':')[0])).to.deep.equal([
       'error UNKNOWN_NODE',
       'error UNKNOWN_WORD',
@@ -302,23 +302,23 @@ describe('line mode', () => {
     expect(code).to.equal(EXIT.usage);
   });
 
-  it('stops at the first failure when told to', async () => {
+  it('stops at the first failure with stopOnError', async () => {
     const { out, code } = await run(queueCluster(), ['size', 'size @n9', 'size'], { stopOnError: true });
     expect(out).to.equal('0\n');
     expect(code).to.equal(EXIT.failed);
   });
 
-  it('ends at exit and reads no further', async () => {
+  it('stops reading input at the exit command', async () => {
     expect(await run(queueCluster(), ['size', '-1', 'size'])).to.deep.include({ out: '0\n', code: 0 });
     expect((await run(queueCluster(), ['exit', 'size'], { json: true })).out.trimEnd().split('\n')).to.have.length(1);
   });
 
-  it('answers one command in JSON where the command says so', async () => {
+  it('replies in JSON to a single command with --json', async () => {
     const { out } = await run(queueCluster(), ['size', 'size --json']);
     expect(out.split('\n')[1]).to.match(/^{"command":"size --json","ok":true,"result":0,/);
   });
 
-  it('answers each command also where there is no cluster', async () => {
+  it('replies to every command even if the cluster is unreachable', async () => {
     const { out, code } = await run(new ConcordError('UNREACHABLE'), ['size', 'help log', 'size'], { json: true });
     const replies = out
       .trimEnd()
@@ -328,7 +328,7 @@ describe('line mode', () => {
     expect(code).to.equal(EXIT.unreachable);
   });
 
-  it('gives up the running command and ends when it is interrupted', async () => {
+  it('cancels the running command and exits on an interrupt', async () => {
     let press = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,
@@ -347,7 +347,7 @@ describe('line mode', () => {
     expect(code).to.equal(EXIT.interrupted);
   });
 
-  it('ends when it is interrupted while it waits for a line', async () => {
+  it('exits on an interrupt while waiting for input', async () => {
     let press = () => {};
     const never = new PassThrough();
     const running = run(queueCluster(), linesOf(never, 100), {
@@ -361,7 +361,7 @@ describe('line mode', () => {
     expect(await running).to.include({ code: EXIT.interrupted });
   });
 
-  it('with a person in front goes on after an interrupted command, and prompts aside', async () => {
+  it('continues after an interrupted command if interactive, and prints prompts to the notes stream', async () => {
     let press = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,
@@ -383,13 +383,13 @@ describe('line mode', () => {
     expect(code).to.equal(EXIT.unknown);
   });
 
-  it('ends quietly when nobody reads its replies any more', async () => {
+  it('exits without an error if the output pipe is closed', async () => {
     const { out, cluster } = await runInto('EPIPE');
     expect(out.unwritten).to.equal(null);
     expect(cluster.asked).to.have.length(1);
   });
 
-  it('takes nothing more out when its output has failed, and keeps what was not written', async () => {
+  it('runs no more commands after a write error, and keeps the unwritten output', async () => {
     const { out, cluster } = await runInto('ENOSPC');
     expect(out.unwritten).to.deep.include({ text: '0\n' });
     expect(cluster.asked).to.have.length(1);
@@ -406,7 +406,7 @@ describe('line mode', () => {
     return { out, cluster };
   }
 
-  it('says when its input cannot be read', async () => {
+  it('reports an error if the input cannot be read', async () => {
     const broken = new PassThrough();
     const running = run(queueCluster(), linesOf(broken, 100));
     broken.destroy(new Error('EIO'));

@@ -18,7 +18,7 @@ const LISTENER = `
     process.exit();
   });`;
 
-describe('who has a port', () => {
+describe('identifying the owner of a port', () => {
   const other: PortOwner = {
     address: '127.0.0.1:7101',
     pid: 7,
@@ -27,7 +27,7 @@ describe('who has a port', () => {
     data: null,
   };
 
-  it('is told by its cluster, and else by its process', async () => {
+  it('reports the cluster name and the process ID of a listening node', async () => {
     const server = createServer((socket) => {
       socket.on('data', () => socket.write(framed(welcome({ cluster: 'shop#1' }))));
       socket.on('error', () => {});
@@ -38,7 +38,7 @@ describe('who has a port', () => {
     server.close();
   });
 
-  it('is found out on macOS too', function () {
+  it('finds the owning process on Linux and on macOS', function () {
     try {
       execFileSync('lsof', ['-v'], { stdio: 'ignore' });
     } catch {
@@ -51,7 +51,7 @@ describe('who has a port', () => {
       ).to.equal('true\n');
   });
 
-  it('is said with the way there, and not as something to be stopped', () => {
+  it('describes the owner, with the command to connect if it is another cluster', () => {
     expect(inWords({ ...other, command: null, pid: null })).to.equal('another process.');
     expect(inWords(other)).to.equal('"python3 -m http.server" (pid 7).');
     expect(inWords({ ...other, cluster: 'shop#1' })).to.equal(

@@ -27,12 +27,12 @@ function proof(): string {
 }
 
 describe('test/README.md', () => {
-  it('says what seeds came to, as the ledger has it', () => {
+  it('reports the simulation results in the recorded run history', () => {
     const page = pageWith('test/README.md', 'proof', proof());
     expect(page).to.equal(withPart(page, 'proof', proof()));
   });
 
-  it('says how many known mistakes there are', () => {
+  it('states the current number of mutations', () => {
     expect(pageWith('test/README.md', 'proof', proof())).to.include(`injects ${MUTATIONS.length} known bugs`);
   });
 });

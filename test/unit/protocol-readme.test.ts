@@ -42,19 +42,19 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     reference = readPage('protocol/docs/reference.md', REFERENCE_PARTS);
   });
 
-  it('has its tables and examples as the code has them', () => {
+  it('contains generated tables and examples that match the code', () => {
     expect(guide).to.equal(renew(guide, GUIDE_PARTS));
     expect(reference).to.equal(renew(reference, REFERENCE_PARTS));
   });
 
-  it('explains everything that it lists', () => {
+  it('has no TODO or empty table cell in the reference', () => {
     expect(reference).to.not.include('TODO');
     for (const name of REFERENCE_PARTS)
       for (const line of part(reference, name).split('\n'))
         if (line.startsWith('|')) expect(line, name).to.not.match(/\|\s*\|/);
   });
 
-  it('lists every message, operation and limit, and no other', () => {
+  it('lists exactly the messages, operations and limits in the code', () => {
     const names = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match[1]);
     expect(names(part(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
     for (const [name, catalogue] of Object.entries({
@@ -65,7 +65,7 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
   });
 
   for (const kind of Object.keys(MESSAGES))
-    it(`has an example of ${kind} that is one, in both directions`, () => {
+    it(`has an example of the ${kind} message whose array and bytes convert to each other`, () => {
       const example = messageExamples(reference).get(kind);
       expect(example?.array, 'an example').to.not.equal(undefined);
       const array = readNotation(example?.array ?? '');
@@ -77,7 +77,7 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
       expect(toArray(message)).to.deep.equal(array);
     });
 
-  it('has an example of an envelope, which the example of a command carries', () => {
+  it('has a valid envelope example, which the command example contains', () => {
     const example = exampleIn(part(reference, 'envelope'));
     const bytes = Buffer.from(example.hex, 'hex');
     expect(decode(bytes)).to.deep.equal(readNotation(example.array));
@@ -90,7 +90,7 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     expect(command.envelope.toString('hex')).to.equal(example.hex);
   });
 
-  it('shows a conversation of messages that there are, whole', () => {
+  it('shows an example conversation of valid, complete messages', () => {
     const lines = [...guide.matchAll(/^[<>] (\[.*\])(?: {2,}.*)?$/gm)].map(([, array = '']) => array);
     expect(lines.length).to.be.above(10);
     for (const line of lines) {
@@ -104,13 +104,13 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     }
   });
 
-  it('says rightly which shard keeps a queue', () => {
+  it('names the correct shards for the example queues', () => {
     const [, ...said] = /With 32 shards, `(\w+)` is in `(s\d+)` and `(\w+)` is in `(s\d+)`/.exec(guide) ?? [];
     const [one = '', , other = ''] = said;
     expect(said).to.deep.equal([one, groupOfShard(shardOf(one, 32)), other, groupOfShard(shardOf(other, 32))]);
   });
 
-  it('names only codes, messages and operations that exist', () => {
+  it('mentions only error codes, messages and operations that exist', () => {
     const known = new Set([...Object.keys(CODES), ...Object.keys(MESSAGES), ...Object.keys(OPERATIONS)]);
     for (const [, name = ''] of (guide + reference).matchAll(/`([A-Z][A-Z]+(?:_[A-Z]+)*|[a-z]+\.[a-z]+)`/g))
       if (name !== 'UPDATE' && !name.startsWith('CLOCK_')) expect([...known], name).to.include(name);

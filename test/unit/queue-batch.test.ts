@@ -6,14 +6,14 @@ import { P, shard } from './work-shard.js';
 describe('queue.batch', () => {
   const bodies = (...values: unknown[]): [Buffer[]] => [values.map((value) => encode(value))];
 
-  it('accepts the first messages if the queue has room for only some', () => {
+  it('accepts the first messages if the queue has capacity for only some', () => {
     const { ask } = shard({ messages_max: 3 });
     expect(ask(P, 'queue.batch', bodies('a', 'b'))).to.deep.equal([1, 2]);
     expect(ask(P, 'queue.batch', bodies('c', 'd', 'e'))).to.deep.equal([3, 0, 0]);
     expect(ask(P, 'queue.batch', bodies('f', 'g'))).to.equal('QUEUE_FULL');
   });
 
-  it('accepts a small message behind one that exceeds the byte limit', () => {
+  it('accepts a small message after one that exceeds the byte limit', () => {
     const { ask } = shard({ bytes_max: 10 });
     expect(ask(P, 'queue.batch', bodies('a', 'x'.repeat(20), 'b'))).to.deep.equal([1, 0, 2]);
   });
@@ -24,7 +24,7 @@ describe('queue.batch', () => {
     expect(ask(P, 'queue.batch', bodies('a', 'b'))).to.equal('QUEUE_LIMIT');
   });
 
-  it('serves a waiting consumer', () => {
+  it('delivers to a waiting consumer', () => {
     const { ask, states } = shard();
     ask(P + 1, 'queue.consume', [1, 5000, 0, false]);
     ask(P, 'queue.batch', bodies('a', 'b'));

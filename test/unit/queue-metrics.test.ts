@@ -10,7 +10,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { lead } from '../simulation/words.js';
 
-describe('the choice of queues with metrics', () => {
+describe('selection of queues for per-queue metrics', () => {
   let shard: Messages;
   let selection: QueueSelection;
   let id = 0;
@@ -29,19 +29,19 @@ describe('the choice of queues with metrics', () => {
     selection = new QueueSelection(2);
   });
 
-  it('begins with the largest queues and counts the others', () => {
+  it('initially selects the largest queues, and counts the omitted ones', () => {
     fill({ a: 1, b: 1, c: 3, d: 1, e: 1, f: 2, g: 2 });
     expect(choose()).to.deep.equal(['c,f', 5]);
   });
 
-  it('does not change when another queue grows', () => {
+  it('keeps the selection when an unselected queue grows', () => {
     fill({ a: 1, b: 1 });
     choose();
     fill({ c: 9 });
     expect(choose()).to.deep.equal(['a,b', 1]);
   });
 
-  it('keeps an empty queue for a while, then gives its place to another', () => {
+  it('keeps an empty queue for the retention period, then replaces it with another queue', () => {
     fill({ a: 1, b: 1, c: 1 });
     choose();
     const spot = shard.of('a').find(id - 2);
@@ -51,8 +51,8 @@ describe('the choice of queues with metrics', () => {
   });
 });
 
-describe('metrics by queue name', () => {
-  it('come from the leader alone, also after a transfer, and are hidden from /metrics by default', async () => {
+describe('per-queue metrics', () => {
+  it("reports them only on the shard's leader, even after a transfer, and hides them from /metrics by default", async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start(...cluster.ids);
     await lead(cluster, 'n1', 'c', 's0');
@@ -72,7 +72,7 @@ describe('metrics by queue name', () => {
     expect([...exposition(cluster.node('n2').metrics.series)].join('')).not.to.contain('payroll');
   });
 
-  it('are public only if the client port is as open as /metrics, or by the setting', () => {
+  it('exposes them only if the client port is as open as /metrics, or with --public-queue-metrics', () => {
     const isPublic = (flags: string) =>
       readConfig(`--id n1 --data /d --listen 127.0.0.1:1 --peers n1=127.0.0.1:1 ${flags}`.split(' '), '1')
         .public_queue_metrics;
@@ -81,13 +81,13 @@ describe('metrics by queue name', () => {
     expect(cases.map(isPublic)).to.deep.equal([true, false, false, true]);
   });
 
-  it('escape the name for Prometheus', () => {
+  it('escapes the queue name for Prometheus', () => {
     const metrics = new Metrics();
     metrics.varying('queue_dead_letters', () => [[{ queue: 'a"} 1\n\\' }, 2]]);
     expect([...exposition(metrics.series)].join('')).to.contain('{queue="a\\"} 1\\n\\\\"} 2\n');
   });
 
-  it('fit a frame with the longest names, and give way in an answer without pages', () => {
+  it('fits each page into a frame with the longest queue names, and omits them from an unpaginated response', () => {
     const metrics = new Metrics();
     metrics.add('up', {}, () => 1);
     const rows = Array.from({ length: 500 }, () => [{ queue: '€'.repeat(LIMITS.name_length_max) }, 1] as const);

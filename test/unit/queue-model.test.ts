@@ -10,7 +10,7 @@ import { Tables } from '../../node/services/tables.js';
 import { type ArgumentOf, OPERATIONS } from '../../protocol/operations.js';
 import { answer, bodyOf } from './replica.js';
 
-describe('the queues of a shard, whatever happens to them,', () => {
+describe('queues of a shard under random operations', () => {
   type Step =
     | { do: 'enqueue'; queue: string; bytes: number }
     | { do: 'dequeue'; queue: string; session: number; wait_ms: number }
@@ -179,7 +179,7 @@ describe('the queues of a shard, whatever happens to them,', () => {
     }
   }
 
-  it('do what two lists each would do, and lose and double nothing', () => {
+  it('matches the reference model, and neither loses nor duplicates a message', () => {
     fc.assert(
       fc.property(steps, (list) => {
         let shard = new Shard();
@@ -190,8 +190,8 @@ describe('the queues of a shard, whatever happens to them,', () => {
         let expected: unknown[] = [];
         const effects: Effects = {
           settle: (_session, lane, outcome) => real.push([lane, answer(outcome)]),
-          end: () => expect.fail('a queue ends no session'),
-          notify: () => expect.fail('a queue tells nobody'),
+          end: () => expect.fail('a queue must not end a session'),
+          notify: () => expect.fail('a queue must not send a notification'),
           mayWait: () => true,
           hasRoom,
         };
@@ -269,7 +269,7 @@ describe('the queues of a shard, whatever happens to them,', () => {
         for (const [name, model] of models.byName) {
           const own = (bodies: readonly string[]) => bodies.filter((body) => body.startsWith(`${name} `));
           const left = model.messages.map(({ body }) => String(body));
-          expect([...own(delivered), ...left], 'first in, first out; none lost, none twice').to.deep.equal(
+          expect([...own(delivered), ...left], 'FIFO order, with no lost or duplicate message').to.deep.equal(
             own(accepted),
           );
         }

@@ -4,39 +4,39 @@ import { whyElsewhere } from '../../node/shards/queue-shards.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { bodyOf } from './replica.js';
 
-describe('a shard that is asked for a queue', () => {
+describe('shard ownership check for a request', () => {
   /** Where the queue is said to be, of 32 shards; undefined when the shard serves it. */
   function sentOn(group: string, operation: OperationName, name: string, held = 0): unknown {
     const asked = { group, operation: OPERATIONS[operation].number, name };
     return whyElsewhere(asked, 32, () => held)?.details['group'];
   }
 
-  it('serves its own, by whatever name they are hashed', () => {
+  it('serves a queue whose name, hash tag or default name maps to this shard', () => {
     expect(sentOn('s5', 'queue.enqueue', 'jobs')).to.equal(undefined);
     expect(sentOn('s3', 'queue.enqueue', 'jobs{a}')).to.equal(undefined);
     expect(sentOn('s31', 'queue.enqueue', ''), 'default').to.equal(undefined);
   });
 
-  it('refuses others, and says where they are', () => {
+  it('rejects a queue of another shard, and names the correct shard', () => {
     for (const operation of ['queue.enqueue', 'queue.produce', 'queue.dequeue', 'queue.ack', 'queue.size'] as const)
       expect(sentOn('s0', operation, 'jobs'), operation).to.equal('s5');
     expect(sentOn('s0', 'queue.enqueue', '')).to.equal('s31');
   });
 
-  it('gives out what was put there all the same, and takes no more', () => {
+  it('allows a misplaced queue to be drained, but rejects new messages for it', () => {
     expect(sentOn('s0', 'queue.dequeue', 'jobs', 2)).to.equal(undefined);
     expect(sentOn('s0', 'queue.size', 'jobs', 2)).to.equal(undefined);
     expect(sentOn('s0', 'queue.enqueue', 'jobs', 2)).to.equal('s5');
   });
 
-  it('serves its own keys, and what is about all that it has', () => {
+  it('serves its own cache keys, and operations on the whole shard', () => {
     expect(sentOn('s5', 'line.take', 'jobs')).to.equal(undefined);
     expect(sentOn('s0', 'line.take', 'jobs')).to.equal('s5');
     expect(sentOn('s0', 'line.watch', '')).to.equal(undefined);
     expect(sentOn('s0', 'queue.list', '')).to.equal(undefined);
   });
 
-  it('refuses an acknowledgement that would produce into another one', () => {
+  it('rejects an ack whose follow-up message belongs to another shard', () => {
     const { number: operation } = OPERATIONS['queue.ack'];
     const sent = (...to: string[]) => {
       const body = bodyOf('queue.ack', [[[1, 1]], to.map((name) => [name, Buffer.alloc(0), 0, 4])]);
@@ -48,7 +48,7 @@ describe('a shard that is asked for a queue', () => {
     );
   });
 
-  it('does not look at what is about no queue', () => {
+  it('does not check operations that do not refer to a queue', () => {
     expect(sentOn('s0', 'lane.confirm', 'jobs')).to.equal(undefined);
   });
 });

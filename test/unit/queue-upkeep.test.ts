@@ -6,7 +6,7 @@ import type { Destination } from '../../protocol/groups.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { ANN, P, shard } from './work-shard.js';
 
-describe('client: a queue as people care for it', () => {
+describe('client: queue administration', () => {
   function kept(name = 'jobs') {
     const jobs = shard();
     const asked: string[] = [];
@@ -45,7 +45,7 @@ describe('client: a queue as people care for it', () => {
     return { ...jobs, asked, old, queue: new Upkeep<unknown>(connection as never, () => ({ group: 's0', name })) };
   }
 
-  it('counts what is in it, by state', async () => {
+  it('counts messages by state', async () => {
     const { queue, produce, consume, replica } = kept();
     expect(await queue.counts()).to.deep.equal({
       ready: 0,
@@ -70,7 +70,7 @@ describe('client: a queue as people care for it', () => {
     });
   });
 
-  it('is known to nodes of an earlier release too, but for the stacks of errors', async () => {
+  it('works with nodes of an earlier release, except for error stack traces', async () => {
     const { queue, produce, consume, ask, old } = kept();
     produce('a');
     produce('b');
@@ -82,7 +82,7 @@ describe('client: a queue as people care for it', () => {
     expect((await queue.dead()).map(({ reason, stack }) => [reason, stack])).to.deep.equal([['no picture', '']]);
   });
 
-  it('shows messages in the order in which they are given out, also those behind one', async () => {
+  it('peeks at messages in delivery order, optionally after a given message', async () => {
     const { queue, produce } = kept();
     for (const priority of [4, 9, 4]) produce({ priority }, { priority });
     const [first, second] = await queue.peek({ n: 2 });
@@ -95,7 +95,7 @@ describe('client: a queue as people care for it', () => {
     expect(await queue.peek({ state: 'delayed' })).to.deep.equal([]);
   });
 
-  it('tells why messages are dead, and has them tried again or removes them', async () => {
+  it('lists dead letters with their reasons, and redrives, removes or purges them', async () => {
     const { queue, produce, consume, ask } = kept();
     await queue.settings({ max_deliver: 1 });
     for (const value of ['a', 'b', 'c']) produce(value);
@@ -116,7 +116,7 @@ describe('client: a queue as people care for it', () => {
     expect(await queue.purge()).to.equal(1);
   });
 
-  it('pauses, goes on, and changes only what it is told to', async () => {
+  it('pauses and resumes a queue, and changes only the given settings', async () => {
     const { queue, produce, consume } = kept();
     produce('a');
     await queue.pause();
@@ -131,7 +131,7 @@ describe('client: a queue as people care for it', () => {
     expect(await queue.settings({ concurrency: 0 })).to.include({ concurrency: 0, paused: false, visibility_ms: 5000 });
   });
 
-  it('refuses what makes no sense before anything is asked', async () => {
+  it('rejects invalid arguments without sending a request', async () => {
     const { queue, asked } = kept();
     const wrong = [
       () => queue.peek({ state: 'gone' as never }),

@@ -50,8 +50,8 @@ function settled(applied: { settled: readonly { session: number; lane: number; o
   return applied.settled.map(({ session, lane, outcome }) => [session, lane, message(outcome)]);
 }
 
-describe('the queue', () => {
-  it('gives messages in the order in which they came, each with its own id', () => {
+describe('queue state machine', () => {
+  it('delivers messages in FIFO order, each with a unique ID', () => {
     const { enqueue, dequeue } = shard();
     expect(['a', 'b', 'c'].map((value) => answer(enqueue(A, value).outcome))).to.deep.equal([1, 2, 3]);
     expect(message(dequeue(B).outcome)).to.deep.equal([1, 'a']);
@@ -63,7 +63,7 @@ describe('the queue', () => {
     ]);
   });
 
-  it('is empty with null, and never gives an id twice', () => {
+  it('returns null if the queue is empty, and never reuses an ID', () => {
     const { enqueue, dequeue, size } = shard();
     expect(message(dequeue(A).outcome)).to.equal(null);
     enqueue(A, 'a');
@@ -74,7 +74,7 @@ describe('the queue', () => {
     expect(answer(enqueue(A, 'b').outcome)).to.equal(2);
   });
 
-  it('keeps the bytes of a body as they are, and not the memory they came in', () => {
+  it("copies the body of a message instead of referencing the log entry's buffer", () => {
     const { replica } = shard();
     for (const [i, length] of [0, 1, 255, 5000, 5001].entries()) {
       const value = valueBytes('x'.repeat(length));
@@ -85,7 +85,7 @@ describe('the queue', () => {
     }
   });
 
-  it('goes on where a queue with the same rows left off', () => {
+  it('continues with the same messages and IDs after a restore from its rows', () => {
     const { tables, enqueue, replica } = shard();
     enqueue(A, 'a');
     const copies = new Tables();
@@ -97,7 +97,7 @@ describe('the queue', () => {
     expect(again.ask(B, 2, 'queue.dequeue', [0])).to.deep.equal([1, valueBytes('a')]);
   });
 
-  it('gives the same messages when the state store alone has their bodies, and after a restart from there', () => {
+  it('delivers the same messages if their bodies are only in the state store, and after a restart', () => {
     const open = (store: () => StoreRows, tables: StrictTables) => {
       const read = (key: Buffer): Buffer | undefined => {
         const value = store().get(Buffer.concat([prefixOf(MESSAGES_TABLE), key]).toString('hex'));
@@ -132,7 +132,7 @@ describe('the queue', () => {
     expect(again.replica.machine.fingerprint()).to.equal(replica.machine.fingerprint());
   });
 
-  it('hands a message to the command that has waited longest, past the queue', () => {
+  it('delivers a new message directly to the dequeue that has waited longest', () => {
     const { enqueue, dequeue, size } = shard();
     expect(dequeue(B, 1000).outcome).to.equal(PENDING);
     expect(dequeue(A, 500).outcome).to.equal(PENDING);
@@ -145,13 +145,13 @@ describe('the queue', () => {
     expect(size()).to.equal(1);
   });
 
-  it('does not make a dequeue wait that finds a message', () => {
+  it('does not make a dequeue wait if a message is available', () => {
     const { enqueue, dequeue } = shard();
     enqueue(A, 'a');
     expect(message(dequeue(A, 1000).outcome)).to.deep.equal([1, 'a']);
   });
 
-  it('answers null to waits whose time is up, the earliest deadline first, and not before', () => {
+  it('returns null to waiting dequeues when they time out, earliest deadline first', () => {
     const { replica, dequeue, enqueue } = shard();
     replica.time = 10_000;
     dequeue(A, 300);
@@ -166,12 +166,12 @@ describe('the queue', () => {
     expect(replica.machine.deadline()).to.equal(10_300);
     replica.time += 1000;
     const late = enqueue(B, 'a');
-    expect(settled(late), 'time passes before the command').to.deep.equal([[A, 1, null]]);
+    expect(settled(late), 'timeouts are processed before the command').to.deep.equal([[A, 1, null]]);
     expect(replica.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
     expect(message(dequeue(A).outcome), 'the message stays').to.deep.equal([1, 'a']);
   });
 
-  it('keeps what a wait came to until it is confirmed', () => {
+  it('caches the response of a waiting dequeue until the client confirms it', () => {
     const { replica, dequeue, enqueue, confirm } = shard();
     dequeue(B, 1000);
     enqueue(A, 'a');
@@ -182,33 +182,33 @@ describe('the queue', () => {
     expect(repeat()).to.equal('LANE_FORGOTTEN');
   });
 
-  it('lets a wait go on when its command is sent again', () => {
+  it('keeps a dequeue waiting if its command is resent', () => {
     const { replica, dequeue, enqueue } = shard();
     dequeue(B, 1000);
     expect(replica.ask(B, 1, 'queue.dequeue', [1000])).to.equal('PENDING');
     expect(settled(enqueue(A, 'a'))).to.deep.equal([[B, 1, [1, 'a']]]);
   });
 
-  it('gives up a wait that is voided: the next message goes to the next in line', () => {
+  it('removes a cancelled dequeue, and delivers the next message to the next waiter', () => {
     const { replica, dequeue, enqueue } = shard();
     dequeue(A, 1000);
     dequeue(B, 1000);
     const voided = replica.run(A, 1, 'lane.void', []);
     expect(answer(voided.outcome)).to.equal('VOID');
-    expect(settled(voided), 'the answer says it').to.deep.equal([]);
+    expect(settled(voided), 'the response already reports the cancellation').to.deep.equal([]);
     expect(settled(enqueue(A, 'a'))).to.deep.equal([[B, 1, [1, 'a']]]);
     expect(answer(replica.run(A, 1, 'lane.void', []).outcome), 'repeated').to.equal('VOID');
-    expect(answer(replica.run(A, 1, 'queue.dequeue', [1000]).outcome), 'a late copy').to.equal('VOID');
+    expect(answer(replica.run(A, 1, 'queue.dequeue', [1000]).outcome), 'a delayed duplicate').to.equal('VOID');
   });
 
-  it('answers a void that comes too late with the message', () => {
+  it('returns the message if the cancellation arrives after the delivery', () => {
     const { replica, dequeue, enqueue } = shard();
     dequeue(B, 1000);
     enqueue(A, 'a');
     expect(message(replica.run(B, 1, 'lane.void', []).outcome)).to.deep.equal([1, 'a']);
   });
 
-  it('refuses messages above its number, its bytes and the size of one, with nothing changed', () => {
+  it('rejects an enqueue above the message, byte or body size limit, without changing state', () => {
     const { enqueue, dequeue, size } = shard({ messages_max: 3, bytes_max: 100, body_bytes_max: 60 });
     expect(answer(enqueue(A, 'x'.repeat(59)).outcome)).to.equal('TOO_BIG');
     expect(answer(enqueue(A, 'x'.repeat(50)).outcome)).to.equal(1);
@@ -221,7 +221,7 @@ describe('the queue', () => {
     expect(answer(enqueue(A, 'x'.repeat(50)).outcome)).to.equal(4);
   });
 
-  it('refuses waits above their number', () => {
+  it('rejects a waiting dequeue above the waiter limit', () => {
     const { dequeue, size } = shard({ waiters_max: 2 });
     expect(answer(dequeue(A, 1000).outcome)).to.equal('PENDING');
     expect(answer(dequeue(A, 1000).outcome)).to.equal('PENDING');
@@ -229,16 +229,16 @@ describe('the queue', () => {
     expect(size()).to.equal(0);
   });
 
-  it('takes space by enqueue only', () => {
+  it('marks only enqueue as an operation that needs storage space', () => {
     const names = ['queue.enqueue', 'queue.dequeue', 'queue.size', 'lane.void', 'lane.confirm'] as const;
     expect(names.filter((name) => OPERATIONS[name].grows(Buffer.alloc(0)))).to.deep.equal(['queue.enqueue']);
   });
 });
 
-describe('the queues of a shard', () => {
+describe('multiple queues in a shard', () => {
   const refused = (outcome: Outcome | undefined) => (outcome?.form === 'refusal' ? outcome.message : outcome?.form);
 
-  it('keep messages and those who wait apart, by name; no name means the default one', () => {
+  it('separates messages and waiters by queue name, and treats an empty name as the default queue', () => {
     const { enqueue, dequeue, size } = shard();
     expect(answer(enqueue(A, 'a', 'jobs').outcome)).to.equal(1);
     expect(answer(enqueue(A, 'b').outcome)).to.equal(1);
@@ -251,7 +251,7 @@ describe('the queues of a shard', () => {
     expect(message(dequeue(B, 0, 'jobs').outcome)).to.deep.equal([1, 'a']);
   });
 
-  it('give no id twice, though nothing is kept of one that is empty', () => {
+  it('never reuses an ID, although it stores no per-queue state for an empty queue', () => {
     const { tables, messages, replica } = shard();
     const names = Array.from({ length: 1000 }, (_, i) => `reply-${i}`);
     const given = new Map(names.map((name) => [name, 0]));
@@ -263,37 +263,40 @@ describe('the queues of a shard', () => {
       replica.run(A, ++lane, 'queue.dequeue', [0], { name, confirmed: lane - 1 });
     };
     for (const name of [...names, ...names]) use(name);
-    expect(messages.resident + messages.indexed, 'ready for the next messages').to.be.at.most(1 << 20);
+    expect(messages.resident + messages.indexed, 'memory reserved for the next messages').to.be.at.most(1 << 20);
     expect(replica.machine.holdings().queues?.held).to.equal(0);
     const kept = [...tables.rows()].map(([key]) => key.toString('latin1').split('\0')[0]);
-    expect(kept.filter((table) => table === 'queues.ids').length, 'whatever the number of names').to.be.at.most(4096);
+    expect(
+      kept.filter((table) => table === 'queues.ids').length,
+      'bounded regardless of the number of queue names',
+    ).to.be.at.most(4096);
     expect(new Set(kept)).to.deep.equal(new Set(['lanes', 'queues.ids']));
     for (const name of names) use(name);
   });
 
-  it('count from 1 each, as long as there are few', () => {
+  it("numbers each queue's messages from 1 if there are few queues", () => {
     const { enqueue } = shard();
     const names = ['default', 'a', 'b', 'c', ...Array.from({ length: 16 }, (_, i) => `q${i}`)];
     for (const id of [1, 2, 3]) for (const name of names) expect(answer(enqueue(A, 1, name).outcome)).to.equal(id);
   });
 
-  it('are so many at most; one that is empty does not count', () => {
+  it('limits the number of queues, not counting empty queues', () => {
     const { enqueue, dequeue, size } = shard({ queues_max: 2 });
     enqueue(A, 1, 'a');
     expect(dequeue(B, 1000, 'b').outcome).to.equal(PENDING);
     expect(answer(enqueue(A, 1, 'c').outcome)).to.equal('QUEUE_LIMIT');
     expect(answer(dequeue(B, 1000, 'c').outcome)).to.equal('QUEUE_LIMIT');
-    expect(message(dequeue(B, 0, 'c').outcome), 'a look does no harm').to.equal(null);
+    expect(message(dequeue(B, 0, 'c').outcome), 'a non-waiting dequeue creates no queue').to.equal(null);
     expect(size('c')).to.equal(0);
-    expect(answer(enqueue(A, 2, 'a').outcome), 'it is there already').to.equal(2);
-    expect(settled(enqueue(A, 1, 'b')), 'and so is this one').to.deep.equal([[B, 1, [1, 1]]]);
+    expect(answer(enqueue(A, 2, 'a').outcome), 'queue a already exists').to.equal(2);
+    expect(settled(enqueue(A, 1, 'b')), 'queue b already exists').to.deep.equal([[B, 1, [1, 1]]]);
     expect(answer(enqueue(A, 1, 'c').outcome)).to.equal(1);
     expect(answer(enqueue(A, 2, 'b').outcome)).to.equal('QUEUE_LIMIT');
     dequeue(A, 0, 'c');
     expect(answer(enqueue(A, 2, 'b').outcome)).to.equal(2);
   });
 
-  it('have limits each, and together no more than some full ones', () => {
+  it('enforces per-queue limits and a combined limit for the shard', () => {
     const { enqueue, dequeue } = shard({ messages_max: 2, bytes_max: 100, waiters_max: 2, full_max: 2 });
     for (const name of ['a', 'a', 'b']) expect(answer(enqueue(A, 1, name).outcome)).to.be.a('number');
     expect(refused(enqueue(A, 1, 'a').outcome)).to.equal('queue a is full (maximum: 2 messages)');
@@ -310,7 +313,7 @@ describe('the queues of a shard', () => {
     expect(answer(dequeue(B, 1000, 'h').outcome)).to.equal('WAIT_LIMIT');
   });
 
-  it('have names that can be shown', () => {
+  it('rejects queue names with control characters', () => {
     const { enqueue, dequeue, size } = shard();
     for (const name of ['a\n', '\u202e', '\0']) {
       expect([enqueue(A, 1, name), dequeue(A, 0, name)].map(({ outcome }) => answer(outcome))).to.deep.equal([

@@ -19,8 +19,8 @@ const argument = fc.oneof(
   fc.tuple(some(fc.tuple(u53, aboutU32)), some(fc.tuple(name, bytes, u53, aboutU32))),
 );
 
-describe('arguments of queues', () => {
-  it('are read by hand as by the codec, and refused where it refuses them', () => {
+describe('hand-written decoders of queue arguments', () => {
+  it('accepts and rejects the same input as the generic codec', () => {
     fc.assert(
       fc.property(anyBody(argument), (bytes) => {
         expect(readProduce(bytes)).to.deep.equal(readArgument('queue.produce', bytes));
@@ -32,8 +32,8 @@ describe('arguments of queues', () => {
   });
 });
 
-describe('results of queues', () => {
-  it('are written by hand as by the codec', () => {
+describe('hand-written encoders of queue results', () => {
+  it('produces the same bytes as the generic codec', () => {
     fc.assert(
       fc.property(some(fc.tuple(u53, fc.boolean())), some(fc.tuple(u32, u32)), (produced, acked) => {
         expect(writeProduced(produced)).to.deep.equal(encode(produced));

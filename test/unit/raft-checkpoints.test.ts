@@ -19,15 +19,15 @@ import {
 } from './raft-harness.js';
 import { ALONE, JOINT, purged, runOf } from './raft-purged.js';
 
-describe('a log below a checkpoint', () => {
-  it('goes up to where it is told, and tells where it begins', () => {
+describe('Raft log compaction', () => {
+  it('discards entries up to the given index, and reports the new first index', () => {
     const core = purged(4);
     expect(core.raft.view()).to.include({ first: 5, snapshot: 4, last: 6, commit: 6 });
     expect(core.terms).to.deep.equal([1, 2]);
     expect([3, 4, 5].map((index) => core.raft.log.termAt(index))).to.deep.equal([undefined, 1, 1]);
   });
 
-  it('never goes beyond the checkpoint, nor is a checkpoint believed beyond what is applied', () => {
+  it('rejects compaction beyond the checkpoint, and a checkpoint beyond the applied index', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().hear('n2', ack(1, 2));
@@ -36,7 +36,7 @@ describe('a log below a checkpoint', () => {
     expect(core.raft.view().first).to.equal(1);
   });
 
-  it('writes anew what is never committed, in one piece, so that nothing older is needed on disk', () => {
+  it('rewrites the uncommitted entries in one write, so that older log data can be deleted', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().propose('b');
@@ -44,15 +44,15 @@ describe('a log below a checkpoint', () => {
     core.startSave();
     expect(core.saving.map(({ runs }) => runs.map(({ first }) => first))).to.deep.equal([[2, 3]]);
     core.raft.rewrite(1000, core.now);
-    expect(core.startSave().saving, 'not again while that is on its way').to.have.length(1);
-    expect(core.raft.log.durable, 'what was durable stays so').to.equal(3);
+    expect(core.startSave().saving, 'no second rewrite while the first is in flight').to.have.length(1);
+    expect(core.raft.log.durable, 'durable entries stay durable').to.equal(3);
     core.finishSave();
     expect(core.terms).to.deep.equal([1, 1, 1]);
     core.raft.rewrite(10, core.now);
-    expect(core.startSave().saving, 'not when it is much').to.have.length(0);
+    expect(core.startSave().saving, 'no rewrite above the byte limit').to.have.length(0);
   });
 
-  it('keeps in memory what is to be written anew, though it is committed and applied meanwhile', () => {
+  it('keeps entries in memory until they are rewritten, even if they are committed and applied first', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
     core.sync().raft.rewrite(1000, core.now);
@@ -61,7 +61,7 @@ describe('a log below a checkpoint', () => {
     expect(core.startSave().saving.map(({ runs }) => runs.map(({ bytes }) => bytes !== null))).to.deep.equal([[true]]);
   });
 
-  it('reads back first what of that is not in memory', () => {
+  it('loads evicted entries from disk before rewriting them', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
     core.sync().raft.hold();
@@ -73,7 +73,7 @@ describe('a log below a checkpoint', () => {
     expect(core.startSave().saving).to.have.length(1);
   });
 
-  it('is compared by its last term in an election, also when nothing is left of it', () => {
+  it("uses the checkpoint's last term and index in elections if the log is empty", () => {
     const core = new Core({ start: checkpoint(7, 3), hardState: { term: 3, vote: '' } });
     expect(core.link('n2', 'n3').timeOut().take('vote_request')[0]).to.include({ lastIndex: 7, lastTerm: 3 });
     expect(
@@ -91,7 +91,7 @@ describe('a log below a checkpoint', () => {
     ).to.equal(true);
   });
 
-  it('may be all of it, the no-op of the term too: its leader goes on', () => {
+  it('lets the leader continue after the whole log is compacted, including its no-op entry', () => {
     const core = purged(6);
     expect(core.raft.view()).to.include({ first: 7, last: 6 });
     expect(core.propose('a')).to.equal(7);
@@ -102,7 +102,7 @@ describe('a log below a checkpoint', () => {
     ).to.deep.equal([[6, 2]]);
   });
 
-  it('leaves the configuration in force at its start, and tells it for every entry from there on', () => {
+  it('keeps the configuration at the compaction point, and reports it for every later index', () => {
     const core = follower('n2').hear(
       'n2',
       append(1, 0, 0, [run(1, 1, ['a']), runOf(1, 2, JOINT), runOf(1, 3, ALONE)], 3),
@@ -118,8 +118,8 @@ describe('a log below a checkpoint', () => {
   });
 });
 
-describe('a replica that starts from a checkpoint', () => {
-  it('has applied and committed it, and goes on with the log behind it', () => {
+describe('Raft replica that starts from a checkpoint', () => {
+  it('treats the checkpoint as committed and applied, and continues with the entries after it', () => {
     const core = new Core({
       start: checkpoint(4, 2, { time: 900, configuration: JOINT }),
       runs: logOf([2, 3], 5),
@@ -138,7 +138,7 @@ describe('a replica that starts from a checkpoint', () => {
     expect(core.apply().raft.commit).to.equal(6);
   });
 
-  it('takes configurations from the log behind it, and none that the checkpoint knew already', () => {
+  it('applies only the configuration entries after the checkpoint', () => {
     const options = {
       hardState: { term: 2, vote: '' },
       runs: [runOf(1, 1, ALONE), run(1, 2, ['a']), runOf(2, 3, JOINT)],
@@ -153,13 +153,13 @@ describe('a replica that starts from a checkpoint', () => {
     expect(core.raft.configurationAt(2)).to.deep.equal(before);
   });
 
-  it('keeps entries before it for followers that were away for a short while', () => {
+  it('keeps entries before the checkpoint for slightly lagging followers', () => {
     const core = leader({ log: [1, 1, 1, 1], start: checkpoint(3, 1), hardState: { term: 1, vote: '' } });
     core.hear('n2', reject(2, 4, 1, 1)).load();
     expect(core.take('append', 'n2').map(({ previousIndex }) => previousIndex)).to.deep.equal([1]);
   });
 
-  it('whose log did not agree writes down where it begins before anything else', () => {
+  it("first persists the new start of the log if the log does not contain the checkpoint's entry", () => {
     const core = new Core({ start: checkpoint(7, 3), hardState: { term: 3, vote: '' } }).startSave();
     expect(core.saving[0]).to.deep.include({ start: { index: 7, term: 3 }, state: null, runs: [] });
     const whole = new Core({ start: checkpoint(2, 1), log: [1, 1, 1], hardState: { term: 1, vote: '' } }).startSave();
@@ -167,11 +167,11 @@ describe('a replica that starts from a checkpoint', () => {
   });
 });
 
-describe('an append about what is purged here', () => {
+describe("Raft append that overlaps the follower's compacted entries", () => {
   const core = () =>
     follower('n2', { start: checkpoint(5, 2), runs: logOf([2, 2], 6), hardState: { term: 2, vote: '' } });
 
-  it('is answered so that the leader goes on behind it', () => {
+  it('acknowledges the checkpoint index, so that the leader continues after it', () => {
     expect(
       core()
         .hear('n2', append(2, 2, 1))
@@ -184,30 +184,30 @@ describe('an append about what is purged here', () => {
     ).to.deep.equal(ack(2, 5));
   });
 
-  it('adds what follows, and cuts nothing that is there', () => {
+  it('appends the new entries, and truncates no existing entry', () => {
     const one = core();
     one.hear('n2', append(2, 3, 2, [run(2, 4, ['d', 'e', '6', '7', 'h'])], 8)).sync();
     expect(one.only('append_reply')).to.deep.equal(ack(2, 8));
     expect(one.terms).to.deep.equal([2, 2, 2]);
     expect(one.raft.commit).to.equal(8);
     one.hear('n2', append(2, 0, 0, logOf([1, 1, 2, 2, 2, 2, 2]))).hear('n2', append(2, 4, 2, logOf([2], 5)));
-    expect(one.terms, 'late ones change nothing').to.deep.equal([2, 2, 2]);
+    expect(one.terms, 'delayed appends change nothing').to.deep.equal([2, 2, 2]);
   });
 
-  it('cuts what conflicts behind the start', () => {
+  it('truncates conflicting entries after the checkpoint', () => {
     const one = core()
       .hear('n3', append(4, 3, 2, [run(2, 4, ['d', 'e']), run(3, 6, ['x'])]))
       .sync();
     expect(one.terms).to.deep.equal([3]);
   });
 
-  it('does not go on when it says that what is applied is another entry', () => {
+  it('throws if the append conflicts with an applied entry', () => {
     expect(() => core().hear('n3', append(4, 3, 1, [run(3, 4, ['d', 'e', 'f'])]))).to.throw(InvariantError, 'applied');
   });
 });
 
-describe('a replica whose state machine is paused', () => {
-  it('keeps in memory what still has to be written', () => {
+describe('Raft replica with a paused state machine', () => {
+  it('keeps entries in memory that are not yet written', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
     core.sync().raft.rewrite(1000, core.now);
@@ -216,7 +216,7 @@ describe('a replica whose state machine is paused', () => {
     expect(core.startSave().saving.map(({ runs }) => runs.map(({ bytes }) => bytes !== null))).to.deep.equal([[true]]);
   });
 
-  it('keeps no more in memory than it may, and reads it back', () => {
+  it('evicts unapplied entries above the log cache limit', () => {
     const core = follower('n2', { settings: { log_cache_bytes_max: 200 } });
     for (let index = 1; index <= 50; index++)
       core.hear('n2', append(1, index - 1, index > 1 ? 1 : 0, [run(1, index, ['0123456789'])], index)).sync();

@@ -23,7 +23,7 @@ interface Committed {
 }
 
 export class Broken extends Error {
-  override readonly name = 'Broken';
+  override readonly name = 'RaftViolation';
 }
 
 export class Checks {
@@ -56,7 +56,7 @@ export class Checks {
     for (const raft of node.multi?.groups.values() ?? []) {
       raft.check();
       const before = this.#terms.get(raft) ?? 0;
-      if (raft.term < before) throw new Broken(`${node.id}: term ${raft.term} after ${before}`);
+      if (raft.term < before) throw new Broken(`${node.id}: term decreased to ${raft.term} from ${before}`);
       this.#terms.set(raft, raft.term);
       this.#logMatching(node.id, raft);
       this.#stateMachineSafety(node, raft);
@@ -71,12 +71,12 @@ export class Checks {
     const disk = node.disk.get(message.group);
     if (disk === undefined) return;
     const broken = (what: string) =>
-      new Broken(`${node.id} says ${message.kind} to ${to} in term ${message.term}: ${what}`);
+      new Broken(`${node.id} sent ${message.kind} to ${to} in term ${message.term}: ${what}`);
     const { term, vote } = disk.state;
     const promises = promiseOf(message);
     if (promises === 'vote' && (term !== message.term || vote !== voteIn(message, node.id, to)))
-      throw broken(`on its disk it voted for ${vote || 'nobody'} in ${term}`);
-    if (promises === 'term' && term < message.term) throw broken(`on its disk is term ${term}`);
+      throw broken(`its durable vote is ${vote || 'nobody'} in term ${term}`);
+    if (promises === 'term' && term < message.term) throw broken(`its durable term is ${term}`);
     if (message.kind === 'vote_reply' && promises === 'vote') this.#votesOnce(node.id, to, message.group, message.term);
     if (message.kind === 'append_reply' && promises === 'term') {
       const log = node.multi?.groups.get(message.group)?.log;
@@ -93,7 +93,7 @@ export class Checks {
       if (leader === undefined || !leader.leads || leader.term < raft.term || match < leader.log.start.index) continue;
       if (node.disk.get(raft.id)?.holds(match, leader.log.termAt(match) ?? -1) !== true)
         throw new Broken(
-          `${other.id} leads ${raft.id} in ${leader.term} and believes that ${node.id} has entry ${match}`,
+          `${other.id} leads ${raft.id} in term ${leader.term} and wrongly assumes that ${node.id} has entry ${match}`,
         );
     }
   }
@@ -103,7 +103,8 @@ export class Checks {
     let previous = raft.log.termAt(first - 1) ?? 0;
     for (let index = first; index <= raft.log.last; ) {
       const run = raft.log.runAt(index);
-      if (run === undefined) throw new Broken(`${id}: no entry ${index} of ${raft.log.last}`);
+      if (run === undefined)
+        throw new Broken(`${id}: entry ${index} is missing from a log that ends at ${raft.log.last}`);
       if (this.#seen.get(run) !== run.count && run.bytes !== null) {
         let before = index === run.first ? previous : run.term;
         eachEntry(run.bytes, index, lastOf(run), (at, entry, time) => {
@@ -111,7 +112,7 @@ export class Checks {
           const key = `${raft.id}/${at}/${run.term}`;
           const known = this.#entries.get(key);
           if (known === undefined) this.#entries.set(key, what);
-          else if (known !== what) throw new Broken(`Log Matching: ${id} holds something else at ${key}`);
+          else if (known !== what) throw new Broken(`Log Matching: ${id} has a different entry at ${key}`);
           before = run.term;
         });
         if (index === run.first) this.#seen.set(run, run.count);
@@ -124,7 +125,7 @@ export class Checks {
   #stateMachineSafety(node: Witness, raft: RaftGroup): void {
     const committed = this.#entriesOf(raft.id);
     const before = this.#commits.get(raft) ?? 0;
-    if (raft.commit < before) throw new Broken(`${node.id}: commit ${raft.commit} after ${before}`);
+    if (raft.commit < before) throw new Broken(`${node.id}: commit index decreased to ${raft.commit} from ${before}`);
     for (let index = before + 1; index <= raft.commit; index++) {
       const known = committed[index];
       // What a checkpoint stands for is compared as state.
@@ -134,7 +135,9 @@ export class Checks {
         this.#onQuorum(node.id, raft, index, term);
         committed.push({ term, during: raft.term });
       } else if (known.term !== term)
-        throw new Broken(`State Machine Safety: ${node.id} commits ${raft.id}/${index} of ${term}, not ${known.term}`);
+        throw new Broken(
+          `State Machine Safety: ${node.id} commits ${raft.id}/${index} with term ${term}, expected ${known.term}`,
+        );
     }
     this.#commits.set(raft, raft.commit);
   }
@@ -148,7 +151,7 @@ export class Checks {
       const entry = state[i] ?? '';
       if (known[i] === undefined) known.push(entry);
       else if (known[i] !== entry)
-        throw new Broken(`${node.id} applies something else as entry ${i + 1} of ${raft.id}`);
+        throw new Broken(`${node.id} applied a different entry at index ${i + 1} of ${raft.id}`);
     }
     this.#appliedAt.set(raft, state.length);
   }
@@ -165,26 +168,26 @@ export class Checks {
       half.length === 0 || half.filter((one) => holders.has(one)).length * 2 > half.length;
     const configurations = [raft.view().configuration, raft.configurationAt(Math.max(index, raft.log.start.index))];
     if (!configurations.some(({ voters, outgoing }) => isHeldBy(voters) && isHeldBy(outgoing)))
-      throw new Broken(`${id} commits ${raft.id}/${index} that only ${[...holders].join()} hold durably`);
+      throw new Broken(`${id} commits ${raft.id}/${index}, which is durable only on ${[...holders].join()}`);
   }
 
   #elected(id: NodeId, raft: RaftGroup): void {
     const key = `${raft.id}/${raft.term}`;
     const known = this.#leaders.get(key);
     if (known === id) return;
-    if (known !== undefined) throw new Broken(`Election Safety: ${known} and ${id} lead ${key}`);
+    if (known !== undefined) throw new Broken(`Election Safety: ${known} and ${id} both lead ${key}`);
     this.#leaders.set(key, id);
     this.#entriesOf(raft.id).forEach(({ term, during }, index) => {
       // A leader may come to know late that it has won: what others committed in later terms it need not have.
       if (during < raft.term && index >= raft.log.start.index && raft.log.termAt(index) !== term)
-        throw new Broken(`Leader Completeness: ${id} leads ${key} without entry ${index}, committed in ${during}`);
+        throw new Broken(`Leader Completeness: ${id} leads ${key} without entry ${index}, committed in term ${during}`);
     });
   }
 
   #votesOnce(id: NodeId, to: NodeId, group: string, term: number): void {
     const key = `${group}/${term}/${id}`;
     const known = this.#votes.get(key) ?? to;
-    if (known !== to) throw new Broken(`${id} votes for ${known} and ${to} in term ${term} of ${group}`);
+    if (known !== to) throw new Broken(`${id} votes for both ${known} and ${to} in term ${term} of ${group}`);
     this.#votes.set(key, to);
   }
 

@@ -38,7 +38,7 @@ export class Cluster extends Cores {
   damage(id: NodeId, what: Damage, from = 1, group = GROUP): boolean {
     const broken = this.ids.filter((one) => one !== id && this.machine(one).diskOf(group).repairing);
     if (this.isUp(id) || 2 * (broken.length + 1) >= this.voters_min) return false;
-    this.note(`${id} loses ${what} ${from}`);
+    this.note(`${id} loses data: ${what} from ${from}`);
     this.machine(id).diskOf(group).damage(what, from);
     return true;
   }
@@ -148,7 +148,7 @@ export class Cluster extends Cores {
     const begin = this.now;
     while (!condition())
       if (!this.step(begin + limit_ms))
-        throw new Broken(`within ${limit_ms} ms it did not come to: ${condition}\n${this.trace.slice(-30).join('\n')}`);
+        throw new Broken(`condition not met within ${limit_ms} ms: ${condition}\n${this.trace.slice(-30).join('\n')}`);
     return this.now - begin;
   }
 

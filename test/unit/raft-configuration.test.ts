@@ -11,8 +11,8 @@ const joint: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: ['n1', 'n4'
 const runOf = (term: number, first: number, configuration: Configuration): Run =>
   encodeRun(GROUP, term, first, 0, [{ kind: CONFIGURATION, payload: encodeConfiguration(configuration) }]);
 
-describe('a joint configuration', () => {
-  it('elects only with a majority of each half', () => {
+describe('joint Raft configuration', () => {
+  it('elects a leader only with majorities of both the old and the new voters', () => {
     const core = new Core({ configuration: joint }).link('n2', 'n3', 'n4', 'n5').timeOut();
     core.hear('n2', grant(1, true)).hear('n3', grant(1, true));
     expect(core.role).to.equal('precandidate');
@@ -22,7 +22,7 @@ describe('a joint configuration', () => {
     expect(core.hear('n3', grant(1)).role).to.equal('leader');
   });
 
-  it('commits only with a majority of each half', () => {
+  it('commits only with majorities of both the old and the new voters', () => {
     const core = leader({ configuration: joint });
     core.hear('n2', ack(1, 1)).hear('n3', ack(1, 1));
     expect(core.raft.commit).to.equal(0);
@@ -30,7 +30,7 @@ describe('a joint configuration', () => {
     expect(core.raft.commit).to.equal(1);
   });
 
-  it('confirms its leader only with a majority of each half', () => {
+  it('confirms leadership for a read only with majorities of both the old and the new voters', () => {
     const core = leader({ configuration: joint }).read(7);
     for (let i = 0; i < 12; i++) {
       core.beat('n2', 'n3');
@@ -40,7 +40,7 @@ describe('a joint configuration', () => {
     expect(core.role).to.equal('follower');
   });
 
-  it('stands still while one half has no majority, and is left when both have one', () => {
+  it('elects no leader until both voter sets have a majority, and then completes the change', () => {
     for (const missing of ['n2', 'n4']) {
       const cluster = new Cluster({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'], configuration: joint });
       cluster.start(...cluster.ids.filter((id) => id !== 'n1' && id !== missing)).pass(5000);
@@ -50,8 +50,8 @@ describe('a joint configuration', () => {
   });
 });
 
-describe('learners', () => {
-  it('get entries and count for nothing', () => {
+describe('Raft learners', () => {
+  it('receives entries but does not count towards commits or reads', () => {
     const core = leader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4', 'n5'] } });
     core.hear('n4', ack(1, 1)).hear('n5', ack(1, 1)).read(7);
     core.beat('n4', 'n5');
@@ -62,23 +62,23 @@ describe('learners', () => {
     expect(core.take('append', 'n4')).to.have.length(1);
   });
 
-  it('are not asked for votes', () => {
+  it('receives no vote request', () => {
     const core = new Core({ configuration: { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] } }).timeOut();
     expect(core.take('vote_request', 'n2')).to.have.length(1);
     expect(core.take('vote_request', 'n3')).to.deep.equal([]);
-    expect(core.link('n3').take('vote_request', 'n3'), 'nor when they come').to.deep.equal([]);
+    expect(core.link('n3').take('vote_request', 'n3'), 'not after connecting either').to.deep.equal([]);
   });
 });
 
-describe('a configuration in the log', () => {
+describe('configuration entry in the Raft log', () => {
   const next: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4'] };
 
-  it('is in force from the moment it is there, committed or not', () => {
+  it('takes effect as soon as it is appended, before it is committed', () => {
     const core = follower('n2').hear('n2', append(1, 0, 0, [runOf(1, 1, next)]));
     expect(core.raft.view()).to.deep.include({ configuration: next, commit: 0 });
   });
 
-  it('is said to have changed, when it comes and when it goes', () => {
+  it('reports a change when the entry is appended and when it is truncated', () => {
     const { raft, now } = follower('n2');
     const changes = [append(1, 0, 0, [run(1, 1, ['a'])]), append(1, 1, 1, [runOf(1, 2, next)])].map((message) => {
       raft.receive('n2', message, 1, now);
@@ -91,7 +91,7 @@ describe('a configuration in the log', () => {
     expect(raft.take().changed).to.equal(true);
   });
 
-  it('is gone when it is cut, and the former one is in force again', () => {
+  it('reverts to the previous configuration when the entry is truncated', () => {
     const core = follower('n2');
     const former = core.raft.view().configuration;
     core.hear('n2', append(1, 0, 0, [run(1, 1, ['a']), runOf(1, 2, next), runOf(1, 3, joint)]));
@@ -102,17 +102,17 @@ describe('a configuration in the log', () => {
     expect(core.raft.view().configuration).to.deep.equal(former);
   });
 
-  it('is found again at a start, and decides whether a group is one of one', () => {
+  it('is recovered at startup, and determines whether the node is the only voter', () => {
     const alone: Configuration = { voters: ['n1'], outgoing: [], learners: [] };
     const more = { ...alone, voters: ['n1', 'n2', 'n3'] };
     const options = { configuration: alone, runs: [runOf(1, 1, more)] };
     const core = new Core({ ...options, configurations: [{ index: 1, configuration: more }] });
     expect(core.raft.view().configuration).to.deep.equal(more);
-    expect(core.raft.deadline(), 'it waits for the others').to.be.greaterThan(core.now);
+    expect(core.raft.deadline(), 'it waits for the other voters').to.be.greaterThan(core.now);
     expect(new Core({ configuration: alone }).raft.deadline()).to.equal(core.now);
   });
 
-  it('brings a new member entries from the start', () => {
+  it('makes the leader replicate to a new member from the start of the log', () => {
     const core = settledLeader();
     core.propose('a');
     core.link('n4').aim(next.voters, next.learners);

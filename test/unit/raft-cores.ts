@@ -81,7 +81,7 @@ export class Cores {
 
   machine(id: NodeId): Machine {
     const machine = this.#machines.get(id);
-    if (machine === undefined) throw new Error(`no machine ${id}`);
+    if (machine === undefined) throw new Error(`unknown node ${id}`);
     return machine;
   }
 
@@ -140,7 +140,7 @@ export class Cores {
     for (const raft of multi.groups.values()) {
       const out = raft.take();
       if (out.changed)
-        this.note(`${machine.id} ${raft.id} ${raft.view().role} ${raft.term} of ${raft.leader} ${out.reason}`);
+        this.note(`${machine.id} ${raft.id} ${raft.view().role} term ${raft.term} leader ${raft.leader} ${out.reason}`);
       for (const { to, message } of out.messages) this.#send(machine, to, message);
       for (const run of out.loads) this.#load(machine, raft, run);
       for (const peer of out.snapshots) this.#sendSnapshot(machine, raft, peer);
@@ -152,7 +152,7 @@ export class Cores {
     machine.pump(this.now);
     this.checks.after(machine);
     if (multi.groups.get(GROUP) !== undefined && this.group(machine.id).timeAt(this.now) > this.now)
-      throw new Broken('cluster time is early');
+      throw new Broken('cluster time is ahead of simulated time');
   }
 
   #load(machine: Machine, raft: RaftGroup, run: Run): void {
@@ -189,7 +189,7 @@ export class Cores {
   #takeSnapshot(machine: Machine, group: string, from: NodeId, checkpoint: StateStore, leaderTerm: number): void {
     const raft = this.group(machine.id, group);
     const taken = machine.install(raft, checkpoint, leaderTerm, this.now);
-    this.note(`${machine.id} ${taken ? 'takes' : 'leaves'} the snapshot of ${from} as of ${checkpoint.index}`);
+    this.note(`${machine.id} ${taken ? 'takes' : 'leaves'} the snapshot from ${from} at index ${checkpoint.index}`);
     if (taken) this.installed++;
     if (taken && this.pick(8) === 0) {
       this.after(0, () => this.crash(machine.id));
@@ -278,12 +278,11 @@ export class Cores {
 
   #answered(machine: Machine, result: ReadResult): void {
     const asked = machine.asked[result.context - 1];
-    if (asked === undefined || asked.result !== null)
-      throw new Broken(`an answer to read ${result.context} that nobody waits for`);
+    if (asked === undefined || asked.result !== null) throw new Broken(`unexpected response to read ${result.context}`);
     asked.result = result;
     if (!result.refused) this.reads++;
     if (!result.refused && result.index < asked.floor)
-      throw new Broken(`a stale read at ${asked.at}: index ${result.index}, but ${asked.floor} was committed before`);
+      throw new Broken(`stale read at ${asked.at}: index ${result.index}, but ${asked.floor} was already committed`);
   }
 
   protected after(ms: number, run: () => void): void {

@@ -96,7 +96,8 @@ export class GroupDisk {
     this.#cut(run.first);
     const last = this.runs.at(-1);
     const next = (last === undefined ? this.#begin : lastOf(last)) + 1;
-    if (run.first > next) throw new Error(`a run at ${run.first} after ${next - 1} on disk`);
+    if (run.first > next)
+      throw new Error(`gap on disk: an entry batch starts at ${run.first}, but the log ends at ${next - 1}`);
     this.runs.push(run);
   }
 

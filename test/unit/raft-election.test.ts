@@ -4,16 +4,16 @@ import { append, Core, follower, grant, leader, refuse, request, run } from './r
 
 const ELECTION_MS = 1000;
 
-describe('a pre-vote (thesis 9.6)', () => {
-  it('comes before an election, and asks for the next term without entering it', () => {
+describe('Raft pre-vote (thesis 9.6)', () => {
+  it('precedes an election, and requests the next term without incrementing the current one', () => {
     const core = new Core({ hardState: { term: 4, vote: '' } }).link('n2', 'n3').timeOut();
     expect(core.role).to.equal('precandidate');
     expect(core.take('vote_request')).to.deep.equal([request(5, 0, 0, { pre: true }), request(5, 0, 0, { pre: true })]);
     expect(core.raft.term).to.equal(4);
-    expect(core.raft.takeSave(core.now), 'there is nothing to save').to.equal(null);
+    expect(core.raft.takeSave(core.now), 'nothing needs to be persisted').to.equal(null);
   });
 
-  it('changes nothing at the voter: no term, no vote, no timer', () => {
+  it("does not change the voter's term, vote or election timer", () => {
     const core = new Core({ hardState: { term: 4, vote: 'n3' } });
     const before = { ...core.raft.view(), deadline: core.raft.deadline() };
     core.hear('n2', request(9, 0, 0, { pre: true }));
@@ -22,19 +22,19 @@ describe('a pre-vote (thesis 9.6)', () => {
     expect(core.only('vote_reply', 'n2')).to.deep.equal(grant(9, true));
   });
 
-  it('is granted even by one whose vote of that term has gone elsewhere', () => {
+  it('is granted even if the voter has voted for another node in its current term', () => {
     const core = new Core({ hardState: { term: 4, vote: '' } }).hear('n2', request(5, 0, 0)).sync();
     core.take('vote_reply');
     expect(core.hear('n3', request(6, 0, 0, { pre: true })).only('vote_reply', 'n3').granted).to.equal(true);
   });
 
-  it('is not granted for a term that is not new, and says which one is', () => {
+  it("is refused, with the voter's term, if the requested term is not higher", () => {
     const core = new Core({ hardState: { term: 4, vote: '' } });
     for (const term of [3, 4])
       expect(core.hear('n2', request(term, 9, 4, { pre: true })).only('vote_reply')).to.deep.equal(refuse(4, true));
   });
 
-  it('that is granted is not a vote: it does not make a candidate a leader', () => {
+  it('does not count as a real vote for a candidate', () => {
     const core = new Core().link('n2', 'n3').timeOut();
     core.hear('n2', grant(1, true)).sync();
     expect(core.role).to.equal('candidate');
@@ -42,14 +42,14 @@ describe('a pre-vote (thesis 9.6)', () => {
     expect(core.role).to.equal('candidate');
   });
 
-  it('is not won by votes, nor by grants for another term', () => {
+  it('ignores real votes, and pre-votes granted for another term', () => {
     const core = new Core({ hardState: { term: 4, vote: '' } }).link('n2', 'n3').timeOut();
     core.hear('n2', grant(4)).hear('n2', grant(5)).hear('n3', grant(4, true)).hear('n3', grant(6, true));
     expect(core.role).to.equal('precandidate');
     expect(core.hear('n2', grant(5, true)).role).to.equal('candidate');
   });
 
-  it('is refused by whoever hears a leader, and by the leader itself', () => {
+  it('is refused by the leader, and by a follower in contact with the leader', () => {
     const core = follower('n2', { log: [1] });
     expect(core.hear('n3', request(9, 9, 9, { pre: true })).only('vote_reply').granted).to.equal(false);
     core.pass(ELECTION_MS - 1);
@@ -61,15 +61,15 @@ describe('a pre-vote (thesis 9.6)', () => {
     ).to.equal(false);
   });
 
-  it('is granted again once the leader has been silent for an election timeout', () => {
+  it('is granted once the leader has been unresponsive for an election timeout', () => {
     const core = follower('n2', { log: [1] });
     core.now += ELECTION_MS;
     expect(core.hear('n3', request(9, 9, 9, { pre: true })).only('vote_reply').granted).to.equal(true);
   });
 });
 
-describe('a vote (paper 5.2)', () => {
-  it('is durable before it leaves', () => {
+describe('Raft voting (paper 5.2)', () => {
+  it('persists a vote before sending it', () => {
     const core = new Core()
       .hear('n2', request(3, 0, 0))
       .startSave()
@@ -79,33 +79,33 @@ describe('a vote (paper 5.2)', () => {
     expect(core.finishSave().only('vote_reply', 'n2')).to.deep.equal(grant(3));
   });
 
-  it('is given once in a term, and again only to the same candidate', () => {
+  it('grants one vote per term, and repeats it only to the same candidate', () => {
     const core = new Core().hear('n2', request(3, 0, 0)).sync();
     core.take('vote_reply');
     expect(core.hear('n3', request(3, 0, 0)).only('vote_reply', 'n3')).to.deep.equal(refuse(3));
     expect(core.hear('n2', request(3, 0, 0)).only('vote_reply', 'n2')).to.deep.equal(grant(3));
   });
 
-  it('outlives a restart', () => {
+  it('remembers a vote across a restart', () => {
     const core = new Core({ hardState: { term: 3, vote: 'n2' } });
     expect(core.hear('n3', request(3, 9, 9)).only('vote_reply').granted).to.equal(false);
     expect(core.hear('n2', request(3, 0, 0)).only('vote_reply').granted).to.equal(true);
   });
 
-  it('that could not be saved while the term went on is never sent', () => {
+  it('never sends a vote if the term advanced before the vote was persisted', () => {
     const core = new Core().hear('n2', request(3, 0, 0)).startSave();
     core.hear('n3', request(4, 0, 0)).finishSave();
     expect(core.take('vote_reply', 'n2')).to.deep.equal([]);
     expect(core.sync().only('vote_reply')).to.deep.equal(grant(4));
   });
 
-  it('is sent once when the disk hangs, however often it was asked for', () => {
+  it('sends one reply to repeated vote requests that arrive while the disk hangs', () => {
     const core = new Core();
     for (let i = 0; i < 100; i++) core.hear('n2', request(3, 0, 0));
     expect(core.sync().take('vote_reply')).to.have.length(1);
   });
 
-  it('of the candidate itself counts when it is durable, and nobody is asked before', () => {
+  it("sends vote requests only after the candidate's own vote is durable", () => {
     const core = new Core().link('n2', 'n3').timeOut();
     core.hear('n2', grant(1, true)).startSave();
     core.take('vote_request');
@@ -114,10 +114,10 @@ describe('a vote (paper 5.2)', () => {
     expect(core.role).to.equal('candidate');
     core.finishSave();
     expect(core.take('vote_request')).to.have.length(2);
-    expect(core.hear('n2', grant(1)).role, 'with its own vote it has two').to.equal('leader');
+    expect(core.hear('n2', grant(1)).role, 'two votes, including its own').to.equal('leader');
   });
 
-  it('is given by learners, too: the candidate may count them already', () => {
+  it('lets a learner vote, because the candidate may already count it as a voter', () => {
     const core = new Core({ configuration: { voters: ['n2', 'n3'], outgoing: [], learners: ['n1'] } });
     expect(
       core
@@ -125,20 +125,20 @@ describe('a vote (paper 5.2)', () => {
         .sync()
         .only('vote_reply').granted,
     ).to.equal(true);
-    expect(core.pass(5000).role, 'but it does not run itself').to.equal('learner');
+    expect(core.pass(5000).role, 'the learner does not campaign').to.equal('learner');
   });
 
-  it('keeps a voter from running itself for a while, and ends its own question', () => {
+  it("aborts the voter's own pre-vote and resets its election timer when it grants a vote", () => {
     const core = new Core({ hardState: { term: 4, vote: '' } }).link('n2', 'n3').timeOut();
     expect(core.role).to.equal('precandidate');
     core.hear('n2', request(4, 0, 0)).sync();
     expect(core.role).to.equal('follower');
     core.hear('n3', grant(5, true));
-    expect(core.raft.term, 'an old pre-vote does not depose the one it voted for').to.equal(4);
+    expect(core.raft.term, 'a late pre-vote grant must not depose the candidate that got the vote').to.equal(4);
     expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_MS);
   });
 
-  it('keeps a voter that only waited from running itself, too', () => {
+  it("resets a follower's election timer when it grants a vote", () => {
     const core = new Core({ hardState: { term: 4, vote: '' } });
     core
       .pass(core.raft.deadline() - core.now - 1)
@@ -147,28 +147,28 @@ describe('a vote (paper 5.2)', () => {
     expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_MS);
   });
 
-  it('is not given by the leader of that term, nor by one that voted for itself', () => {
+  it('refuses a vote request for the term that the voter itself leads', () => {
     const core = leader();
     expect(core.hear('n2', request(core.raft.term, 99, 99)).only('vote_reply').granted).to.equal(false);
   });
 });
 
-describe('a candidate is up to date (paper 5.4.1)', () => {
+describe('Raft election restriction: up-to-date log (paper 5.4.1)', () => {
   const cases: [string, number, number, boolean][] = [
-    ['its last entry is of a later term, however short its log', 1, 4, true],
-    ['its last entry is of an earlier term, however long its log', 99, 2, false],
-    ['the last terms are equal and its log is longer', 4, 3, true],
+    ["the candidate's last term is higher, even with a shorter log", 1, 4, true],
+    ["the candidate's last term is lower, even with a longer log", 99, 2, false],
+    ["the last terms are equal and the candidate's log is longer", 4, 3, true],
     ['the logs are equal', 3, 3, true],
-    ['the last terms are equal and its log is shorter', 2, 3, false],
+    ["the last terms are equal and the candidate's log is shorter", 2, 3, false],
   ];
   for (const pre of [true, false])
     for (const [what, lastIndex, lastTerm, granted] of cases)
-      it(`${granted ? 'when' : 'but not when'} ${what}${pre ? ' (pre-vote)' : ''}`, () => {
+      it(`${granted ? 'grants the vote if' : 'refuses the vote if'} ${what}${pre ? ' (pre-vote)' : ''}`, () => {
         const core = new Core({ log: [1, 2, 3] }).hear('n2', request(9, lastIndex, lastTerm, { pre })).sync();
         expect(core.only('vote_reply').granted).to.equal(granted);
       });
 
-  it('compared with what the voter holds durably, not with what it is still writing', () => {
+  it("compares the candidate's log with the voter's durable entries only", () => {
     const core = follower('n3', { log: [1] });
     core
       .hear('n3', append(2, 1, 1, [run(2, 2, ['a', 'b'])]))
@@ -183,7 +183,7 @@ describe('a candidate is up to date (paper 5.4.1)', () => {
     ).to.equal(true);
   });
 
-  it('by what is durable on its own disk', () => {
+  it("advertises only the candidate's durable entries in a vote request", () => {
     const core = follower('n3', { log: [1] });
     core
       .hear('n3', append(2, 1, 1, [run(2, 2, ['a', 'b'])]))
@@ -193,38 +193,41 @@ describe('a candidate is up to date (paper 5.4.1)', () => {
     expect(core.sync().timeOut().take('vote_request')[0]).to.include({ lastIndex: 3, lastTerm: 2 });
   });
 
-  it('and a refused candidate of a later term is followed into it all the same', () => {
+  it('adopts the higher term of a candidate even if it refuses the vote', () => {
     const core = new Core({ log: [1, 2, 3] }).hear('n2', request(9, 1, 1));
     expect(core.raft.term).to.equal(9);
     expect(core.sync().only('vote_reply')).to.deep.equal(refuse(9));
   });
 });
 
-describe('an election while disks are slow', () => {
+describe('Raft election with slow disks', () => {
   const SYNC_MS = 5000;
 
-  it('goes on in its term for as long as a vote takes to become durable', () => {
+  it('keeps the candidate in its term for as long as a vote takes to become durable', () => {
     const core = new Core().link('n2', 'n3').timeOut();
     core.hear('n2', grant(1, true)).startSave().pass(SYNC_MS);
     expect(core.raft.view()).to.include({ role: 'candidate', term: 1 });
     core.finishSave().pass(2 * SYNC_MS);
-    expect(core.raft.view(), 'the voters need time as well').to.include({ role: 'candidate', term: 1 });
+    expect(core.raft.view(), 'the voters also need time to persist their votes').to.include({
+      role: 'candidate',
+      term: 1,
+    });
     expect(core.hear('n3', grant(1)).role).to.equal('leader');
   });
 
-  it('is ended by nobody who asks for the next one, until it cannot be won', () => {
+  it("ignores a pre-vote for the next term while the election can still be won, unless the requester's log is newer", () => {
     const core = new Core().link('n2', 'n3').timeOut();
     core.hear('n2', grant(1, true));
     const ask = (last = 0) => core.hear('n3', request(2, last, last, { pre: true })).take('vote_reply');
-    expect(ask(), 'its own vote is being saved').to.deep.equal([]);
+    expect(ask(), 'its own vote is being persisted').to.deep.equal([]);
     core.sync();
-    expect(ask(), 'it waits for the others').to.deep.equal([]);
-    expect(ask(1), 'who has more than it may win in its place').to.deep.equal([grant(2, true)]);
+    expect(ask(), 'it waits for the other voters').to.deep.equal([]);
+    expect(ask(1), 'a node with a newer log may win instead').to.deep.equal([grant(2, true)]);
     core.hear('n2', refuse(1)).hear('n3', refuse(1));
     expect(ask()).to.deep.equal([grant(2, true)]);
   });
 
-  it('asks with the log as it is by then', () => {
+  it('requests votes with the log position that is durable at the time of sending', () => {
     const core = follower('n3', { log: [1] });
     core.hear('n3', append(1, 1, 1, [run(1, 2, ['a'])])).startSave();
     core.unlink('n3').timeOut().hear('n2', grant(2, true));
@@ -232,7 +235,7 @@ describe('an election while disks are slow', () => {
     expect(core.finishSave().sync().take('vote_request')[0]).to.include({ lastIndex: 2, pre: false });
   });
 
-  it('moves no leader into its term before that is durable', () => {
+  it('does not reveal a new term to the old leader before that term is durable', () => {
     const core = follower('n2').hear('n3', request(5, 0, 0, { transfer: true }));
     const beat = () => core.raft.heartbeat('n2', 1, 0, 0, core.now);
     expect(beat()).to.equal(1);
@@ -243,14 +246,14 @@ describe('an election while disks are slow', () => {
   });
 });
 
-describe('who hears a leader', () => {
-  it('does not vote for others, and stays in its term', () => {
+describe('Raft node in contact with a leader', () => {
+  it('refuses votes, and stays in its term', () => {
     const core = follower('n2', { log: [1] });
     expect(core.hear('n3', request(9, 9, 9)).only('vote_reply')).to.deep.equal(refuse(1));
     expect(core.raft.view()).to.include({ term: 1, leader: 'n2' });
   });
 
-  it('votes when the leader itself has asked for the election', () => {
+  it('grants a vote for a leadership transfer', () => {
     const core = follower('n2', { log: [1] });
     expect(
       core
@@ -260,7 +263,7 @@ describe('who hears a leader', () => {
     ).to.deep.equal(grant(2));
   });
 
-  it('votes as soon as the link to the leader has closed: that is no silence but evidence', () => {
+  it('grants a vote as soon as its link to the leader closes, without waiting for a timeout', () => {
     const core = follower('n2', { log: [1] }).unlink('n2');
     expect(core.raft.leader).to.equal('');
     expect(
@@ -271,27 +274,27 @@ describe('who hears a leader', () => {
     ).to.deep.equal(grant(2));
   });
 
-  it('is the leader itself: it does not step down for a candidate', () => {
+  it('does not step down for a candidate if it is itself the leader', () => {
     const core = leader();
     expect(core.hear('n3', request(9, 9, 9)).only('vote_reply').granted).to.equal(false);
     expect(core.role).to.equal('leader');
   });
 
-  it('forgets it when a new term begins', () => {
+  it('forgets the leader when a new term begins', () => {
     const core = follower('n2', { log: [1] });
     core.hear('n3', request(2, 9, 1, { transfer: true }));
     expect(core.raft.leader).to.equal('');
   });
 });
 
-describe('who knows of no leader', () => {
-  it('asks soon when a majority can be asked, and waits for silence while it cannot', () => {
+describe('Raft node without a known leader', () => {
+  it('campaigns early once a majority is connected, and otherwise waits for the election timeout', () => {
     const core = new Core({ members: ['n1', 'n2', 'n3', 'n4', 'n5'] }).link('n2');
     expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_MS);
     expect(core.link('n3').raft.deadline() - core.now).to.be.at.most(ELECTION_MS / 10);
   });
 
-  it('does so, too, when it has known one before', () => {
+  it('campaigns early when a peer reconnects, even if it had a leader before', () => {
     const core = follower('n2', { log: [1] })
       .hear('n3', request(2, 1, 1, { transfer: true }))
       .sync();
@@ -301,7 +304,7 @@ describe('who knows of no leader', () => {
     expect(core.raft.deadline() - core.now).to.be.at.most(ELECTION_MS / 10);
   });
 
-  it('does not while it hears one', () => {
+  it('does not campaign early on a reconnection while it has a leader', () => {
     const core = follower('n2', { log: [1] })
       .unlink('n3')
       .link('n3');
@@ -309,7 +312,7 @@ describe('who knows of no leader', () => {
   });
 });
 
-describe('a round that is not won', () => {
+describe('Raft election that has not been won', () => {
   const candidate = (term = 1) => {
     const core = new Core({ hardState: { term: term - 1, vote: '' } }).link('n2', 'n3').timeOut();
     core.hear('n2', grant(term, true)).sync();
@@ -317,7 +320,7 @@ describe('a round that is not won', () => {
     return core;
   };
 
-  it('goes on while those who are connected may still grant it: a slow disk is no refusal', () => {
+  it('continues while a connected voter can still grant its vote', () => {
     const core = candidate()
       .hear('n3', refuse(1))
       .pass(ELECTION_MS / 2);
@@ -325,20 +328,20 @@ describe('a round that is not won', () => {
     expect(core.hear('n2', grant(1)).role).to.equal('leader');
   });
 
-  it('is tried again soon when nobody is left who could grant it', () => {
+  it('is retried early if no connected voter can still grant its vote', () => {
     const core = candidate().unlink('n3').hear('n2', refuse(1));
     expect(core.raft.deadline() - core.now).to.be.below(ELECTION_MS / 4);
     const late = candidate().hear('n2', refuse(1)).unlink('n3');
     expect(late.raft.deadline() - late.now).to.be.below(ELECTION_MS / 4);
   });
 
-  it('is tried again soon when it was lost for a term that was over', () => {
+  it('is retried early if it failed because of a stale term', () => {
     const core = new Core({ hardState: { term: 4, vote: '' } }).link('n2', 'n3').timeOut().hear('n2', refuse(7, true));
     expect(core.raft.view()).to.include({ term: 7, role: 'follower' });
     expect(core.raft.deadline() - core.now).to.be.below(ELECTION_MS / 4);
   });
 
-  it('is tried again after longer and longer, random times', () => {
+  it('is retried with randomized, increasing backoff', () => {
     const core = candidate();
     let longest = 0;
     for (let i = 0; i < 12; i++) {
@@ -349,14 +352,14 @@ describe('a round that is not won', () => {
     expect(longest).to.be.within(ELECTION_MS / 4, 2 * ELECTION_MS);
   });
 
-  it('asks again over a link that comes back: the request may have been lost with the old one', () => {
+  it('resends the vote request to a voter that reconnects', () => {
     const core = candidate().unlink('n3').link('n3');
     expect(core.only('vote_request', 'n3')).to.deep.equal(request(1, 0, 0));
     expect(core.take('vote_request', 'n2')).to.deep.equal([]);
     expect(core.hear('n3', grant(1)).role).to.equal('leader');
   });
 
-  it('ends when a leader of that term speaks', () => {
+  it('ends when a heartbeat from a leader of that term arrives', () => {
     const core = candidate();
     core.heartbeat('n3', 1);
     expect(core.raft.view()).to.include({ role: 'follower', leader: 'n3', term: 1 });
@@ -364,8 +367,8 @@ describe('a round that is not won', () => {
   });
 });
 
-describe('a group of one', () => {
-  it('leads at once, when its vote is durable', () => {
+describe('Raft group with a single voter', () => {
+  it('elects itself without delay, once its vote is durable', () => {
     const core = new Core({ members: ['n1'] }).timeOut();
     expect(core.now).to.equal(10_000);
     expect(core.role).to.equal('candidate');
@@ -373,7 +376,7 @@ describe('a group of one', () => {
     expect(core.raft.view()).to.include({ role: 'leader', commit: 1 });
   });
 
-  it('commits what its own disk holds, and answers reads without asking anyone', () => {
+  it('commits entries once they are on its own disk, and serves reads immediately', () => {
     const core = new Core({ members: ['n1'] }).timeOut().sync();
     expect(core.propose('a')).to.equal(2);
     expect(core.startSave().raft.commit).to.equal(1);

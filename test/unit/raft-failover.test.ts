@@ -4,14 +4,14 @@ import { Cluster } from './raft-cluster.js';
 
 const ELECTION_MS = 1000;
 
-describe('a group of three', () => {
+describe('failover in a simulated Raft group', () => {
   const elected = (seed: number): Cluster => {
     const cluster = new Cluster({ seed }).start();
     cluster.until(() => cluster.agrees());
     return cluster;
   };
 
-  it('elects a leader without waiting for silence once a majority has met', () => {
+  it('elects a leader before the election timeout once a majority is connected', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const cluster = new Cluster({ seed }).start('n1', 'n2');
       expect(
@@ -21,7 +21,7 @@ describe('a group of three', () => {
     }
   });
 
-  it('replaces a leader whose connections close in one round, and at once', () => {
+  it('replaces a leader within 20 ms and one term if its connections close', () => {
     for (let seed = 1; seed <= 50; seed++) {
       const cluster = elected(seed);
       const { term } = cluster.group(cluster.leader());
@@ -32,7 +32,7 @@ describe('a group of three', () => {
     }
   });
 
-  it('replaces it nearly as soon when the member that should stand first hangs, in a group of five', () => {
+  it('replaces a crashed leader quickly in a group of five, even if the first node due to campaign is paused', () => {
     for (let hangs = 0; hangs < 4; hangs++) {
       const cluster = new Cluster({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'] }).start();
       cluster.until(() => cluster.agrees());
@@ -42,7 +42,7 @@ describe('a group of three', () => {
     }
   });
 
-  it('shares the groups of a lost leader among those that are left', () => {
+  it('spreads the Raft groups of a crashed leader evenly over the remaining nodes', () => {
     const groups = ['a', 'b', 'c', 'd'];
     const cluster = new Cluster({ groups }).start();
     const leaders = () => groups.map((group) => cluster.leader(group));
@@ -56,13 +56,13 @@ describe('a group of three', () => {
     expect(leaders().sort()).to.deep.equal(['n2', 'n2', 'n3', 'n3']);
   });
 
-  it('replaces a leader that falls silent, and that one steps down', () => {
+  it('replaces an isolated leader, which then steps down', () => {
     const cluster = elected(1);
     const old = cluster.leader();
     cluster.isolate(old);
     cluster.until(() => cluster.leader() !== old && cluster.leader() !== '');
     cluster.until(() => !cluster.group(old).leads);
-    expect(cluster.group(old).leader, 'it names no leader').to.equal('');
+    expect(cluster.group(old).leader, 'the old leader knows no leader').to.equal('');
   });
 
   it('resolves split votes', () => {
@@ -76,7 +76,7 @@ describe('a group of three', () => {
     }
   });
 
-  it('elects with disks that take long for a vote', () => {
+  it('elects a leader if disks are slow to persist votes', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = elected(seed);
       for (const id of cluster.ids) cluster.setDisk(id, ELECTION_MS / 4);
@@ -85,7 +85,7 @@ describe('a group of three', () => {
     }
   });
 
-  it('is not disturbed by a node that comes back, however long it was alone', () => {
+  it('keeps the leader and term when a follower returns after a long partition or a restart', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = elected(seed);
       const leads = cluster.leader();
@@ -93,7 +93,7 @@ describe('a group of three', () => {
       const [away = ''] = cluster.followers();
       cluster.isolate(away);
       cluster.pass(30 * ELECTION_MS);
-      expect(cluster.group(away).term, 'alone it does not enter new terms').to.equal(term);
+      expect(cluster.group(away).term, 'an isolated node does not increment its term').to.equal(term);
       cluster.heal();
       cluster.until(() => cluster.agrees());
       cluster.crash(away);
@@ -105,7 +105,7 @@ describe('a group of three', () => {
     }
   });
 
-  it('is not disturbed by a node that can send and does not hear', () => {
+  it('keeps the leader and term if a follower can send but not receive', () => {
     const cluster = elected(3);
     const leads = cluster.leader();
     const { term } = cluster.group(leads);
@@ -115,7 +115,7 @@ describe('a group of three', () => {
     expect([cluster.leader(), cluster.group(leads).term]).to.deep.equal([leads, term]);
   });
 
-  it('is not disturbed by a node that only the leader cannot reach', () => {
+  it('keeps the leader and term if a follower is disconnected from the leader only', () => {
     const cluster = elected(4);
     const leads = cluster.leader();
     const { term } = cluster.group(leads);
@@ -126,7 +126,7 @@ describe('a group of three', () => {
     expect(cluster.group(apart).leader).to.equal('');
   });
 
-  it('gets a leader although the old one hears everything and is heard by nobody', () => {
+  it('elects a new leader if the old leader can receive but not send', () => {
     const cluster = elected(5);
     const mute = cluster.leader();
     for (const id of cluster.ids) cluster.block(mute, id);
@@ -134,7 +134,7 @@ describe('a group of three', () => {
     cluster.until(() => !cluster.group(mute).leads);
   });
 
-  it('elects only one that holds what is committed', () => {
+  it('elects only a node that has all committed entries', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = elected(seed);
       const [behind = '', ahead = ''] = cluster.followers();
@@ -150,7 +150,7 @@ describe('a group of three', () => {
     }
   });
 
-  it('goes on after all of it lost its power', () => {
+  it('keeps committed entries after all nodes crash together', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = elected(seed);
       for (let i = 0; i < 20; i++) cluster.propose(cluster.leader(), `${i}`);

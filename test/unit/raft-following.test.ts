@@ -6,8 +6,8 @@ import { encodeRun, type Run, RunError } from '../../node/raft/run.js';
 import { CONFIGURATION, ForgottenError, InvariantError, NOOP } from '../../node/raft/types.js';
 import { ack, append, Core, follower, GROUP, logOf, reject, run } from './raft-harness.js';
 
-describe('a follower', () => {
-  it('acknowledges entries when they are durable, and not before', () => {
+describe('Raft follower', () => {
+  it('acknowledges entries only after they are durable', () => {
     const core = follower('n2').hear('n2', append(1, 0, 0, [run(1, 1, ['a', 'b'])]));
     expect(core.take('append_reply')).to.deep.equal([]);
     core.startSave();
@@ -15,7 +15,7 @@ describe('a follower', () => {
     expect(core.finishSave().only('append_reply', 'n2')).to.deep.equal(ack(1, 2));
   });
 
-  it('keeps runs in memory of their own, and no hold on the frame in which they came together', () => {
+  it('copies entry batches instead of referencing the frame that contained them', () => {
     const runs = () => [run(1, 1, ['one'.repeat(100)]), run(1, 2, ['two'.repeat(3000)])];
     const message = append(1, 0, 0, runs());
     const frame = Buffer.concat(message.runs);
@@ -25,19 +25,19 @@ describe('a follower', () => {
     expect([1, 2].map((index) => core.raft.log.runAt(index)?.bytes)).to.deep.equal(runs().map(({ bytes }) => bytes));
   });
 
-  it('acknowledges nothing of a term before the term itself is durable', () => {
+  it('acknowledges nothing in a new term until the term is durable', () => {
     const core = follower('n2', { log: [1, 1] });
     core.startSave().hear('n3', append(2, 2, 1));
     expect(core.take('append_reply')).to.deep.equal([]);
     expect(core.sync().only('append_reply', 'n3')).to.deep.equal(ack(2, 2));
   });
 
-  it('acknowledges at once what it has already', () => {
+  it('immediately acknowledges entries that it already has', () => {
     const core = follower('n2', { log: [1, 1] });
     expect(core.hear('n2', append(1, 0, 0, logOf([1, 1]))).only('append_reply')).to.deep.equal(ack(1, 2));
   });
 
-  it('acknowledges no more than this leader has verified: the rest of its log may be another', () => {
+  it("acknowledges only entries that are verified to match the current leader's log", () => {
     const core = follower('n2', { log: [1, 1, 1, 1] });
     expect(core.hear('n2', append(1, 2, 1)).only('append_reply')).to.deep.equal(ack(1, 2));
     expect(
@@ -48,7 +48,7 @@ describe('a follower', () => {
     ).to.deep.equal(ack(2, 1));
   });
 
-  it('acknowledges each save as it becomes durable', () => {
+  it('acknowledges each write as it becomes durable', () => {
     const core = follower('n2')
       .hear('n2', append(1, 0, 0, [run(1, 1, ['a'])]))
       .startSave();
@@ -57,7 +57,7 @@ describe('a follower', () => {
     expect(core.finishSave().only('append_reply')).to.deep.equal(ack(1, 2));
   });
 
-  it('acknowledges nothing to a leader whose term is over', () => {
+  it('sends no acknowledgement to the leader of a past term', () => {
     const core = follower('n2')
       .hear('n2', append(1, 0, 0, [run(1, 1, ['a'])]))
       .startSave();
@@ -65,14 +65,14 @@ describe('a follower', () => {
     expect(core.sync().take('append_reply')).to.deep.equal([]);
   });
 
-  it('refuses a leader of an earlier term and names its own', () => {
+  it('rejects a leader of an earlier term, and reports its own term', () => {
     const core = follower('n2', { hardState: { term: 5, vote: '' } });
     expect(core.hear('n3', append(4, 7, 4)).only('append_reply', 'n3')).to.deep.equal(reject(5, 7, 0, 0));
     expect(core.raft.leader).to.equal('n2');
     expect(core.heartbeat('n3', 4)).to.equal(5);
   });
 
-  it('hears a leader in an append as in a heartbeat, and waits anew for its silence', () => {
+  it('resets its election timer on an append or a heartbeat', () => {
     const core = follower('n2')
       .pass(900)
       .hear('n2', append(1, 0, 0));
@@ -81,50 +81,50 @@ describe('a follower', () => {
     expect(core.raft.deadline() - core.now).to.be.at.least(1000);
   });
 
-  it('does not go on when two lead in one term', () => {
+  it('throws if two nodes act as leader in the same term', () => {
     const core = follower('n2');
     expect(() => core.hear('n3', append(1, 0, 0))).to.throw(InvariantError, 'two leaders');
   });
 });
 
-describe('a follower whose log does not fit', () => {
-  it('says where its log ends when it is too short', () => {
+describe("Raft follower whose log does not match the leader's", () => {
+  it('returns its last index as the hint if its log is too short', () => {
     const core = follower('n2', { log: [1, 1] });
     expect(core.hear('n2', append(1, 9, 1)).only('append_reply')).to.deep.equal(reject(1, 9, 2, 1));
   });
 
-  it('says where it could still agree: its last entry of no later term', () => {
+  it("returns as the hint its last entry whose term is not above the append's previous term", () => {
     const core = follower('n2', { log: [1, 1, 4, 4, 4], hardState: { term: 4, vote: '' } });
     core.hear('n3', append(5, 5, 2)).sync();
     expect(core.only('append_reply', 'n3')).to.deep.equal(reject(5, 5, 2, 1));
   });
 
-  it('takes nothing from an append that it rejects, not even a commit', () => {
+  it('ignores the entries and the commit index of a rejected append', () => {
     const core = follower('n2', { log: [1, 1] }).hear('n2', append(1, 5, 1, [run(1, 6, ['x'])], 2));
     expect(core.terms).to.deep.equal([1, 1]);
     expect(core.raft.commit).to.equal(0);
   });
 
-  it('cuts what conflicts, and all that follows it', () => {
+  it('truncates a conflicting entry and all entries after it', () => {
     const core = follower('n2', { log: [1, 1, 1, 1] });
     core.hear('n3', append(2, 2, 1, [run(2, 3, ['x'])])).sync();
     expect(core.terms).to.deep.equal([1, 1, 2]);
     expect(core.only('append_reply', 'n3')).to.deep.equal(ack(2, 3));
   });
 
-  it('cuts a run in the middle', () => {
+  it('truncates in the middle of an entry batch', () => {
     const core = follower('n2', { runs: [run(1, 1, ['a', 'b', 'c', 'd'])] });
     core.hear('n3', append(2, 2, 1, [run(2, 3, ['x', 'y', 'z'])])).sync();
     expect(core.terms).to.deep.equal([1, 1, 2, 2, 2]);
   });
 
-  it('never cuts what is committed', () => {
+  it('throws instead of truncating a committed entry', () => {
     const core = follower('n2', { log: [1, 1] }).hear('n2', append(1, 2, 1, [], 2));
     expect(core.raft.commit).to.equal(2);
     expect(() => core.hear('n3', append(2, 1, 1, [run(2, 2, ['x'])]))).to.throw(InvariantError, 'committed');
   });
 
-  it('never cuts what this very leader has verified', () => {
+  it('throws instead of truncating an entry already verified against the current leader', () => {
     const core = follower('n2').hear('n2', append(2, 0, 0, [run(1, 1, ['a']), run(2, 2, ['b'])]));
     expect(() => core.hear('n2', append(2, 0, 0, [run(2, 1, ['x'])]))).to.throw(
       InvariantError,
@@ -133,8 +133,8 @@ describe('a follower whose log does not fit', () => {
   });
 });
 
-describe('appends that come late, twice or out of order', () => {
-  it('never cut entries that match', () => {
+describe('delayed, duplicated or reordered Raft appends', () => {
+  it('never truncates matching entries', () => {
     const core = follower('n2');
     const first = append(1, 0, 0, [run(1, 1, ['a', 'b'])]);
     core
@@ -146,10 +146,10 @@ describe('appends that come late, twice or out of order', () => {
       .hear('n2', append(1, 0, 0))
       .hear('n2', append(1, 1, 1, [run(1, 2, ['b'])]));
     expect(core.terms).to.deep.equal([1, 1, 1]);
-    expect(core.startSave().saving, 'nothing is written again').to.deep.equal([]);
+    expect(core.startSave().saving, 'nothing is rewritten').to.deep.equal([]);
   });
 
-  it('leave the log of the leader, whatever their order, and commit only what it committed', () => {
+  it("converges on the leader's log in any order, and commits only what the leader committed", () => {
     const terms = fc.array(fc.nat(1), { minLength: 1, maxLength: 8 });
     const order = fc.array(fc.tuple(fc.nat(), fc.nat(3), fc.nat()), { maxLength: 40 });
     fc.assert(
@@ -182,15 +182,15 @@ describe('appends that come late, twice or out of order', () => {
   });
 });
 
-describe('the commit index of a follower', () => {
-  it('goes no further than what the message that carries it has verified', () => {
+describe('commit index of a Raft follower', () => {
+  it('does not exceed the last entry that the append verified', () => {
     const core = follower('n2', { log: [1, 1, 1, 1] }).hear('n2', append(1, 2, 1, [], 4));
     expect(core.raft.commit).to.equal(2);
     core.hear('n2', append(1, 2, 1, [run(1, 3, ['c'])], 9));
     expect(core.raft.commit).to.equal(3);
   });
 
-  it('never goes back', () => {
+  it('never decreases', () => {
     const core = follower('n2', { log: [1, 1, 1] })
       .hear('n2', append(1, 3, 1, [], 3))
       .hear('n2', append(1, 1, 1, [], 1));
@@ -198,16 +198,16 @@ describe('the commit index of a follower', () => {
     expect(core.raft.commit).to.equal(3);
   });
 
-  it('moves by heartbeats, which never name more than this replica has acknowledged', () => {
+  it('advances on a heartbeat, and throws if the heartbeat commits entries that the follower lacks', () => {
     const core = follower('n2', { log: [1, 1, 1] });
     core.heartbeat('n2', 1, 2);
     expect(core.raft.commit).to.equal(2);
-    expect(() => core.heartbeat('n2', 1, 4), 'it has lost what it acknowledged').to.throw(ForgottenError);
+    expect(() => core.heartbeat('n2', 1, 4), 'the follower has lost acknowledged entries').to.throw(ForgottenError);
   });
 });
 
-describe('a save that is overtaken', () => {
-  it('by a cut proves nothing of what was cut', () => {
+describe('Raft log truncation during a pending write', () => {
+  it('does not mark truncated entries as durable when the write completes', () => {
     const core = follower('n2')
       .hear('n2', append(1, 0, 0, [run(1, 1, ['a', 'b', 'c'])]))
       .startSave();
@@ -218,19 +218,19 @@ describe('a save that is overtaken', () => {
     expect(core.sync().take('append_reply', 'n3').at(-1)).to.deep.equal(ack(2, 4));
   });
 
-  it('by the same entries a second time proves nothing of the second (ABA)', () => {
+  it('does not mark entries as durable from an earlier write of the same entries (ABA)', () => {
     const core = follower('n2')
       .hear('n2', append(1, 0, 0, [run(1, 1, ['a', 'b'])]))
       .startSave();
     core.hear('n3', append(2, 1, 1, [run(2, 2, ['x'])])).startSave();
     core.hear('n2', append(3, 0, 0, [run(1, 1, ['a', 'b'])])).startSave();
-    expect(core.finishSave().raft.log.durable, 'the first save').to.equal(1);
-    expect(core.finishSave().raft.log.durable, 'that of what has been cut again').to.equal(1);
+    expect(core.finishSave().raft.log.durable, 'the first write').to.equal(1);
+    expect(core.finishSave().raft.log.durable, 'the second write, which was also truncated').to.equal(1);
     expect(core.finishSave().raft.log.durable).to.equal(2);
     expect(core.take('append_reply', 'n2').at(-1)).to.deep.equal(ack(3, 2));
   });
 
-  it('leaves only what is still in the log to the next one', () => {
+  it('omits truncated entries from the next write', () => {
     const core = follower('n2').hear('n2', append(1, 0, 0, [run(1, 1, ['a', 'b']), run(1, 3, ['c'])]));
     core.hear('n3', append(2, 1, 1, [run(2, 2, ['x'])])).startSave();
     const [save] = core.saving;
@@ -242,17 +242,20 @@ describe('a save that is overtaken', () => {
   });
 });
 
-describe('a malformed append', () => {
+describe('malformed Raft append', () => {
   const bytes = (one: Run) => one.bytes ?? Buffer.alloc(0);
   const garbage: [string, Buffer[]][] = [
-    ['no run', [Buffer.from('nonsense')]],
-    ['a run of another group', [bytes(encodeRun('other', 1, 2, 0, [{ kind: NOOP, payload: Buffer.alloc(0) }]))]],
-    ['a gap', [bytes(run(1, 3, ['x']))]],
-    ['a gap between two runs', [bytes(run(1, 2, ['x'])), bytes(run(1, 4, ['x']))]],
-    ['a later term than its own', [bytes(run(4, 2, ['x']))]],
-    ['terms that fall', [bytes(run(3, 2, ['x'])), bytes(run(2, 3, ['x']))]],
+    ['an undecodable entry batch', [Buffer.from('nonsense')]],
     [
-      'a configuration that is none',
+      'an entry batch of another Raft group',
+      [bytes(encodeRun('other', 1, 2, 0, [{ kind: NOOP, payload: Buffer.alloc(0) }]))],
+    ],
+    ['a gap', [bytes(run(1, 3, ['x']))]],
+    ['a gap between two entry batches', [bytes(run(1, 2, ['x'])), bytes(run(1, 4, ['x']))]],
+    ['entries of a higher term than the append', [bytes(run(4, 2, ['x']))]],
+    ['decreasing terms', [bytes(run(3, 2, ['x'])), bytes(run(2, 3, ['x']))]],
+    [
+      'an unparsable configuration',
       [bytes(run(1, 2, ['x'])), bytes(encodeRun(GROUP, 1, 3, 0, [{ kind: CONFIGURATION, payload: Buffer.from('{') }]))],
     ],
     [
@@ -266,7 +269,7 @@ describe('a malformed append', () => {
       ],
     ],
     [
-      'a configuration of numbers',
+      'a configuration with numeric node IDs',
       [
         bytes(
           encodeRun(GROUP, 1, 2, 0, [
@@ -277,7 +280,7 @@ describe('a malformed append', () => {
     ],
   ];
   for (const [what, runs] of garbage)
-    it(`with ${what} is refused before anything has changed`, () => {
+    it(`is rejected without changing state if it has ${what}`, () => {
       const core = follower('n2', { log: [1] });
       const before = core.raft.view();
       expect(() => core.hear('n2', { ...append(3, 1, 1), runs })).to.throw(RunError);

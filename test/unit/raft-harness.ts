@@ -184,7 +184,7 @@ export class Core {
   /** The oldest save becomes durable. */
   finishSave(): this {
     const save = this.saving.shift();
-    if (save === undefined) throw new Error('no save is under way');
+    if (save === undefined) throw new Error('no write is pending');
     for (const run of save.runs) run.place = run.bytes;
     this.raft.saved(save.sequence, this.now);
     return this.#collect();
@@ -259,7 +259,7 @@ export class Core {
   /** The one message of a kind to a peer. */
   only<K extends GroupMessage['kind']>(kind: K, to?: NodeId): Extract<GroupMessage, { kind: K }> {
     const taken = this.take(kind, to);
-    expect(taken, `messages ${kind}`).to.have.length(1);
+    expect(taken, `sent ${kind} messages`).to.have.length(1);
     return taken[0] as Extract<GroupMessage, { kind: K }>;
   }
 

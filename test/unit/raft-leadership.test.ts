@@ -6,14 +6,14 @@ import { ack, append, follower, GROUP, leader, settledLeader } from './raft-harn
 const ELECTION_MS = 1000;
 const timeoutNow = (term: number) => ({ kind: 'timeout_now' as const, group: GROUP, term });
 
-describe('a leader that no majority answers (thesis 6.2)', () => {
-  it('steps down within an election timeout, and names no leader', () => {
+describe("Raft leader's quorum check (thesis 6.2)", () => {
+  it('steps down and reports no leader after an election timeout without replies from a majority', () => {
     const core = settledLeader().pass(1.5 * ELECTION_MS);
     expect(core.raft.view()).to.include({ role: 'follower', leader: '', term: 1 });
     expect(core.raft.take().reason).to.equal('');
   });
 
-  it('stays while a majority does', () => {
+  it('keeps leading while a majority replies to heartbeats', () => {
     const core = settledLeader();
     for (let i = 0; i < 50; i++) {
       core.beat('n2');
@@ -22,7 +22,7 @@ describe('a leader that no majority answers (thesis 6.2)', () => {
     expect(core.role).to.equal('leader');
   });
 
-  it('counts when a heartbeat was sent, not when its answer came', () => {
+  it('measures contact from when a heartbeat was sent, not from when its reply arrived', () => {
     const core = settledLeader();
     core.beat('n2');
     const sentAt = core.now;
@@ -30,7 +30,7 @@ describe('a leader that no majority answers (thesis 6.2)', () => {
     expect(core.pass(0.5 * ELECTION_MS).role).to.equal('follower');
   });
 
-  it('does not count those who follow another, nor those who have no vote', () => {
+  it('ignores replies from learners, and from nodes that do not follow this leader', () => {
     const core = leader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4'] } });
     for (let i = 0; i < 15; i++) {
       core.beat('n2', 'n4');
@@ -39,13 +39,13 @@ describe('a leader that no majority answers (thesis 6.2)', () => {
     expect(core.role).to.equal('follower');
   });
 
-  it('has a whole election timeout from its election', () => {
+  it('gives a new leader a full election timeout before the first check', () => {
     const core = leader({ seed: 7 });
     expect(core.pass(0.95 * ELECTION_MS).role).to.equal('leader');
   });
 });
 
-describe('a leader whose work stands still', () => {
+describe('Raft leader and slow disks', () => {
   const busy = (core: ReturnType<typeof settledLeader>, ms: number, ...answering: string[]) => {
     for (let i = 0; i < ms / 100; i++) {
       core.beat(...answering);
@@ -55,7 +55,7 @@ describe('a leader whose work stands still', () => {
     return core;
   };
 
-  it('hands over when its own disk has not synced for an election timeout, though all else works', () => {
+  it('transfers leadership if only its own disk has not synced for an election timeout', () => {
     const core = settledLeader();
     core.propose('a');
     core.startSave().hear('n2', ack(1, 2)).hear('n3', ack(1, 2));
@@ -64,7 +64,7 @@ describe('a leader whose work stands still', () => {
     expect(core.take('timeout_now')).to.deep.equal([timeoutNow(1)]);
   });
 
-  it('does not while its disk works', () => {
+  it('does not transfer leadership while its disk keeps syncing', () => {
     const core = settledLeader();
     for (let i = 0; i < 30; i++) {
       core.propose(`${i}`);
@@ -74,7 +74,7 @@ describe('a leader whose work stands still', () => {
     expect(core.take('timeout_now')).to.deep.equal([]);
   });
 
-  it('stays where all disks are slow alike: an election would have to wait for them too', () => {
+  it('does not transfer leadership if all disks are equally slow', () => {
     const core = settledLeader();
     core.propose('a');
     busy(core.startSave(), 3 * ELECTION_MS, 'n2', 'n3');
@@ -84,7 +84,7 @@ describe('a leader whose work stands still', () => {
     expect(core.take('timeout_now')).to.deep.equal([]);
   });
 
-  it('is no place for another group to be led, nor is a member with such a disk', () => {
+  it("does not consider a member a fast transfer target if the leader's or the member's disk is slow", () => {
     const core = settledLeader();
     expect(core.raft.isQuick('n2', core.now)).to.equal(true);
     core.propose('a');
@@ -94,7 +94,7 @@ describe('a leader whose work stands still', () => {
     expect([core.raft.isQuick('n2', core.now), core.raft.isQuick('n3', core.now)]).to.deep.equal([true, false]);
   });
 
-  it('counts as quick again once nothing has been written for a while: nothing else could show that it is', () => {
+  it('considers a slow member fast again after a period without writes', () => {
     const core = settledLeader();
     core.propose('a');
     busy(core.sync(), ELECTION_MS / 2, 'n2', 'n3')
@@ -105,7 +105,7 @@ describe('a leader whose work stands still', () => {
     expect(core.raft.isQuick('n2', core.now)).to.equal(true);
   });
 
-  it('hands no group to a member that has yet to get what is committed: commands would wait for that', () => {
+  it('does not consider a member a fast transfer target while it lacks committed entries', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().hear('n3', ack(1, 2));
@@ -114,11 +114,11 @@ describe('a leader whose work stands still', () => {
     expect(core.raft.isQuick('n2', core.now)).to.equal(true);
   });
 
-  it('does not while nothing is proposed', () => {
+  it('does not transfer leadership while idle', () => {
     expect(busy(settledLeader(), 10 * ELECTION_MS, 'n2', 'n3').propose('a')).to.equal(2);
   });
 
-  it('is replaced in a cluster when its disk hangs, and what it had sent is not lost', () => {
+  it('is replaced if its disk hangs, without losing the entries that it had sent', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = new Cluster({ seed }).start();
       cluster.until(() => cluster.agrees());
@@ -135,8 +135,8 @@ describe('a leader whose work stands still', () => {
   });
 });
 
-describe('a transfer of leadership (thesis 3.10)', () => {
-  it('tells the transfer target to run once it has everything', () => {
+describe('Raft leadership transfer (thesis 3.10)', () => {
+  it('sends timeout_now once the target has caught up', () => {
     const core = settledLeader();
     core.propose('a');
     expect(core.transfer('n2')).to.equal(true);
@@ -145,20 +145,20 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect(core.only('timeout_now', 'n2')).to.deep.equal(timeoutNow(1));
   });
 
-  it('tells it at once when it has everything, and only once', () => {
+  it('sends timeout_now immediately, and only once, if the target is already caught up', () => {
     const core = settledLeader();
     core.transfer('n2');
     core.hear('n2', ack(1, 1));
     expect(core.take('timeout_now', 'n2')).to.have.length(1);
   });
 
-  it('refuses proposals while it runs', () => {
+  it('rejects proposals during the transfer', () => {
     const core = settledLeader();
     core.transfer('n2');
     expect(core.propose('a')).to.equal('handing over');
   });
 
-  it('is over when the transfer target has not won within an election timeout: the leader goes on', () => {
+  it('aborts if the target has not won within an election timeout', () => {
     const core = settledLeader();
     core.transfer('n2');
     for (let i = 0; i < 10; i++) {
@@ -168,10 +168,10 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect(core.propose('a')).to.equal(2);
     core.beat('n3');
     core.answerRound('n3');
-    expect(core.transfer('n3'), 'another can be begun').to.equal(true);
+    expect(core.transfer('n3'), 'another transfer can start').to.equal(true);
   });
 
-  it('is over when the link to the transfer target closes before it was told', () => {
+  it('aborts if the link to the target closes before timeout_now is sent', () => {
     const core = settledLeader();
     core.propose('a');
     core.transfer('n2');
@@ -179,7 +179,7 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect(core.propose('b')).to.equal(3);
   });
 
-  it('goes on when that link closes later: the transfer target may be running already', () => {
+  it('continues if the link closes after timeout_now is sent, because the target may be campaigning', () => {
     const core = settledLeader();
     core.transfer('n2');
     core.unlink('n2');
@@ -188,7 +188,7 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect(core.reads[0]?.refused).to.equal(true);
   });
 
-  it('is over when the leader steps down: elected again it takes proposals', () => {
+  it('ends when the leader steps down, so that it accepts proposals if re-elected', () => {
     const cluster = new Cluster({ seed: 3 }).start();
     cluster.until(() => cluster.agrees());
     const old = cluster.leader();
@@ -206,7 +206,7 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect(cluster.propose(old, 'a')).to.be.a('number');
   });
 
-  it('cannot go to one that has not answered for a while: commands would wait for it in vain', () => {
+  it('refuses a target that has not replied to recent heartbeats', () => {
     const core = settledLeader();
     core.pass(400);
     expect([core.transfer('n2'), core.transfer('n3')]).to.deep.equal([false, false]);
@@ -215,15 +215,15 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect([core.transfer('n2'), core.transfer('n3')]).to.deep.equal([false, true]);
   });
 
-  it('cannot go to oneself, to a learner, to a stranger, to one without a link, nor twice at once', () => {
+  it('refuses the leader itself, a learner, a non-member, a disconnected node and a second concurrent transfer', () => {
     const core = leader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4'] } }).unlink('n3');
     for (const to of ['n1', 'n3', 'n4', 'n9', '']) expect(core.transfer(to), to).to.equal(false);
     expect(core.transfer('n2')).to.equal(true);
     expect(core.transfer('n2')).to.equal(false);
-    expect(follower('n2').transfer('n3'), 'nor from one that does not lead').to.equal(false);
+    expect(follower('n2').transfer('n3'), 'a follower cannot start a transfer').to.equal(false);
   });
 
-  it('makes the transfer target run without asking first, and with the leave of the old leader’s followers', () => {
+  it('makes the target skip the pre-vote and set the transfer flag in its vote requests', () => {
     const core = follower('n2', { log: [1] })
       .hear('n2', timeoutNow(1))
       .sync();
@@ -231,7 +231,7 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect(core.take('vote_request', 'n3')[0]).to.include({ pre: false, transfer: true, term: 2 });
   });
 
-  it('asks with that leave only once: what follows is an election like any other', () => {
+  it("falls back to a normal pre-vote if the target's first election times out", () => {
     const core = follower('n2', { log: [1] })
       .hear('n2', timeoutNow(1))
       .sync();
@@ -240,18 +240,18 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect(core.take('vote_request', 'n3')[0]).to.include({ pre: true, transfer: false });
   });
 
-  it('is not begun by an old message, nor by one who does not lead', () => {
+  it('ignores timeout_now from an old term or from a node that is not the leader', () => {
     const core = follower('n2', { log: [1, 2] });
     core.hear('n2', timeoutNow(1)).hear('n3', timeoutNow(2));
     expect(core.role).to.equal('follower');
   });
 
-  it('is not taken up by a learner', () => {
+  it('ignores timeout_now on a learner', () => {
     const core = follower('n2', { log: [1], configuration: { voters: ['n2', 'n3'], outgoing: [], learners: ['n1'] } });
     expect(core.hear('n2', timeoutNow(1)).role).to.equal('learner');
   });
 
-  it('takes a few round trips, and nothing that was proposed before is lost', () => {
+  it('completes within a few round trips, without losing earlier proposals', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = new Cluster({ seed }).start();
       cluster.until(() => cluster.agrees());
@@ -264,7 +264,7 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     }
   });
 
-  it('goes to the connected voter with the longest durable log when the leader chooses', () => {
+  it('chooses the connected voter with the longest durable log as the default target', () => {
     const core = leader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4'] } });
     core.hear('n4', ack(1, 1)).hear('n3', ack(1, 1));
     expect(core.transferTarget).to.equal('n3');
@@ -272,14 +272,15 @@ describe('a transfer of leadership (thesis 3.10)', () => {
     expect(core.unlink('n2').transferTarget).to.equal('');
   });
 
-  it('goes to nobody who was not heard of late: a voter that stands still keeps its link and takes nothing', () => {
+  it('never chooses a connected voter that has stopped replying to heartbeats', () => {
     const core = leader().hear('n3', ack(1, 1));
     const answered = (...ids: string[]) => {
       core.beat('n2', 'n3');
       for (const id of ids) core.answerRound(id);
       return core.pass(100);
     };
-    for (let i = 0; i < 3; i++) expect(answered('n2').transferTarget, 'one answer may be late').to.equal('n3');
+    for (let i = 0; i < 3; i++)
+      expect(answered('n2').transferTarget, 'a few missed replies are tolerated').to.equal('n3');
     expect(answered('n2').transferTarget).to.equal('n2');
     expect(answered('n2', 'n3').transferTarget).to.equal('n3');
     for (let i = 0; i < 4; i++) answered();
@@ -287,8 +288,8 @@ describe('a transfer of leadership (thesis 3.10)', () => {
   });
 });
 
-describe('a leader that is told to resign', () => {
-  it('does, says why, and waits like any follower', () => {
+describe('Raft leader resignation', () => {
+  it('steps down, reports the reason, and then follows the next leader', () => {
     const core = settledLeader();
     core.raft.resign('the disk is full', core.now);
     expect(core.raft.take()).to.include({ changed: true, reason: 'the disk is full' });

@@ -89,7 +89,7 @@ export class Pair {
       }
       case 'compact': {
         log.compact(Math.min(one.at, this.applied));
-        expect(log.start.index, 'whole runs, no more').to.be.at.most(
+        expect(log.start.index, 'compaction does not exceed the requested or applied index').to.be.at.most(
           Math.max(this.start, Math.min(one.at, this.applied)),
         );
         this.start = log.start.index;
@@ -134,7 +134,7 @@ export class Pair {
     const { log, model } = this;
     const here = log.termAt(index);
     const term = agrees && here !== undefined ? here : log.lastTerm + 1;
-    expect(log.begin({ index, term }), 'what follows stays').to.equal(term === here);
+    expect(log.begin({ index, term }), 'later entries are kept only if the terms match').to.equal(term === here);
     this.start = index;
     this.applied = index;
     this.durable = Math.max(index, term === here ? this.durable : 0);
@@ -152,7 +152,7 @@ export class Pair {
   #slice(from: number, bytes_max: number, runs_max: number): void {
     if (from > this.log.last || from <= this.start) return;
     const { runs, bytes, last, missing } = this.log.slice(from, bytes_max, runs_max);
-    expect(runs.length === 0, 'runs, or those that are missing').to.equal(missing.length > 0);
+    expect(runs.length === 0, 'returns either entry batches or missing batches').to.equal(missing.length > 0);
     if (missing.length > 0) {
       expect(this.log.runAt(from)).to.equal(missing[0]);
       for (const one of missing) expect(one.bytes).to.equal(null);
@@ -163,7 +163,7 @@ export class Pair {
     expect(bytes).to.equal(runs.reduce((sum, one) => sum + one.length, 0));
     let next = from;
     for (const one of runs) {
-      expect(decodeRun(one).first, 'the first part of a run that is asked for from the middle on').to.equal(next);
+      expect(decodeRun(one).first, 'a slice from the middle of a batch starts at the requested index').to.equal(next);
       for (const what of wordsOf(decodeRun(one))) expect(what).to.equal(this.model[next++ - 1]?.what);
     }
     expect(last).to.equal(next - 1);
@@ -182,10 +182,10 @@ export class Pair {
     let cached = 0;
     for (let index = log.first; index <= log.last; ) {
       const one = log.runAt(index);
-      if (one === undefined) throw new Error(`no run at ${index}`);
+      if (one === undefined) throw new Error(`no entry batch at ${index}`);
       if (index > log.first) expect(one.first).to.equal(index);
       expect(log.holds(one)).to.equal(true);
-      if (one.bytes === null) expect(one.place, 'what is not in memory is on disk').not.to.equal(null);
+      if (one.bytes === null) expect(one.place, 'an evicted batch must be on disk').not.to.equal(null);
       else {
         const words = wordsOf(one).slice(index - one.first);
         expect(words).to.deep.equal(model.slice(index - 1, lastOf(one)).map(({ what }) => what));

@@ -15,8 +15,8 @@ const CUT_BACK_TO_THE_START: Command[] = [
   { do: 'truncate', at: 0 },
 ];
 
-describe('the log of a replica', () => {
-  it('tells what a plain array of entries tells, whatever is appended, cut, saved, dropped and read back', () => {
+describe('RaftLog', () => {
+  it('matches a plain array under random appends, truncations, writes, evictions and loads', () => {
     fc.assert(
       fc.property(
         fc.array(command, { minLength: 1, maxLength: 60 }),
@@ -30,7 +30,7 @@ describe('the log of a replica', () => {
     );
   });
 
-  it('holds on to no more memory than it counts, whatever small buffers are made beside it', () => {
+  it('retains little more memory than it accounts for, even if other small buffers are allocated in between', () => {
     const leads = settledLeader();
     const follows = follower('n2');
     const logs = [leads, follows].map(({ raft }) => raft.log);
@@ -49,7 +49,7 @@ describe('the log of a replica', () => {
     expect(held).to.be.below(2 * logs.reduce((sum, { cached }) => sum + cached, 0) + 100_000);
   });
 
-  it('finds the last index at or below one whose term is not above one', () => {
+  it('finds the highest index up to a limit whose term is at most a given term', () => {
     const term = fc.array(fc.nat(2), { maxLength: 12 });
     fc.assert(
       fc.property(term, fc.nat(15), fc.nat(30), (steps, index, limit) => {
@@ -63,7 +63,7 @@ describe('the log of a replica', () => {
     );
   });
 
-  it('that has been purged tells where one that ends before its start could agree: nowhere that it knows of', () => {
+  it('returns an index before the start if the logs can only match in the compacted range', () => {
     const log = new RaftLog(logOf([1, 1, 2, 4, 4, 6]), 0, 0);
     log.compact(3);
     expect(log.lastAtOrBelow(6, 4)).to.equal(5);
@@ -72,24 +72,24 @@ describe('the log of a replica', () => {
     expect(log.lastAtOrBelow(2, 9), 'before the start').to.equal(2);
   });
 
-  it('begins behind its checkpoint, with the runs that reach back further as far as it knows what they follow', () => {
+  it('starts at its checkpoint, or at the earliest older entry whose preceding term is known', () => {
     const begin = (runs: Run[], index: number, term: number) => {
       const log = new RaftLog(runs, 0, 0, { index, term });
       return [log.start.index, log.start.term, log.last, log.durable];
     };
     expect(begin([], 7, 3)).to.deep.equal([7, 3, 7, 7]);
     expect(begin(logOf([3, 3], 8), 7, 2)).to.deep.equal([7, 2, 9, 9]);
-    expect(begin(logOf([1, 1, 2]), 2, 1), 'all of it').to.deep.equal([0, 0, 3, 3]);
-    expect(begin(logOf([1, 2, 2, 3], 4), 6, 2), 'nobody knows the term before the first run').to.deep.equal([
+    expect(begin(logOf([1, 1, 2]), 2, 1), 'the whole log').to.deep.equal([0, 0, 3, 3]);
+    expect(begin(logOf([1, 2, 2, 3], 4), 6, 2), 'the term before the first batch is unknown').to.deep.equal([
       4, 1, 7, 7,
     ]);
     expect(begin([run(2, 4, ['a', 'b', 'c', 'd'])], 6, 2)).to.deep.equal([6, 2, 7, 7]);
     expect(() => begin(logOf([1], 4), 2, 1), 'a gap').to.throw(InvariantError);
-    expect(() => begin(logOf([1, 1]), 2, 2), 'another entry').to.throw(InvariantError);
-    expect(() => begin(logOf([1, 1]), 3, 1), 'it ends before').to.throw(InvariantError);
+    expect(() => begin(logOf([1, 1]), 2, 2), 'a conflicting entry').to.throw(InvariantError);
+    expect(() => begin(logOf([1, 1]), 3, 1), 'the log ends before the checkpoint').to.throw(InvariantError);
   });
 
-  it('keeps a run of which the checkpoint holds only a part, and reads it back', () => {
+  it('keeps an entry batch that the checkpoint covers only partly, and reloads it from disk', () => {
     const whole = run(2, 4, ['a', 'b', 'c', 'd']);
     const log = new RaftLog([{ ...whole, bytes: null, place: 'somewhere' }], 0, 1 << 20, { index: 5, term: 2 });
     expect([log.termAt(4), log.termAt(5), log.termAt(6)]).to.deep.equal([undefined, 2, 2]);
@@ -98,7 +98,7 @@ describe('the log of a replica', () => {
     expect(log.slice(6, 1000, 1).runs.map((bytes) => wordsOf(decodeRun(bytes)))).to.deep.equal([['c', 'd']]);
   });
 
-  it('lets go only whole runs, and none that is not durable', () => {
+  it('compacts only whole, durable entry batches', () => {
     const log = new RaftLog([], 1 << 20, 0);
     for (const one of [run(1, 1, ['a', 'b']), run(1, 3, ['c', 'd']), run(2, 5, ['e'])]) log.append(one);
     log.compact(5);
@@ -112,7 +112,7 @@ describe('the log of a replica', () => {
     expect(() => log.truncate(4)).to.throw(InvariantError, 'purged');
   });
 
-  it('drops from memory what is durable and not applied while nothing is applied', () => {
+  it('evicts durable but unapplied entries from memory while applying is paused', () => {
     const log = new RaftLog([], 100, 0);
     for (let index = 1; index <= 6; index++) {
       const one = run(1, index, ['0123456789']);
@@ -124,14 +124,14 @@ describe('the log of a replica', () => {
     expect([1, 2, 3, 4, 5, 6].filter((index) => log.runAt(index)?.bytes != null)).to.deep.equal([5, 6]);
   });
 
-  it('refuses a gap, an overlap and a term that falls', () => {
+  it('rejects an append with a gap, an overlap or a lower term', () => {
     const log = new RaftLog([], 1 << 20, 1 << 20);
     log.append(run(2, 1, ['a', 'b']));
     for (const wrong of [run(2, 2, ['x']), run(2, 4, ['x']), run(1, 3, ['x'])])
       expect(() => log.append(wrong)).to.throw('cannot append');
   });
 
-  it('takes from disk only the run that was asked for', () => {
+  it('rejects data from disk that is not the requested entry batch', () => {
     const [first, second] = logOf([1, 1]) as [Run, Run];
     const log = new RaftLog(
       [
@@ -149,7 +149,7 @@ describe('the log of a replica', () => {
     expect(log.load(asked, first.bytes as Buffer)).to.equal(true);
   });
 
-  it('does not take what was read from disk for a run that has been cut away since', () => {
+  it('ignores data from disk for an entry batch that has since been truncated', () => {
     const first = run(1, 1, ['a']);
     const log = new RaftLog([{ ...first, bytes: null, place: 'somewhere' }], 0, 0);
     const asked = log.runAt(1) as Run;
@@ -159,7 +159,7 @@ describe('the log of a replica', () => {
     expect(log.termAt(1)).to.equal(2);
   });
 
-  it('reads back only the part of a record that the log still holds', () => {
+  it('reloads only the entries of a partly truncated batch that are still in the log', () => {
     const whole = run(1, 1, ['a', 'b', 'c']);
     const log = new RaftLog([{ ...whole, bytes: null, place: 'somewhere' }], 0, 0);
     log.truncate(3);
@@ -169,7 +169,7 @@ describe('the log of a replica', () => {
     expect(wordsOf(cut)).to.deep.equal(['a', 'b']);
   });
 
-  it('gives a run its place even when it was cut while it was being written, so that memory can let it go', () => {
+  it('can evict an entry batch that was partly truncated while it was being written', () => {
     const log = new RaftLog([], 0, 0);
     const written = run(1, 1, ['a', 'b', 'c']);
     log.append(written);
@@ -181,7 +181,7 @@ describe('the log of a replica', () => {
     expect(log.runAt(1)?.place).to.equal('somewhere');
   });
 
-  it('keeps in memory what is not durable, not applied, or beyond no limit', () => {
+  it('evicts only entries that are durable, applied and above the cache limit', () => {
     const log = new RaftLog([], 100, 0);
     for (let index = 1; index <= 6; index++) {
       const one = run(1, index, ['0123456789']);
@@ -199,7 +199,7 @@ describe('the log of a replica', () => {
     expect(log.cached).to.be.at.most(100);
   });
 
-  it('does not let what is read back push out what is new, nor pile up', () => {
+  it('bounds the memory of reloaded entries, and does not evict recent entries for them', () => {
     const log = new RaftLog([], 150, 100);
     for (let index = 1; index <= 20; index++) {
       const one = run(1, index, ['0123456789']);
@@ -212,13 +212,13 @@ describe('the log of a replica', () => {
       const one = log.runAt(index) as Run;
       log.load(one, one.place as Buffer);
       log.shrink(20);
-      expect(one.bytes, 'what came last is there').not.to.equal(null);
-      expect(log.runAt(20)?.bytes, 'what is new is there').not.to.equal(null);
+      expect(one.bytes, 'the last loaded batch is in memory').not.to.equal(null);
+      expect(log.runAt(20)?.bytes, 'the newest batch is in memory').not.to.equal(null);
       expect(log.cached).to.be.at.most(250);
     }
   });
 
-  it('names several runs at once that have to be read from disk', () => {
+  it('reports several entry batches to load from disk in one call', () => {
     const log = new RaftLog(
       logOf([1, 1, 1, 1, 1]).map((one) => ({ ...one, bytes: null })),
       0,

@@ -129,7 +129,8 @@ export class Machine implements Witness {
     const paused = this.#suspended.has(raft.id);
     while (!paused && state.length < raft.commit) {
       const run = raft.log.runAt(state.length + 1);
-      if (run === undefined) throw new Broken(`${this.id}: entry ${state.length + 1} is to be applied and gone`);
+      if (run === undefined)
+        throw new Broken(`${this.id}: entry ${state.length + 1} must be applied but is not in the log`);
       const bytes = run.bytes ?? (run.place as Buffer);
       const { term } = run;
       eachEntry(bytes, state.length + 1, Math.min(raft.commit, lastOf(run)), (_, entry) =>
@@ -184,7 +185,8 @@ export class Machine implements Witness {
     this.#flushing.delete(raft.id);
     this.diskOf(raft.id).checkpoint = checkpoint;
     const { index, term, time, configuration } = checkpoint;
-    if (!raft.install({ index, term, time, configuration, leaderTerm }, now)) throw new Broken('a snapshot is refused');
+    if (!raft.install({ index, term, time, configuration, leaderTerm }, now))
+      throw new Broken('Raft rejected a snapshot that it had allowed');
     this.#states.set(raft.id, [...checkpoint.applied]);
     return true;
   }

@@ -35,21 +35,21 @@ function joint(): Core {
 
 const JOINT: Configuration = { voters: ['n1', 'n2', 'n4'], outgoing: ['n1', 'n2', 'n3'], learners: [] };
 
-describe('a leader that is told what its group is to become', () => {
-  it('takes those who are new as learners first, all in one entry (thesis 4.2.1)', () => {
+describe('Raft leader with a target membership', () => {
+  it('first adds all new nodes as learners, in one entry (thesis 4.2.1)', () => {
     const core = settledLeader().link('n4', 'n5').aim(['n1', 'n2', 'n4', 'n5'], ['n6']);
     expect(configuration(core)).to.deep.equal(simple(['n1', 'n2', 'n3'], ['n4', 'n5', 'n6']));
     expect(core.raft.log.last).to.equal(2);
-    expect(core.only('append', 'n4').previousIndex, 'they are sent entries at once').to.equal(1);
+    expect(core.only('append', 'n4').previousIndex, 'new learners receive entries immediately').to.equal(1);
   });
 
-  it('needs no joint consensus where no voter changes', () => {
+  it('skips joint consensus if no voter changes', () => {
     const core = holds(settledLeader().aim(['n1', 'n2', 'n3'], ['n4']), 'n2').aim(['n3', 'n2', 'n1'], ['n5']);
     expect(configuration(core)).to.deep.equal(simple(['n1', 'n2', 'n3'], ['n5']));
     expect(holds(core, 'n2').raft.view()).to.include({ aim: null, last: 3 });
   });
 
-  it('begins nothing before an entry of its own term is committed (errata of the thesis: the bug of single-server changes)', () => {
+  it('starts no change until an entry of its own term is committed (thesis erratum on single-server changes)', () => {
     const core = leader({ log: [1, 1] }).aim(['n1', 'n2', 'n3'], ['n4']);
     expect(core.raft.log.last, 'only its no-op').to.equal(3);
     core.hear('n2', ack(2, 2));
@@ -58,13 +58,13 @@ describe('a leader that is told what its group is to become', () => {
     expect(configuration(core).learners).to.deep.equal(['n4']);
   });
 
-  it('begins nothing while the last configuration is not committed (thesis 4.1)', () => {
+  it('starts no change until the previous configuration is committed (thesis 4.1)', () => {
     const core = settledLeader().aim(['n1', 'n2', 'n3'], ['n4']).aim(['n1', 'n2', 'n3'], ['n5']);
     expect(configuration(core).learners).to.deep.equal(['n4']);
     expect(configuration(holds(core, 'n2')).learners).to.deep.equal(['n5']);
   });
 
-  it('begins nothing while it hands over, and goes on when that came to nothing', () => {
+  it('starts no change during a leadership transfer, and resumes if the transfer fails', () => {
     const core = settledLeader();
     core.transfer('n2');
     core.aim(['n1', 'n2', 'n3'], ['n4']);
@@ -73,25 +73,25 @@ describe('a leader that is told what its group is to become', () => {
     expect(configuration(core).learners).to.deep.equal(['n4']);
   });
 
-  it('does nothing when the group is that already, or would be without voters', () => {
+  it('ignores a target that equals the current membership or has no voters', () => {
     const core = settledLeader().aim(['n3', 'n1', 'n2', 'n1']).aim([], ['n1', 'n2', 'n3']);
     expect(core.raft.view()).to.deep.include({ last: 1, aim: null });
   });
 
-  it('changes its mind as long as only learners have come', () => {
+  it('switches to a new target while only learners have been added', () => {
     const core = joining().aim(['n1', 'n2', 'n3', 'n5']);
     expect(configuration(core)).to.deep.equal(simple(['n1', 'n2', 'n3'], ['n5']));
     expect(configuration(holds(core, 'n2').aim(['n1', 'n2', 'n3']))).to.deep.equal(simple(['n1', 'n2', 'n3']));
   });
 
-  it('forgets it with its leadership, and nobody else acts on it', () => {
+  it('drops the target on losing leadership, and ignores a target as a follower', () => {
     const core = joining();
     core.hear('n2', request(2, 9, 1, { transfer: true }));
     expect(core.raft.view()).to.include({ role: 'follower', aim: null });
     expect(follower('n2').aim(['n1']).raft.view()).to.include({ last: 0, aim: null });
   });
 
-  it('tells that a change is under way, and who is waited for', () => {
+  it('reports the target and the learners that it is waiting for', () => {
     const core = joining();
     expect(core.raft.view()).to.deep.include({
       aim: { voters: ['n1', 'n2', 'n4'], learners: [] },
@@ -100,7 +100,7 @@ describe('a leader that is told what its group is to become', () => {
     expect(joint().raft.view().awaited).to.deep.equal([]);
   });
 
-  it('says so when it is that: whoever waits for it may look then, and has no other sign', () => {
+  it('signals a change when the target is reached, so that callers need not poll', () => {
     const core = settledLeader().aim(['n1', 'n2', 'n3'], ['n4']).sync();
     const { changed } = core;
     core.hear('n2', ack(1, 2));
@@ -108,29 +108,29 @@ describe('a leader that is told what its group is to become', () => {
     expect(core.changed).to.equal(changed + 1);
   });
 
-  it('goes on taking proposals', () => {
+  it('accepts proposals during a membership change', () => {
     expect([joining().propose('a'), joint().propose('b')]).to.deep.equal([3, 4]);
   });
 });
 
-describe('new voters (thesis 4.2.1)', () => {
-  it('get their votes when they have caught up and are still there', () => {
+describe('promotion of Raft learners (thesis 4.2.1)', () => {
+  it('promotes a learner once it has caught up and replies to a heartbeat', () => {
     const core = holds(joining(), 'n4');
-    expect(configuration(core).outgoing, 'no sign of life yet').to.deep.equal([]);
+    expect(configuration(core).outgoing, 'no heartbeat reply yet').to.deep.equal([]);
     expect(configuration(heard(core, 'n2', 'n4'))).to.deep.equal(JOINT);
   });
 
-  it('are caught up in rounds: what takes an election timeout or more has to be followed by a quicker one', () => {
+  it('requires another catch-up round if a round took an election timeout or longer', () => {
     const core = joining();
     core.propose('a');
     for (let i = 0; i < 20; i++) heard(holds(core, 'n2'), 'n2', 'n4').pass(99);
     core.hear('n4', ack(1, 2));
-    expect(configuration(core).outgoing, 'it was slow, and there is more').to.deep.equal([]);
+    expect(configuration(core).outgoing, 'the round was slow, and there are newer entries').to.deep.equal([]);
     expect(configuration(heard(core, 'n2', 'n4')).outgoing).to.deep.equal([]);
     expect(configuration(holds(core, 'n4')).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
-  it('hold up the change while they cannot be reached, and never the group', () => {
+  it('delays the change while a learner is unreachable, but keeps committing entries', () => {
     const core = joining().unlink('n4');
     for (let i = 0; i < 50; i++) {
       expect(core.propose(`${i}`)).to.equal(3 + i);
@@ -139,7 +139,7 @@ describe('new voters (thesis 4.2.1)', () => {
     expect(core.raft.view()).to.deep.include({ commit: 52, configuration: simple(['n1', 'n2', 'n3'], ['n4']) });
   });
 
-  it('get none while they are under repair: they could not use them', () => {
+  it('does not promote a learner that is under repair', () => {
     const core = joining().sync();
     core.hear('n4', repairing(ack(1, 2)));
     expect(configuration(heard(core, 'n2', 'n4')).outgoing).to.deep.equal([]);
@@ -147,7 +147,7 @@ describe('new voters (thesis 4.2.1)', () => {
     expect(configuration(core).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
-  it('are not enough: with most of those that stay down, the group would stand still', () => {
+  it('starts no voter change until a majority of the new voters is responsive', () => {
     const core = holds(settledLeader().aim(['n1', 'n3']), 'n2');
     heard(core, 'n2');
     expect(configuration(core)).to.deep.equal(simple(['n1', 'n2', 'n3']));
@@ -155,8 +155,8 @@ describe('new voters (thesis 4.2.1)', () => {
   });
 });
 
-describe('joint consensus (thesis 4.3)', () => {
-  it('commits and confirms reads only with a majority of each half', () => {
+describe('Raft joint consensus (thesis 4.3)', () => {
+  it('commits and confirms reads only with majorities of both the old and the new voters', () => {
     const core = joint().sync().read(7);
     core.hear('n3', ack(1, 3));
     heard(core, 'n3');
@@ -166,28 +166,28 @@ describe('joint consensus (thesis 4.3)', () => {
     expect([core.raft.commit, core.reads.length]).to.deep.equal([3, 1]);
   });
 
-  it('is left as soon as it is committed, for the new half alone', () => {
+  it('switches to the new voters alone as soon as the joint configuration is committed', () => {
     const core = joint();
     expect(configuration(core)).to.deep.equal(JOINT);
     expect(configuration(holds(core, 'n2'))).to.deep.equal(simple(['n1', 'n2', 'n4']));
-    expect(core.raft.view(), 'and then it is what it was to become').to.include({ commit: 3, last: 4 });
+    expect(core.raft.view(), 'the final configuration is appended').to.include({ commit: 3, last: 4 });
     expect(holds(core, 'n4').raft.view()).to.include({ commit: 4, last: 4, aim: null });
   });
 
-  it('is left by any leader, also one that was told nothing', () => {
+  it('is completed by any leader, even one without a target membership', () => {
     const core = leader({ configuration: { ...JOINT, learners: ['n5'] } });
     expect(configuration(core).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
     core.hear('n2', ack(1, 1));
     expect(configuration(core)).to.deep.equal(simple(['n1', 'n2', 'n4'], ['n5']));
   });
 
-  it('comes to its end before another change begins', () => {
+  it('completes before another membership change starts', () => {
     const core = holds(joint().aim(['n1', 'n2', 'n3']), 'n2');
     expect(configuration(core)).to.deep.equal(simple(['n1', 'n2', 'n4']));
     expect(configuration(holds(core, 'n2'))).to.deep.equal(simple(['n1', 'n2', 'n4'], ['n3']));
   });
 
-  it('counts a vote as the candidate does: a new voter may not know yet that it has one', () => {
+  it("counts votes by the candidate's configuration, because a new voter may not know of its promotion", () => {
     const core = new Core({ configuration: JOINT }).link('n2', 'n3', 'n4').timeOut();
     core.hear('n3', grant(1, true));
     expect(core.role).to.equal('precandidate');
@@ -195,19 +195,23 @@ describe('joint consensus (thesis 4.3)', () => {
   });
 });
 
-describe('a leader that is to leave (thesis 4.2.2)', () => {
+describe('removal of the Raft leader (thesis 4.2.2)', () => {
   const leaving = () => heard(settledLeader().aim(['n2', 'n3']), 'n2', 'n3');
 
-  it('hands over to one that stays once both halves know, and leads no group that it is not in', () => {
+  it('transfers leadership to a remaining voter once the joint configuration is committed', () => {
     const core = leaving().sync().hear('n3', ack(1, 2));
     expect(core.take('timeout_now')).to.deep.equal([]);
     core.hear('n2', ack(1, 2));
     expect(core.only('timeout_now', 'n2').term).to.equal(1);
-    expect(configuration(core).outgoing, 'its transfer target takes the last step').to.deep.equal(['n1', 'n2', 'n3']);
+    expect(configuration(core).outgoing, 'the next leader appends the final configuration').to.deep.equal([
+      'n1',
+      'n2',
+      'n3',
+    ]);
     expect(core.propose('a')).to.equal('handing over');
   });
 
-  it('tries again when the transfer target does not take over, and lets clients have most of the time', () => {
+  it('retries a failed transfer, and accepts proposals most of the time in between', () => {
     const core = holds(leaving(), 'n2', 'n3');
     core.take('timeout_now');
     let proposed = 0;
@@ -220,13 +224,13 @@ describe('a leader that is to leave (thesis 4.2.2)', () => {
     expect(proposed).to.be.greaterThan(70);
   });
 
-  it('makes nobody its transfer target that is to leave as well', () => {
+  it('never transfers leadership to a voter that is also leaving', () => {
     const core = leader({ configuration: JOINT }).pass(400);
     expect(heard(core, 'n3').transferTarget).to.equal('');
     expect(heard(core, 'n2').transferTarget).to.equal('n2');
   });
 
-  it('is gone soon, whoever it is, and the group works on', () => {
+  it('removes any leader within an election timeout, and the group keeps accepting proposals', () => {
     const ids = ['n1', 'n2', 'n3', 'n4'];
     const cluster = new Cluster({ ids, configuration: simple(['n1', 'n2', 'n3']) }).start();
     cluster.until(() => cluster.agrees());
@@ -238,20 +242,20 @@ describe('a leader that is to leave (thesis 4.2.2)', () => {
         return cluster.agrees() && !cluster.members().includes(gone);
       };
       const took_ms = cluster.until(isOver);
-      expect(took_ms, 'nobody has to wait for silence').to.be.lessThan(1000);
+      expect(took_ms, 'no election timeout is needed').to.be.lessThan(1000);
       expect(cluster.propose(cluster.leader(), 'a')).to.be.a('number');
     }
   });
 });
 
-describe('the way from one configuration to another', () => {
+describe('steps from one Raft configuration to another', () => {
   const some = (min: number) => fc.uniqueArray(fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5', 'n6'), { minLength: min });
   const members = fc
     .tuple(some(1), some(0))
     .map(([voters, learners]): Members => ({ voters, learners: learners.filter((id) => !voters.includes(id)) }));
   const sorted = ({ voters, learners }: Members) => [[...voters].sort(), [...learners].sort()];
 
-  it('ends at what it is to become, and each step shares voters that decide with the one before', () => {
+  it('reaches the target in at most four steps, each sharing a voter set with the previous one', () => {
     fc.assert(
       fc.property(members, members, (begin, target) => {
         let now: Configuration = { ...begin, outgoing: [] };
@@ -273,7 +277,7 @@ describe('the way from one configuration to another', () => {
     );
   });
 
-  it('makes no voter a learner in one step: it leaves and comes back', () => {
+  it('demotes a voter by removing it and then adding it as a learner', () => {
     const target = { voters: ['n1', 'n2'], learners: ['n3'] };
     const halves = nextConfiguration(simple(['n1', 'n2', 'n3']), target, () => true);
     expect(halves).to.deep.equal({ voters: ['n1', 'n2'], outgoing: ['n1', 'n2', 'n3'], learners: [] });

@@ -82,8 +82,8 @@ class Node {
   }
 }
 
-describe('heartbeats', () => {
-  it('are one message a peer for all groups that are led, in one round', () => {
+describe('heartbeats shared by Raft groups', () => {
+  it('sends one message per peer and round for all groups that the node leads', () => {
     const sent = new Node('n2', 'n3').beat();
     expect(sent.map(({ to, message }) => [to, message.round, message.groups.map(([id]) => id)])).to.deep.equal([
       ['n2', 1, GROUPS],
@@ -91,7 +91,7 @@ describe('heartbeats', () => {
     ]);
   });
 
-  it('come when they are due, and not in every turn', () => {
+  it('sends a round only when it is due, not in every loop iteration', () => {
     const node = new Node('n2', 'n3');
     node.beat();
     expect(node.beat()).to.deep.equal([]);
@@ -102,7 +102,7 @@ describe('heartbeats', () => {
     expect(node.beat()).to.have.length(2);
   });
 
-  it('come often enough for a peer that looks for another leader sooner than this node does', () => {
+  it('shortens the interval for a peer with a shorter election timeout', () => {
     const node = new Node('n2');
     node.multi.connected('n3', node.now, 200);
     node.beat();
@@ -115,7 +115,7 @@ describe('heartbeats', () => {
     expect(node.beat()).to.deep.equal([]);
   });
 
-  it('come at once, one round for all groups, when reads wait', () => {
+  it('sends one round for all groups immediately if reads are waiting', () => {
     const node = new Node('n2', 'n3');
     node.beat();
     for (const group of GROUPS) node.group(group).read(7, node.multi.nextRound, node.now);
@@ -125,7 +125,7 @@ describe('heartbeats', () => {
     for (const group of GROUPS) expect(node.group(group).take().reads).to.have.length(1);
   });
 
-  it('say of each group no more to be committed than the peer is known to hold', () => {
+  it("limits each group's commit index to the peer's match index", () => {
     const node = new Node('n2', 'n3');
     expect(node.group('a').commit).to.equal(1);
     const commits = node.beat().map(({ to, message }) => [to, message.groups.map(([, , commit]) => commit)]);
@@ -135,7 +135,7 @@ describe('heartbeats', () => {
     ]);
   });
 
-  it('are not sent to peers without a link, nor by a node that leads nothing', () => {
+  it('sends nothing to disconnected peers, or if the node leads no group', () => {
     const node = new Node('n2', 'n3');
     node.multi.disconnected('n3', node.now);
     expect(node.beat().map(({ to }) => to)).to.deep.equal(['n2']);
@@ -145,8 +145,8 @@ describe('heartbeats', () => {
   });
 });
 
-describe('entries of many groups for one member', () => {
-  it('share one window, and all get there', () => {
+describe('replication of many Raft groups to one peer', () => {
+  it('shares one in-flight byte limit, and eventually replicates all entries', () => {
     const node = new Node('n2', 'n3');
     const entries = Array.from({ length: 30 }, () => ({ kind: 16, payload: Buffer.alloc(9000) }));
     for (const group of GROUPS) node.group(group).take();
@@ -164,8 +164,8 @@ describe('entries of many groups for one member', () => {
   });
 });
 
-describe('the answer to a round', () => {
-  it('names the groups that are not followed in that term, with their own, and those that are not there', () => {
+describe('reply to a shared Raft heartbeat', () => {
+  it('lists unknown groups, and groups that do not follow the sender, with their terms', () => {
     const node = new Node('n2', 'n3');
     node.hear('n3', {
       kind: 'heartbeat',
@@ -193,7 +193,7 @@ describe('the answer to a round', () => {
     expect([node.group('b').leads, node.group('c').leads]).to.deep.equal([true, true]);
   });
 
-  it('counts for the groups that follow, and for no other', () => {
+  it('confirms reads only for the groups that the peer follows', () => {
     const node = new Node('n2', 'n3');
     node.beat();
     for (const group of GROUPS) node.group(group).read(7, node.multi.nextRound, node.now);
@@ -202,7 +202,7 @@ describe('the answer to a round', () => {
     expect(GROUPS.map((group) => node.group(group).take().reads.length)).to.deep.equal([1, 0, 1]);
   });
 
-  it('deposes the leader of a group that is followed in a later term, and of that group only', () => {
+  it('deposes the leader only in the group for which it reports a higher term', () => {
     const node = new Node('n2', 'n3');
     node.beat();
     node.answer('n2', 1, [['b', 5]]);
@@ -213,7 +213,7 @@ describe('the answer to a round', () => {
     ]);
   });
 
-  it('keeps a leader in office, and those that are not answered step down', () => {
+  it('maintains leadership only in the groups that the peer follows', () => {
     const node = new Node('n2', 'n3');
     for (let i = 0; i < 20; i++) {
       for (const { to, message } of node.beat()) if (to === 'n2') node.answer('n2', message.round, [['b', 0]]);
@@ -222,7 +222,7 @@ describe('the answer to a round', () => {
     expect(GROUPS.map((group) => node.group(group).leads)).to.deep.equal([true, false, true]);
   });
 
-  it('spares a leader at rest the waking for anything but its next round', () => {
+  it('lets an idle leader sleep until its next heartbeat round', () => {
     const node = new Node('n2', 'n3');
     for (let i = 0; i < 20; i++) {
       const sent = node.beat();
@@ -233,7 +233,7 @@ describe('the answer to a round', () => {
     }
   });
 
-  it('counts from when that round was sent, not from now: late answers to old rounds keep nobody in office', () => {
+  it('does not maintain leadership if it responds to an old round', () => {
     const node = new Node('n2', 'n3');
     for (let i = 0; i < 12; i++) {
       node.beat();
@@ -243,7 +243,7 @@ describe('the answer to a round', () => {
     expect(GROUPS.map((group) => node.group(group).leads)).to.deep.equal([false, false, false]);
   });
 
-  it('counts however many rounds have been sent since: many reads do not wear out a leader', () => {
+  it('is accepted even if hundreds of rounds were sent since, so heavy reads do not depose a leader', () => {
     const node = new Node('n2', 'n3');
     const late: number[] = [];
     for (let turn = 0; turn < 6000; turn++) {
@@ -262,7 +262,7 @@ describe('the answer to a round', () => {
     ).to.have.length(5500);
   });
 
-  it('to a round that was never sent counts for nothing', () => {
+  it('is ignored if its round was never sent', () => {
     const node = new Node('n2', 'n3');
     node.beat();
     node.group('a').read(7, node.multi.nextRound, node.now);
@@ -271,8 +271,8 @@ describe('the answer to a round', () => {
   });
 });
 
-describe('many groups on three nodes', () => {
-  it('are led, lost and led again, each for itself', () => {
+describe('many Raft groups on three nodes', () => {
+  it('elects a new leader for each group independently after a crash', () => {
     for (let seed = 1; seed <= 10; seed++) {
       const groups = ['g', ...GROUPS];
       const cluster = new Cluster({ seed, groups }).start();

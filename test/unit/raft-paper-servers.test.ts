@@ -31,8 +31,8 @@ function candidate(options: CoreOptions = {}): Core {
   return core;
 }
 
-describe('figure 2, all servers', () => {
-  it('"if commitIndex > lastApplied: apply log[lastApplied]" (5.3): what is there to be applied is the same at every node', () => {
+describe('Raft paper figure 2, all servers', () => {
+  it('"if commitIndex > lastApplied: apply log[lastApplied]" (5.3): commits the same entries on every node', () => {
     const cluster = new Cluster().start();
     cluster.until(() => cluster.agrees());
     for (const text of ['a', 'b', 'c']) cluster.propose(cluster.leader(), text);
@@ -45,8 +45,8 @@ describe('figure 2, all servers', () => {
 
   const later: readonly (readonly [string, (core: Core) => Core])[] = [
     ['an append', (core) => core.hear('n2', append(9, 0, 0))],
-    ['an answer to an append', (core) => core.hear('n2', reject(9, 0, 0, 0))],
-    ['an answer to a request for a vote', (core) => core.hear('n2', refuse(9))],
+    ['an append reply', (core) => core.hear('n2', reject(9, 0, 0, 0))],
+    ['a vote reply', (core) => core.hear('n2', refuse(9))],
     [
       'a heartbeat',
       (core) => {
@@ -54,8 +54,8 @@ describe('figure 2, all servers', () => {
         return core;
       },
     ],
-    ['an answer to a heartbeat', (core) => core.answerRound('n2', { round: core.beat('n2').round, stray: 9 })],
-    ['a request for a vote', (core) => core.hear('n2', request(9, 9, 8, { transfer: true }))],
+    ['a heartbeat reply', (core) => core.answerRound('n2', { round: core.beat('n2').round, stray: 9 })],
+    ['a vote request', (core) => core.hear('n2', request(9, 9, 8, { transfer: true }))],
   ];
   for (const [what, hear] of later)
     it(`"if RPC request or response contains term T > currentTerm: set currentTerm = T, convert to follower" (5.1): ${what}`, () => {
@@ -63,7 +63,7 @@ describe('figure 2, all servers', () => {
         expect(hear(core).raft.view()).to.include({ role: 'follower', term: 9 });
     });
 
-  it('a request for a vote of a later term is followed, but for those who hear a leader (5.1; 6: "disregard")', () => {
+  it('adopts the higher term of a vote request, unless it is in contact with a leader (5.1; 6: "disregard")', () => {
     expect(new Core().hear('n2', request(9, 0, 0)).raft.term).to.equal(9);
     expect(
       candidate()
@@ -79,7 +79,7 @@ describe('figure 2, all servers', () => {
   });
 });
 
-describe('figure 2, followers (5.2)', () => {
+describe('Raft paper figure 2, followers (5.2)', () => {
   it('"respond to RPCs from candidates and leaders"', () => {
     const core = new Core();
     expect(
@@ -94,12 +94,12 @@ describe('figure 2, followers (5.2)', () => {
     expect(core.role).to.equal('follower');
   });
 
-  it('"if election timeout elapses without receiving AppendEntries RPC from current leader": asks for an election', () => {
+  it('"if election timeout elapses without receiving AppendEntries RPC from current leader": starts an election', () => {
     const core = follower('n2').timeOut();
     expect(core.take('vote_request')).to.have.length(2);
   });
 
-  it('"from current leader": each append and each heartbeat puts it off, none of an earlier term does', () => {
+  it('"from current leader": resets the election timer on appends and heartbeats, except those of an earlier term', () => {
     const core = follower('n2', { hardState: { term: 2, vote: '' } });
     for (let i = 0; i < 10; i++) {
       core.pass(0.9 * ELECTION_MS).hear('n2', append(2, 0, 0));
@@ -114,7 +114,7 @@ describe('figure 2, followers (5.2)', () => {
     expect(core.raft.deadline()).to.equal(deadline);
   });
 
-  it('"or granting vote to candidate": a vote given puts it off, one refused does not', () => {
+  it('"or granting vote to candidate": resets the election timer on a granted vote, but not on a refused one', () => {
     const core = new Core({ log: [1] });
     const before = core.raft.deadline();
     core.pass(0.9 * ELECTION_MS).hear('n2', request(1, 0, 0));
@@ -123,7 +123,7 @@ describe('figure 2, followers (5.2)', () => {
     expect(core.raft.deadline(), 'granted').to.be.at.least(core.now + ELECTION_MS);
   });
 
-  it('"randomized election timeouts": from once to twice the shortest, different for each node and each time (5.2)', () => {
+  it('"randomized election timeouts": waits 1 to 2 times the minimum, differently per node and reset (5.2)', () => {
     const waits = Array.from({ length: 50 }, (_, seed) => {
       const core = new Core({ seed: seed + 1 });
       const first = core.raft.deadline() - core.now;
@@ -136,7 +136,7 @@ describe('figure 2, followers (5.2)', () => {
   });
 });
 
-describe('figure 2, candidates (5.2)', () => {
+describe('Raft paper figure 2, candidates (5.2)', () => {
   it('"on conversion to candidate: increment currentTerm, vote for self, reset election timer, send RequestVote RPCs"', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const core = new Core({ hardState: { term: 4, vote: 'n3' }, seed }).link('n2', 'n3').timeOut();
@@ -150,16 +150,16 @@ describe('figure 2, candidates (5.2)', () => {
     }
   });
 
-  it('"if votes received from majority of servers: become leader", and from no fewer', () => {
+  it('"if votes received from majority of servers: become leader", and not with fewer votes', () => {
     const members = ['n1', 'n2', 'n3', 'n4', 'n5'];
     const core = candidate({ members });
     expect(core.hear('n2', grant(1)).role, 'two of five').to.equal('candidate');
-    expect(core.hear('n2', grant(1)).role, 'the same again').to.equal('candidate');
+    expect(core.hear('n2', grant(1)).role, 'a duplicate vote').to.equal('candidate');
     expect(core.hear('n3', refuse(1)).role).to.equal('candidate');
     expect(core.hear('n4', grant(1)).role, 'three of five').to.equal('leader');
   });
 
-  it('"if AppendEntries RPC received from new leader: convert to follower", of its term or a later, not of an earlier', () => {
+  it('"if AppendEntries RPC received from new leader: convert to follower", unless its term is earlier', () => {
     expect(candidate({ log: [1] }).hear('n3', append(1, 0, 0)).role).to.equal('candidate');
     expect(
       candidate({ log: [1] })
@@ -169,7 +169,7 @@ describe('figure 2, candidates (5.2)', () => {
     const core = candidate();
     core.heartbeat('n3', 1);
     expect(core.raft.view()).to.include({ role: 'follower', term: 1, leader: 'n3' });
-    expect(core.raft.vote, 'its vote of that term stays given').to.equal('n1');
+    expect(core.raft.vote, 'it keeps its vote for that term').to.equal('n1');
   });
 
   it('"if election timeout elapses: start new election", in the next term', () => {
@@ -177,20 +177,20 @@ describe('figure 2, candidates (5.2)', () => {
     core.take('vote_request');
     core.hear('n3', grant(2, true)).sync();
     expect(core.raft.view()).to.include({ role: 'candidate', term: 2 });
-    expect(core.hear('n3', grant(1)).role, 'votes of the last one count no more').to.equal('candidate');
+    expect(core.hear('n3', grant(1)).role, 'votes from the previous term are ignored').to.equal('candidate');
     expect(core.hear('n3', grant(2)).role).to.equal('leader');
   });
 });
 
-describe('figure 2, leaders', () => {
-  it('"upon election: send initial empty AppendEntries RPCs": here with the no-op that begins the term (5.2, 8)', () => {
+describe('Raft paper figure 2, leaders', () => {
+  it('"upon election: send initial empty AppendEntries RPCs": sends the no-op entry of the new term (5.2, 8)', () => {
     const core = candidate({ log: [1] }).hear('n3', grant(2));
     for (const to of ['n2', 'n3']) {
       const message = core.only('append', to);
       expect(message).to.include({ term: 2, previousIndex: 1, previousTerm: 1 });
       expect(endOf(message)).to.equal(2);
     }
-    expect(core.raft.settled, 'nothing of before is known to be committed yet (8)').to.equal(false);
+    expect(core.raft.settled, 'no earlier entry is known to be committed yet (8)').to.equal(false);
     expect(core.sync().hear('n2', ack(2, 2)).raft.settled).to.equal(true);
   });
 
@@ -203,7 +203,7 @@ describe('figure 2, leaders', () => {
     expect([cluster.leader(), cluster.group(leads).term]).to.deep.equal([leads, term]);
   });
 
-  it('"if command received from client: append entry to local log, respond after entry applied": not while it is uncommitted (5.3)', () => {
+  it('"if command received from client: append entry to local log, respond after entry applied": commits only with a majority (5.3)', () => {
     const core = settledLeader();
     const index = core.propose('a');
     expect([index, core.raft.log.last, core.raft.commit]).to.deep.equal([2, 2, 1]);
@@ -220,7 +220,7 @@ describe('figure 2, leaders', () => {
       expect([message.previousIndex, message.previousTerm, endOf(message)]).to.deep.equal([1, 1, 3]);
     }
     core.hear('n2', ack(1, 3));
-    expect(core.take('append'), 'and nothing to whoever has it all').to.deep.equal([]);
+    expect(core.take('append'), 'nothing is sent to a follower that is up to date').to.deep.equal([]);
   });
 
   it('"if successful: update nextIndex and matchIndex for follower" (5.3)', () => {
@@ -232,7 +232,7 @@ describe('figure 2, leaders', () => {
     expect(core.only('append', 'n2').previousIndex).to.equal(2);
   });
 
-  it('"if AppendEntries fails because of log inconsistency: decrement nextIndex and retry" (5.3), as far as need be', () => {
+  it('"if AppendEntries fails because of log inconsistency: decrement nextIndex and retry" (5.3), until the logs match', () => {
     const core = leader({ log: [1, 1, 2, 2] });
     core.hear('n2', reject(3, 4, 3, 1)).load();
     const second = core.only('append', 'n2');
@@ -248,18 +248,18 @@ describe('figure 2, leaders', () => {
     ).to.equal(endOf(third));
   });
 
-  it('"if there exists an N > commitIndex, a majority of matchIndex[i] ≥ N": the leader counts among them (5.3)', () => {
+  it('"if there exists an N > commitIndex, a majority of matchIndex[i] ≥ N": counts the leader\'s durable entries too (5.3)', () => {
     const core = settledLeader({ members: ['n1', 'n2', 'n3', 'n4', 'n5'] });
     core.propose('a');
     core.propose('b');
     core.hear('n2', ack(1, 3)).hear('n3', ack(1, 2));
-    expect(core.raft.commit, 'two of five, and its own disk has not got it yet').to.equal(1);
+    expect(core.raft.commit, "two of five, and not yet on the leader's disk").to.equal(1);
     expect(core.sync().raft.commit, 'three have entry 2').to.equal(2);
     core.hear('n4', ack(1, 3));
     expect(core.raft.commit, 'three have entry 3').to.equal(3);
   });
 
-  it('"and log[N].term == currentTerm: set commitIndex = N" (5.4.2): entries of earlier terms only along with one of its own', () => {
+  it('"and log[N].term == currentTerm: set commitIndex = N" (5.4.2): commits earlier terms only with an entry of its own term', () => {
     const core = leader({ runs: [run(1, 1, ['a']), run(2, 2, ['b'])] });
     core.hear('n2', ack(3, 2)).hear('n3', ack(3, 2));
     expect(core.raft.commit, 'on all three').to.equal(0);

@@ -10,16 +10,16 @@ const replicating = (match: number) => {
   return progress;
 };
 
-describe('what a leader knows of a follower', () => {
-  it('lets one append at a time go while it is not known where the logs part', () => {
+describe('Raft replication progress of a follower', () => {
+  it('allows one append at a time while probing for the match index', () => {
     const progress = probing(5);
     expect(progress.maySend(8, 1000)).to.equal(true);
     progress.sent(7, 10, 0);
     expect(progress.maySend(8, 1000)).to.equal(false);
-    expect(progress.next, 'what was sent may have to be sent again').to.equal(5);
+    expect(progress.next, 'the entries may have to be resent').to.equal(5);
   });
 
-  it('lets appends follow each other once the logs agree, bounded in number and bytes', () => {
+  it('pipelines appends once the logs match, up to a count and byte limit', () => {
     const progress = replicating(4);
     for (let i = 0; i < 3; i++) {
       expect(progress.maySend(3, 1000)).to.equal(true);
@@ -33,7 +33,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.maySend(2, 11)).to.equal(true);
   });
 
-  it('sends nothing to a follower without a link, or before what is read from disk for it', () => {
+  it('sends nothing while the follower is disconnected or its entries are being loaded from disk', () => {
     const progress = replicating(4);
     progress.connected = false;
     expect(progress.maySend(8, 1000)).to.equal(false);
@@ -42,7 +42,7 @@ describe('what a leader knows of a follower', () => {
     expect(progress.maySend(8, 1000)).to.equal(false);
   });
 
-  it('takes old news as none', () => {
+  it('ignores stale and duplicate acknowledgements', () => {
     const progress = replicating(4);
     progress.sent(6, 10, 0);
     expect(progress.acknowledged(6, 0)).to.equal(true);
@@ -51,16 +51,16 @@ describe('what a leader knows of a follower', () => {
     expect(progress.match).to.equal(6);
   });
 
-  it('starts over behind what is known to agree, however far back it is told to go', () => {
+  it('never probes below the match index', () => {
     const progress = replicating(4);
     progress.sent(9, 10, 0);
     progress.probe(2);
     expect(progress.next).to.equal(5);
     expect(progress.state).to.equal('probe');
-    expect(progress.inFlight, 'what was under way is forgotten').to.equal(0);
+    expect(progress.inFlight, 'appends in flight are forgotten').to.equal(0);
   });
 
-  it('tells a late rejection from one of what is being asked', () => {
+  it('distinguishes a stale rejection from a rejection of the current append', () => {
     const probe = probing(9);
     expect(probe.isStale(8)).to.equal(false);
     expect(probe.isStale(7)).to.equal(true);
@@ -69,10 +69,10 @@ describe('what a leader knows of a follower', () => {
     expect(replicate.isStale(4)).to.equal(true);
     expect(replicate.isStale(9)).to.equal(false);
     replicate.probe(5);
-    expect(replicate.isStale(4), 'what agrees cannot be rejected').to.equal(true);
+    expect(replicate.isStale(4), 'a matched index cannot be rejected').to.equal(true);
   });
 
-  it('never sends again what is acknowledged, nor forgets it, whatever comes in whatever order', () => {
+  it('never resends acknowledged entries or lowers the match index, in any order of events', () => {
     const event = fc.oneof(
       fc.record({ do: fc.constant('send' as const), count: fc.nat(4) }),
       fc.record({ do: fc.constant('ack' as const), match: fc.nat(20) }),

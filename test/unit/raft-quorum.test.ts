@@ -12,8 +12,8 @@ const anyConfiguration: fc.Arbitrary<Configuration> = fc.record({
   learners: some(0),
 });
 
-describe('a quorum', () => {
-  it('of a simple configuration is more than half of its voters', () => {
+describe('Raft quorum', () => {
+  it('requires more than half of the voters in a simple configuration', () => {
     fc.assert(
       fc.property(some(1), some(0), some(0), (voters, learners, set) => {
         const has = voters.filter((id) => set.includes(id)).length;
@@ -24,7 +24,7 @@ describe('a quorum', () => {
     );
   });
 
-  it('of a joint configuration is one of each half', () => {
+  it('requires a majority of both voter sets in a joint configuration', () => {
     fc.assert(
       fc.property(anyConfiguration, some(0), (configuration, set) => {
         const half = (voters: readonly string[]) =>
@@ -37,7 +37,7 @@ describe('a quorum', () => {
     );
   });
 
-  it('has a member in common with any other of the same configuration', () => {
+  it('shares a voter with every other quorum of the same configuration', () => {
     fc.assert(
       fc.property(anyConfiguration, some(0), some(0), (configuration, a, b) => {
         fc.pre(isQuorum(configuration, (id) => a.includes(id)) && isQuorum(configuration, (id) => b.includes(id)));
@@ -47,7 +47,7 @@ describe('a quorum', () => {
     );
   });
 
-  it('of a joint configuration has a member in common with any of either half alone', () => {
+  it('shares a voter between any joint quorum and any quorum of the new voters alone', () => {
     fc.assert(
       fc.property(anyConfiguration, some(0), some(0), (joint, a, b) => {
         const alone: Configuration = { voters: joint.voters, outgoing: [], learners: [] };
@@ -58,8 +58,8 @@ describe('a quorum', () => {
   });
 });
 
-describe('an election', () => {
-  it('is won by a quorum of grants, lost when no quorum can grant any more, and open before', () => {
+describe('Raft vote tally', () => {
+  it('is won if a quorum grants, lost if no quorum can still grant, and otherwise open', () => {
     const votes = fc.dictionary(fc.constantFrom(...ids), fc.boolean());
     fc.assert(
       fc.property(anyConfiguration, votes, (configuration, given) => {
@@ -72,8 +72,8 @@ describe('an election', () => {
   });
 });
 
-describe('the index that a quorum has reached', () => {
-  it('is the greatest that a quorum is not below', () => {
+describe('Raft quorum index', () => {
+  it('is the highest index that a quorum has reached', () => {
     const values = fc.array(fc.nat(9), { minLength: ids.length, maxLength: ids.length });
     fc.assert(
       fc.property(anyConfiguration, values, (configuration, at) => {
@@ -86,7 +86,7 @@ describe('the index that a quorum has reached', () => {
     );
   });
 
-  it('is the same for a joint configuration with an empty half as for a simple one, and for one of two equal halves', () => {
+  it('is the same for a simple configuration and a joint one with two equal voter sets', () => {
     const values = fc.array(fc.nat(9), { minLength: ids.length, maxLength: ids.length });
     fc.assert(
       fc.property(some(1), values, (voters, at) => {
@@ -99,8 +99,8 @@ describe('the index that a quorum has reached', () => {
   });
 });
 
-describe('everyone in a group', () => {
-  it('is named once, learners and those who leave among them, but learners have no vote', () => {
+describe('members of a Raft configuration', () => {
+  it('lists voters, outgoing voters and learners once each, and does not count learners as voters', () => {
     const configuration: Configuration = { voters: ['n1', 'n2'], outgoing: ['n2', 'n3'], learners: ['n4'] };
     expect(everyone(configuration)).to.deep.equal(['n1', 'n2', 'n3', 'n4']);
     expect(ids.filter((id) => isVoter(configuration, id))).to.deep.equal(['n1', 'n2', 'n3']);

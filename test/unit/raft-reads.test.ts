@@ -13,8 +13,8 @@ const answer = (context: number, index: number, refused = false, term = 1) => ({
 });
 const ask = (context: number, term = 1) => ({ kind: 'read_index' as const, group: GROUP, term, context });
 
-describe('a read at the leader', () => {
-  it('is answered when a majority has confirmed it after the read arrived', () => {
+describe('read index request on the Raft leader', () => {
+  it('succeeds once a majority replies to a heartbeat round sent after the read arrived', () => {
     const core = settledLeader().read(7);
     expect(core.reads).to.deep.equal([]);
     core.beat('n2', 'n3');
@@ -23,15 +23,15 @@ describe('a read at the leader', () => {
     expect(core.reads).to.deep.equal([{ context: 7, index: 1, refused: false }]);
   });
 
-  it('is not confirmed by a round that was sent before it arrived', () => {
+  it('is not confirmed by a heartbeat round sent before the read arrived', () => {
     const core = settledLeader();
     core.beat('n2', 'n3');
     core.read(7).answerRound('n2').answerRound('n3');
     expect(core.reads).to.deep.equal([]);
-    expect(core.raft.wantsRound(2), 'it wants the next').to.equal(true);
+    expect(core.raft.wantsRound(2), 'it requests the next round').to.equal(true);
   });
 
-  it('wants no round for its sake when it is not urgent, and is confirmed by the next one', () => {
+  it('does not trigger a heartbeat round if it is not urgent, and is confirmed by the next round', () => {
     const core = settledLeader();
     core.raft.read(7, 1, core.now, false);
     expect(core.raft.wantsRound(1)).to.equal(false);
@@ -39,7 +39,7 @@ describe('a read at the leader', () => {
     expect(core.answerRound('n2').reads).to.deep.equal([{ context: 7, index: 1, refused: false }]);
   });
 
-  it('is not confirmed by those who do not follow', () => {
+  it('is not confirmed by a node that does not follow the leader', () => {
     const core = settledLeader().read(7);
     core.beat('n2', 'n3');
     core.answerRound('n2', { stray: 0 });
@@ -47,7 +47,7 @@ describe('a read at the leader', () => {
     expect(core.role).to.equal('leader');
   });
 
-  it('is not confirmed by one voter alone, however often', () => {
+  it('counts repeated replies from one voter only once', () => {
     const core = settledLeader({ members: ['n1', 'n2', 'n3', 'n4', 'n5'] }).read(7);
     core.beat('n2', 'n3');
     core.answerRound('n2').answerRound('n2');
@@ -55,7 +55,7 @@ describe('a read at the leader', () => {
     expect(core.answerRound('n3').reads).to.have.length(1);
   });
 
-  it('is not answered before an entry of the leader’s own term is committed, though it is confirmed', () => {
+  it('waits until an entry of the leader’s own term is committed', () => {
     const core = leader({ log: [1] })
       .hear('n2', ack(2, 1))
       .read(7);
@@ -66,20 +66,20 @@ describe('a read at the leader', () => {
     expect(core.reads).to.deep.equal([{ context: 7, index: 2, refused: false }]);
   });
 
-  it('is answered with what was committed when it arrived, or later', () => {
+  it('returns at least the commit index at the time of the request', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().hear('n2', ack(1, 2)).read(7).beat('n2');
     expect(core.answerRound('n2').reads[0]?.index).to.equal(2);
   });
 
-  it('is not confirmed by an answer to a round that told nothing of this leadership', () => {
+  it("is not confirmed by a reply from a peer that was not sent this group's heartbeat", () => {
     const core = settledLeader().read(7);
     core.beat('n2');
     expect(core.answerRound('n3').reads).to.deep.equal([]);
   });
 
-  it('is not confirmed by answers to rounds of an earlier leadership', () => {
+  it('is not confirmed by replies to heartbeat rounds of an earlier term', () => {
     const core = settledLeader();
     core.beat('n2', 'n3');
     core.beat('n2', 'n3');
@@ -97,7 +97,7 @@ describe('a read at the leader', () => {
     expect(core.answerRound('n2').reads).to.have.length(1);
   });
 
-  it('is refused when the leader steps down, for whatever reason', () => {
+  it('is rejected if the leader is deposed or resigns', () => {
     const core = settledLeader()
       .read(7)
       .hear('n2', ask(8))
@@ -109,14 +109,14 @@ describe('a read at the leader', () => {
     expect(resigned.raft.take().reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
-  it('is refused from the moment that a transfer target has been told to run', () => {
+  it('is rejected once timeout_now has been sent to a transfer target', () => {
     const core = settledLeader();
     expect(core.transfer('n2')).to.equal(true);
     core.read(7);
     expect(core.reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
-  it('is refused when too many wait', () => {
+  it('is rejected if reads_max reads are already waiting', () => {
     const core = settledLeader({ settings: { reads_max: 2 } })
       .read(1)
       .read(2)
@@ -125,30 +125,30 @@ describe('a read at the leader', () => {
   });
 });
 
-describe('a read at a follower', () => {
-  it('is passed on to the leader, and answered with its answer', () => {
+describe('read index request on a Raft follower', () => {
+  it("is forwarded to the leader, and returns the leader's index", () => {
     const core = follower('n2').read(7);
     expect(core.only('read_index', 'n2')).to.deep.equal(ask(7));
     core.hear('n2', answer(7, 5));
     expect(core.reads).to.deep.equal([{ context: 7, index: 5, refused: false }]);
   });
 
-  it('is refused at once when no leader is known', () => {
+  it('is rejected immediately if no leader is known', () => {
     expect(new Core().read(7).reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
-  it('is refused as soon as the link to the leader has closed', () => {
+  it('is rejected as soon as the link to the leader closes', () => {
     expect(follower('n2').read(7).unlink('n2').reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
-  it('is refused when another leads, or when the follower looks for a new leader', () => {
+  it('is rejected if the leader changes or the election timer fires', () => {
     const core = follower('n2').read(7);
     core.heartbeat('n3', 2);
     expect(core.reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
     expect(follower('n2').read(7).timeOut().reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
-  it('is passed on again when the leader goes on and has not answered for long, oldest first and no more often', () => {
+  it('is resent, oldest first and at most once per resend_ms, if an active leader has not replied', () => {
     const core = follower('n2', { settings: { resend_ms: 500, election_ms: 10_000 } }).read(7);
     core.pass(400).read(8).sent = [];
     const passedOn = () =>
@@ -164,7 +164,7 @@ describe('a read at a follower', () => {
     expect(core.reads).to.deep.equal([{ context: 7, index: 5, refused: false }]);
   });
 
-  it('is answered once: what comes after it was given up is not heard', () => {
+  it('completes only once, and ignores late or duplicate replies', () => {
     const core = follower('n2').read(7).unlink('n2').link('n2');
     core.heartbeat('n2', 1);
     core.reads = [];
@@ -173,7 +173,7 @@ describe('a read at a follower', () => {
     expect(core.reads).to.deep.equal([{ context: 8, index: 5, refused: false }]);
   });
 
-  it('waits no more than many others may', () => {
+  it('is rejected if reads_max reads are already waiting', () => {
     const core = follower('n2', { settings: { reads_max: 2 } })
       .read(1)
       .read(2)
@@ -182,24 +182,24 @@ describe('a read at a follower', () => {
   });
 });
 
-describe('a leader that is asked by a follower', () => {
-  it('answers when a majority has confirmed it', () => {
+describe('read index request forwarded by a follower', () => {
+  it('gets a reply once a majority confirms the leader', () => {
     const core = settledLeader().hear('n2', ask(7));
     expect(core.take('read_index_reply')).to.deep.equal([]);
     core.beat('n3');
     expect(core.answerRound('n3').only('read_index_reply', 'n2')).to.deep.equal(answer(7, 1));
   });
 
-  it('refuses one that is in another term', () => {
+  it('is rejected if it is from another term', () => {
     const core = settledLeader();
     for (const term of [0, 2]) expect(core.hear('n2', ask(7, term)).only('read_index_reply').refused).to.equal(true);
   });
 
-  it('refuses when it is not leader', () => {
+  it('is rejected by a node that is not the leader', () => {
     expect(follower('n2').hear('n3', ask(7)).only('read_index_reply', 'n3').refused).to.equal(true);
   });
 
-  it('forgets the reads of a follower whose link has closed: its next life uses their numbers for others', () => {
+  it('is dropped if the follower disconnects, because a restarted follower reuses read contexts', () => {
     const core = settledLeader().hear('n2', ask(1)).unlink('n2');
     core.propose('a');
     core.link('n2').sync().hear('n2', ack(1, 2)).hear('n2', ask(1));
@@ -209,21 +209,21 @@ describe('a leader that is asked by a follower', () => {
   });
 });
 
-describe('reads in a group of three', () => {
+describe('read index requests in a simulated group of three', () => {
   const elected = () => {
     const cluster = new Cluster({ seed: 2 }).start();
     cluster.until(() => cluster.agrees());
     return cluster;
   };
 
-  it('are answered at every node, without waiting for the next heartbeat', () => {
+  it('succeeds on every node without waiting for the next regular heartbeat', () => {
     const cluster = elected();
     cluster.pass(1000);
     const reads = cluster.ids.map((id) => cluster.read(id));
     expect(cluster.until(() => reads.every(({ result }) => result?.refused === false))).to.be.below(10);
   });
 
-  it('end in a refusal at a leader that is cut off, and at followers that hear of no other in time', () => {
+  it('is rejected on an isolated leader, and on followers that forwarded it to that leader', () => {
     const cluster = elected();
     const old = cluster.leader();
     cluster.isolate(old);
@@ -232,7 +232,7 @@ describe('reads in a group of three', () => {
     expect(reads.every(({ result }) => result?.refused)).to.equal(true);
   });
 
-  it('at a follower see what any leader acknowledged before, when that follower has just come back', () => {
+  it('sees all earlier commits on a follower that has just restarted', () => {
     for (let seed = 1; seed <= 50; seed++) {
       const cluster = new Cluster({ seed }).start();
       cluster.until(() => cluster.agrees());

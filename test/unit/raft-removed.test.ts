@@ -10,10 +10,10 @@ const simple = (voters: NodeId[], learners: NodeId[] = []): Configuration => ({ 
 const runOf = (term: number, first: number, configuration: Configuration): Run =>
   encodeRun(GROUP, term, first, 0, [{ kind: CONFIGURATION, payload: encodeConfiguration(configuration) }]);
 
-describe('a replica that is in no configuration', () => {
+describe('Raft replica outside the configuration', () => {
   const outside = (log: number[] = []) => new Core({ id: 'n4', log }).link('n1', 'n2', 'n3');
 
-  it('does what learners do: it stands for nothing, however long nobody leads', () => {
+  it('acts as a learner and never campaigns, even without a leader', () => {
     const core = outside([1, 1]).pass(30_000);
     expect(core.role).to.equal('learner');
     expect(core.sent).to.deep.equal([]);
@@ -21,7 +21,7 @@ describe('a replica that is in no configuration', () => {
     expect(core.role).to.equal('learner');
   });
 
-  it('answers whoever asks for its vote by its own term, vote and log: the one who asks knows better (thesis 4.1)', () => {
+  it('votes by its own term, vote and log, because the candidate may have a newer configuration (thesis 4.1)', () => {
     const core = outside([1, 1]);
     expect(
       core
@@ -38,16 +38,16 @@ describe('a replica that is in no configuration', () => {
     expect(core.hear('n3', request(2, 9, 1)).only('vote_reply')).to.include({ granted: false, term: 2 });
   });
 
-  it('takes entries, and its part when one of them names it', () => {
+  it('accepts entries, and becomes a voter when a configuration entry includes it', () => {
     const core = outside().hear('n1', append(1, 0, 0, [run(1, 1, ['a'])], 1));
     expect(core.raft.view()).to.include({ role: 'learner', leader: 'n1', commit: 1 });
     core.hear('n1', append(1, 1, 1, [runOf(1, 2, simple(['n1', 'n2', 'n4']))]));
     expect(core.role).to.equal('follower');
     core.hear('n2', append(2, 1, 1, [run(2, 2, ['b'])]));
-    expect(core.role, 'the entry was cut').to.equal('learner');
+    expect(core.role, 'the configuration entry was truncated').to.equal('learner');
   });
 
-  it('takes a snapshot, and its part as that says', () => {
+  it("accepts a snapshot, and takes its role from the snapshot's configuration", () => {
     const core = outside();
     core.heartbeat('n1', 1);
     core.sync();
@@ -55,7 +55,7 @@ describe('a replica that is in no configuration', () => {
     expect(core.role).to.equal('follower');
   });
 
-  it('forgets a leader that it does not hear any more, and refuses what it had passed on', () => {
+  it('forgets an unresponsive leader, and rejects the reads that it had forwarded', () => {
     const core = outside();
     core.heartbeat('n1', 1);
     core.read(7).pass(2000);
@@ -64,7 +64,7 @@ describe('a replica that is in no configuration', () => {
   });
 });
 
-describe('a member that a configuration leaves out', () => {
+describe('Raft member that is being removed', () => {
   /** n1 leads and has just left n3 behind, which nobody else knows yet. */
   const parting = () => {
     const core = settledLeader().aim(['n1', 'n2']).pass(1);
@@ -74,17 +74,17 @@ describe('a member that a configuration leaves out', () => {
     return core;
   };
 
-  it('is told when that is committed, and not before: its vote may still be needed (thesis 4.2.2, figure 4.6)', () => {
+  it('receives its removal only after the commit, because its vote may still be needed (thesis 4.2.2, figure 4.6)', () => {
     const core = parting();
     const told = () => core.take('append', 'n3').filter((message) => endOf(message) >= 3);
     core.propose('a');
     expect(told()).to.deep.equal([]);
-    expect(core.beat('n3').rows[0], 'it hears its leader meanwhile').to.not.equal(null);
+    expect(core.beat('n3').rows[0], 'it still receives heartbeats').to.not.equal(null);
     core.hear('n2', ack(1, 3));
     expect(told().map(({ commit }) => commit)).to.deep.equal([3]);
   });
 
-  it('is let go when it knows', () => {
+  it('is dropped by the leader once it has acknowledged its removal', () => {
     const core = parting().hear('n2', ack(1, 3));
     expect(core.raft.matches()).to.have.keys('n1', 'n2');
     core.hear('n3', ack(1, 3)).take('append');
@@ -93,7 +93,7 @@ describe('a member that a configuration leaves out', () => {
     expect(core.beat('n3').rows).to.deep.equal([null]);
   });
 
-  it('is let go when its link closes, or when it would need a snapshot', () => {
+  it('is dropped by the leader if it disconnects or would need a snapshot', () => {
     const gone = parting().unlink('n3').link('n3').hear('n2', ack(1, 3));
     expect(gone.beat('n3').rows).to.deep.equal([null]);
     const behind = leader({ configuration: simple(['n1', 'n2']) })
@@ -106,13 +106,13 @@ describe('a member that a configuration leaves out', () => {
     expect(behind.beat('n3').rows).to.deep.equal([null]);
   });
 
-  it('gets no more answers to reads: it may never have the entries that they speak of', () => {
+  it('has its reads rejected, because it may never receive the entries up to the read index', () => {
     const core = parting();
     core.hear('n3', { kind: 'read_index', group: GROUP, term: 1, context: 7 });
     expect(core.only('read_index_reply', 'n3').refused).to.equal(true);
   });
 
-  it('can still elect a leader if the one that left it out dies before anybody else knows', () => {
+  it('can still help elect a leader if the old leader crashes before replicating the removal', () => {
     const ids = ['n1', 'n2', 'n3', 'n4', 'n5'];
     const cluster = new Cluster({ ids, configuration: simple(['n1', 'n4', 'n5'], ['n2', 'n3']) }).start();
     cluster.until(() => cluster.agrees());
@@ -131,7 +131,7 @@ describe('a member that a configuration leaves out', () => {
   });
 });
 
-describe('a member that was removed while it was away', () => {
+describe('Raft member that was removed while partitioned', () => {
   const ids = ['n1', 'n2', 'n3', 'n4'];
 
   /** One of four was cut off, as a leader with entries of its own or not, and is no member any more when it is back. */
@@ -140,7 +140,7 @@ describe('a member that was removed while it was away', () => {
     cluster.until(() => cluster.agrees());
     const gone = wasLeader ? cluster.leader() : (cluster.followers()[0] ?? '');
     cluster.isolate(gone);
-    cluster.propose(gone, 'nobody else knows of it');
+    cluster.propose(gone, 'an unreplicated entry');
     const voters = ids.filter((id) => id !== gone);
     cluster.until(() => {
       cluster.aim({ voters, learners: [] });
@@ -151,7 +151,7 @@ describe('a member that was removed while it was away', () => {
     return { cluster, gone, term: cluster.group(cluster.leader()).term };
   }
 
-  it('disturbs nobody, learns it from the leader, and asks no more (thesis 4.2.3)', () => {
+  it('causes no election, learns of its removal from the leader, and stops campaigning (thesis 4.2.3)', () => {
     for (const wasLeader of [false, true]) {
       const { cluster, gone, term } = removed(wasLeader);
       cluster.pass(10_000);
@@ -160,7 +160,7 @@ describe('a member that was removed while it was away', () => {
     }
   });
 
-  it('disturbs nobody either when the leader has no more what would tell it', () => {
+  it('causes no election even if the leader has compacted the removal entry', () => {
     const { cluster, gone, term } = removed(false, 0);
     cluster.pass(10_000);
     expect(cluster.group(cluster.leader()).term).to.equal(term);
@@ -168,7 +168,7 @@ describe('a member that was removed while it was away', () => {
     expect(cluster.snapshots).to.equal(0);
   });
 
-  it('can be added again, whatever it had in its log', () => {
+  it('can be added again, even with conflicting entries in its log', () => {
     for (const tail of [-1, 0]) {
       const { cluster } = removed(true, tail);
       cluster.until(() => {
@@ -181,7 +181,7 @@ describe('a member that was removed while it was away', () => {
     }
   });
 
-  it('is left alone when it is in a later term: its answer would end the leadership', () => {
+  it('is sent no appends if it is in a later term, because its reply would depose the leader', () => {
     const core = leader({ configuration: simple(['n1', 'n2']) })
       .hear('n2', ack(1, 1))
       .link('n3');

@@ -4,9 +4,9 @@ import { Cluster } from './raft-cluster.js';
 import { DAMAGES } from './raft-disk.js';
 import { Core, checkpoint, GROUP } from './raft-harness.js';
 
-describe('a cluster with a damaged replica', () => {
+describe('Raft group with a replica that lost data', () => {
   for (const damage of DAMAGES)
-    it(`fills it again after it has lost ${damage === 'all' ? 'everything' : `its ${damage}`}`, () => {
+    it(`resyncs the replica after it has lost ${damage === 'all' ? 'everything' : `its ${damage}`}`, () => {
       const cluster = new Cluster().start();
       cluster.until(() => cluster.agrees());
       const [one = ''] = cluster.followers();
@@ -27,7 +27,7 @@ describe('a cluster with a damaged replica', () => {
 
   // Of three, an entry on the leader and the damaged replica is on the leader alone; of five, on two.
   for (const size of [3, 5])
-    it(`of ${size} elects nobody without what was committed with it`, () => {
+    it(`elects no leader that lacks an entry committed with the help of that replica (${size} nodes)`, () => {
       for (let seed = 1; seed <= 20; seed++) {
         const ids = ['n1', 'n2', 'n3', 'n4', 'n5'].slice(0, size);
         const cluster = new Cluster({ ids, seed }).start();
@@ -56,7 +56,7 @@ describe('a cluster with a damaged replica', () => {
       }
     });
 
-  it('waits, deaf, until all others have told their terms', () => {
+  it('keeps the replica from following a leader until all peers have reported their terms', () => {
     const cluster = new Cluster().start();
     cluster.until(() => cluster.agrees());
     const [one = '', other = ''] = cluster.followers();
@@ -70,7 +70,7 @@ describe('a cluster with a damaged replica', () => {
     expect(cluster.repairs).to.equal(1);
   });
 
-  it('keeps the checkpoint that is whole', () => {
+  it("keeps the replica's checkpoint if it is intact", () => {
     const core = new Core({ repairing: true, start: checkpoint(4, 1), hardState: { term: 1, vote: '' } });
     expect(core.raft.view()).to.include({ commit: 4, first: 5, repairing: true });
   });

@@ -32,8 +32,8 @@ function answerTarget(core: Core, index: number, refused = false): Core {
   return core.hear('n2', { kind: 'read_index_reply', group: GROUP, term, context, index, refused });
 }
 
-describe('a damaged replica that does not know the term', () => {
-  it('hears nothing and answers nothing', () => {
+describe('Raft replica that lost data, before it learns the current term', () => {
+  it('ignores all appends and vote requests', () => {
     const core = damaged({ log: [1, 1], hardState: { term: 2, vote: 'n3' } });
     const before = core.raft.view();
     core
@@ -47,19 +47,19 @@ describe('a damaged replica that does not know the term', () => {
     expect(core.startSave().saving).to.deep.equal([]);
   });
 
-  it('is a stray to whoever leads, so that no read and no majority counts it', () => {
+  it('reports that it does not follow the leader, so that no read or quorum check counts it', () => {
     const core = damaged({ hardState: { term: 2, vote: '' } });
     expect([core.heartbeat('n2', 2), core.heartbeat('n2', 9)]).to.deep.equal([2, 2]);
     expect(core.raft.view()).to.include({ leader: '', term: 2 });
   });
 
-  it('stands for nothing, however long nobody leads, nor takes a snapshot', () => {
+  it('never campaigns, and rejects snapshots', () => {
     const core = damaged().pass(30_000);
     expect([core.sent, core.role]).to.deep.equal([[], 'follower']);
     expect(core.install(9, 0)).to.equal(false);
   });
 
-  it('enters the greatest term of the others, durably, with a vote that nobody can be given', () => {
+  it('persists the highest term of its peers with a vote for itself, so that it cannot vote twice', () => {
     const core = damaged({ log: [1, 2], hardState: { term: 0, vote: '' } })
       .repairTerm(5)
       .startSave();
@@ -72,7 +72,7 @@ describe('a damaged replica that does not know the term', () => {
     ).to.equal(false);
   });
 
-  it('does so in its own term when none is greater: of a vote in it the record may be lost', () => {
+  it("records a vote for itself in its own term if no peer's term is higher, because a vote may have been lost", () => {
     for (const vote of ['', 'n2']) {
       const core = damaged({ hardState: { term: 7, vote } })
         .repairTerm(5)
@@ -81,25 +81,25 @@ describe('a damaged replica that does not know the term', () => {
     }
   });
 
-  it('is told once', () => {
+  it('accepts the term of its peers only once', () => {
     const core = damaged().repairTerm(5).repairTerm(9);
     expect(core.raft.term).to.equal(5);
   });
 
-  it('believes the terms of its entries when the record of its own is lost', () => {
+  it('uses the term of its last entry if its hard state is lost', () => {
     expect(damaged({ log: [1, 4], hardState: { term: 0, vote: '' } }).repairTerm(2).raft.term).to.equal(4);
   });
 });
 
-describe('a replica under repair', () => {
-  it('follows, keeps entries, and acknowledges them when they and the term are durable', () => {
+describe('Raft replica under repair', () => {
+  it('accepts entries, and acknowledges them once they and the term are durable', () => {
     const core = filling().hear('n2', append(5, 0, 0, logOf([1, 5]), 2));
     expect(core.take('append_reply')).to.deep.equal([]);
     expect(core.sync().only('append_reply', 'n2')).to.deep.equal(repairing(ack(5, 2)));
     expect(core.raft.view()).to.include({ commit: 2, repairing: true, leader: 'n2' });
   });
 
-  it('gives no votes and no pre-votes, in no term, however good the candidate', () => {
+  it('refuses all votes and pre-votes, even for an up-to-date candidate', () => {
     const core = filling().sync();
     expect(core.hear('n3', request(9, 99, 9, { pre: true, transfer: true })).only('vote_reply').granted).to.equal(
       false,
@@ -112,34 +112,34 @@ describe('a replica under repair', () => {
     ).to.include({ granted: false, term: 9 });
   });
 
-  it('does not stand, not even as a transfer target', () => {
+  it('never campaigns, even as a transfer target', () => {
     const core = filling().sync().hear('n2', { kind: 'timeout_now', group: GROUP, term: 5 }).unlink('n2').pass(20_000);
     expect(core.take('vote_request')).to.deep.equal([]);
     expect(core.role).to.equal('follower');
   });
 
-  it('says with every answer that it is under repair', () => {
+  it('sets the repairing flag in its append replies', () => {
     const core = filling({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
     expect(core.hear('n2', append(5, 9, 5)).only('append_reply')).to.deep.equal(repairing(reject(5, 9, 2, 1)));
   });
 
-  it('commits only what was verified since, whatever its leader believes', () => {
+  it("commits only entries verified since the repair began, regardless of the leader's commit index", () => {
     const core = filling({ log: [1, 1, 1], hardState: { term: 1, vote: '' } });
     expect(core.heartbeat('n2', 5, 9)).to.equal(null);
     expect(core.raft.commit).to.equal(0);
     core.hear('n2', append(5, 2, 1)).heartbeat('n2', 5, 9);
-    expect(core.raft.commit, 'the third entry may be another').to.equal(2);
+    expect(core.raft.commit, "the third entry may differ from the leader's").to.equal(2);
   });
 
-  it('takes a snapshot like any other', () => {
+  it('accepts a snapshot', () => {
     const core = filling().sync();
     expect(core.install(9, 5)).to.equal(true);
     expect(core.raft.view()).to.include({ commit: 9, repairing: true });
   });
 });
 
-describe('the end of a repair', () => {
-  it('is where its durable log reaches a read index that was asked for since', () => {
+describe("completion of a Raft replica's repair", () => {
+  it('occurs when the durable log reaches a read index requested during the repair', () => {
     const core = filling()
       .hear('n2', append(5, 0, 0, logOf([1, 5, 5])))
       .sync();
@@ -149,10 +149,10 @@ describe('the end of a repair', () => {
     expect(core.repaired, 'not durable').to.equal(0);
     expect(core.finishSave().repaired).to.equal(1);
     expect(core.heartbeat('n2', 5)).to.equal(null);
-    expect(core.repaired, 'told once').to.equal(1);
+    expect(core.repaired, 'reported only once').to.equal(1);
   });
 
-  it('is not before it is written down: until then it does not vote', () => {
+  it('allows voting only after the completion has been persisted', () => {
     const core = filling()
       .hear('n2', append(5, 0, 0, logOf([1, 5])))
       .sync();
@@ -180,7 +180,7 @@ describe('the end of a repair', () => {
     ).to.equal(false);
   });
 
-  it('is told to the leader at once, which may want it for a transfer target, or give it a vote', () => {
+  it('notifies the leader immediately, which can then promote the replica or transfer leadership to it', () => {
     const whole = () => {
       const core = filling()
         .hear('n2', append(5, 0, 0, logOf([1, 5])))
@@ -194,12 +194,12 @@ describe('the end of a repair', () => {
     expect(core.sync().repairDone().take('append_reply'), 'nothing is verified in this term').to.deep.equal([]);
   });
 
-  it('cannot be declared from outside', () => {
+  it('throws if repairDone is called before the replica has caught up', () => {
     expect(() => filling().repairDone()).to.throw(InvariantError);
     expect(() => new Core().repairDone()).to.throw(InvariantError);
   });
 
-  it('does not give the vote of the term that it entered', () => {
+  it('does not allow a vote in the term in which the repair began', () => {
     const core = filling()
       .hear('n2', append(5, 0, 0, logOf([1, 5])))
       .sync();
@@ -207,7 +207,7 @@ describe('the end of a repair', () => {
     expect(core.hear('n3', request(5, 9, 9)).only('vote_reply').granted).to.equal(false);
   });
 
-  it('is not asked for before an append was accepted: the leader may still go by what is lost', () => {
+  it('requests no read index until an append is accepted, because the leader may still count lost entries', () => {
     const core = filling({ log: [1, 1, 1], hardState: { term: 1, vote: '' } }).sync();
     for (let i = 0; i < 20; i++) core.pass(100).heartbeat('n2', 5, 0);
     core.hear('n2', append(5, 9, 5));
@@ -216,7 +216,7 @@ describe('the end of a repair', () => {
     expect(core.take('read_index')).to.have.length(1);
   });
 
-  it('needs the log to be verified, not only to be long enough: what is left may be an older version', () => {
+  it('requires the log to be verified and not only long enough, because the remaining entries may be stale', () => {
     const core = filling({ log: [1, 1, 1, 2, 2], hardState: { term: 2, vote: '' } }).sync();
     core.hear('n2', append(5, 3, 1));
     expect(answerTarget(core, 5).repaired).to.equal(0);
@@ -224,7 +224,7 @@ describe('the end of a repair', () => {
     expect(core.repaired).to.equal(1);
   });
 
-  it('needs its term on disk, for the next start will trust it', () => {
+  it('requires the term to be durable, because the next startup relies on it', () => {
     const core = filling({ log: [1, 1], hardState: { term: 1, vote: '' } });
     core.hear('n2', append(5, 2, 1));
     answerTarget(core, 2);
@@ -233,7 +233,7 @@ describe('the end of a repair', () => {
     expect(core.sync().repaired).to.equal(1);
   });
 
-  it('counts no snapshot as verification: its leader may still believe in more', () => {
+  it("does not count a snapshot as verification, because the leader's match index may still be higher", () => {
     const core = filling().sync();
     core.install(9, 5);
     core.heartbeat('n2', 5, 9);
@@ -242,16 +242,16 @@ describe('the end of a repair', () => {
     expect(answerTarget(core, 9).repaired).to.equal(1);
   });
 
-  it('is asked for again when the answer is lost or refused, and anew in a new term', () => {
+  it('retries the read index request if it is lost or rejected, and sends a new one in a new term', () => {
     const core = filling()
       .sync()
       .hear('n2', append(5, 0, 0, logOf([1])));
     const [first] = core.take('read_index');
     core.pass(300).heartbeat('n2', 5);
-    expect(core.take('read_index'), 'not at once').to.deep.equal([]);
+    expect(core.take('read_index'), 'no immediate retry').to.deep.equal([]);
     core.pass(300).heartbeat('n2', 5);
     answerTarget(core.sync(), 0, true);
-    expect(core.repaired, 'a refusal tells nothing').to.equal(0);
+    expect(core.repaired, 'a rejection does not complete the repair').to.equal(0);
     core.pass(600).heartbeat('n2', 5);
     expect(core.take('read_index')).to.have.length(1);
     core.heartbeat('n3', 6);
@@ -259,15 +259,17 @@ describe('the end of a repair', () => {
     const [second] = core.take('read_index', 'n3');
     expect(second?.context).not.to.equal(first?.context);
     const late = { kind: 'read_index_reply' as const, group: GROUP, term: 5, index: 1, refused: false };
-    expect(core.hear('n2', { ...late, context: first?.context ?? 0 }).repaired, 'an answer of the old one').to.equal(0);
-    expect(core.reads, 'nobody else has asked').to.deep.equal([]);
+    expect(core.hear('n2', { ...late, context: first?.context ?? 0 }).repaired, 'a reply from the old leader').to.equal(
+      0,
+    );
+    expect(core.reads, 'repair reads are not reported as client reads').to.deep.equal([]);
     expect(core.hear('n3', { ...late, term: 6, context: second?.context ?? 0 }).repaired).to.equal(1);
   });
 
-  it('of one term counts for that term: a new leader has to verify and to be asked', () => {
+  it('requires a new verification and read index after a leader change', () => {
     const core = filling({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
     core.hear('n2', append(5, 1, 1));
-    expect(answerTarget(core, 2).repaired, 'verified is one of two').to.equal(0);
+    expect(answerTarget(core, 2).repaired, 'only one of two entries is verified').to.equal(0);
     core.heartbeat('n3', 6);
     core.sync().hear('n3', append(6, 2, 1));
     expect(core.sync().repaired).to.equal(0);
@@ -275,18 +277,18 @@ describe('the end of a repair', () => {
   });
 });
 
-describe('a leader with a follower that lost what it acknowledged', () => {
+describe('Raft leader with a follower that lost acknowledged entries', () => {
   /** Of term 1, with five entries that n2 and it hold; n2 has come back. */
   function deceived(): Core {
     const core = settledLeader();
     core.propose('a', 'b', 'c', 'd');
     core.sync().hear('n2', ack(1, 5)).unlink('n2').link('n2');
     expect(core.raft.commit).to.equal(5);
-    expect(core.take('append', 'n2').at(-1)?.previousIndex, 'behind what it believes').to.equal(5);
+    expect(core.take('append', 'n2').at(-1)?.previousIndex, 'it probes at the stale match index').to.equal(5);
     return core;
   }
 
-  it('forgets the match and looks for the end of its log anew', () => {
+  it("resets the match index, and probes for the end of the follower's log", () => {
     const core = deceived().hear('n2', repairing(reject(1, 5, 2, 1)));
     expect(core.raft.matches()['n2']).to.equal(0);
     expect(core.only('append', 'n2').previousIndex).to.equal(2);
@@ -294,24 +296,24 @@ describe('a leader with a follower that lost what it acknowledged', () => {
     expect(core.raft.matches()['n2']).to.equal(5);
   });
 
-  it('takes the same from a replica that is whole for an old story', () => {
+  it('treats the rejection as stale if the follower is not under repair', () => {
     const core = deceived().hear('n2', reject(1, 5, 2, 1));
     expect(core.raft.matches()['n2']).to.equal(5);
   });
 
-  it('commits nothing more on the strength of it', () => {
+  it('does not count the lost entries towards a commit', () => {
     const core = deceived();
     core.unlink('n3').hear('n2', repairing(reject(1, 5, 0, 0)));
     core.propose('e');
     core.sync();
-    expect(core.raft.commit, 'nothing goes back').to.equal(5);
+    expect(core.raft.commit, 'the commit index does not decrease').to.equal(5);
     core.hear('n2', repairing(ack(1, 4)));
     expect(core.raft.commit).to.equal(5);
     core.hear('n2', repairing(ack(1, 6)));
-    expect(core.raft.commit, 'what it holds counts').to.equal(6);
+    expect(core.raft.commit, 'entries acknowledged during the repair count').to.equal(6);
   });
 
-  it('sends it a snapshot when what it lacks is purged', () => {
+  it('sends a snapshot if the missing entries are compacted', () => {
     const core = deceived()
       .apply()
       .compact(4)
@@ -322,7 +324,7 @@ describe('a leader with a follower that lost what it acknowledged', () => {
     expect(core.only('append', 'n2').previousIndex).to.equal(5);
   });
 
-  it('tells nobody under repair that it is the transfer target', () => {
+  it('never sends timeout_now to a replica under repair', () => {
     const core = leader().hear('n2', repairing(ack(1, 1)));
     expect(core.transfer('n2')).to.equal(false);
     expect(core.transfer('n3')).to.equal(true);

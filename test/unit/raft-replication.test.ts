@@ -15,20 +15,20 @@ function runsOf(core: Core): string[] {
 
 const spanOf = (message: Append) => `${message.previousIndex + 1}-${endOf(message)}`;
 
-describe('a new leader', () => {
-  it('begins its term with an entry of its own', () => {
+describe('newly elected Raft leader', () => {
+  it('appends a no-op entry of its own term', () => {
     const core = leader({ log: [1, 1] });
     expect(core.terms).to.deep.equal([1, 1, 2]);
     expect(decodeRun(core.raft.log.runAt(3)?.bytes as Buffer).count).to.equal(1);
   });
 
-  it('sends it at once, before its own disk has it', () => {
+  it('sends its no-op entry before it is durable locally', () => {
     const core = new Core().link('n2', 'n3').timeOut().hear('n2', grant(1, true)).sync().hear('n2', grant(1));
     expect(core.take('append').map(spanOf)).to.deep.equal(['1-1', '1-1']);
     expect(core.raft.log.durable).to.equal(0);
   });
 
-  it('commits nothing of earlier terms by counting, only by an entry of its own (figure 8)', () => {
+  it('commits entries of earlier terms only together with an entry of its own term (figure 8)', () => {
     const core = leader({ log: [1, 1] });
     core.hear('n2', ack(2, 2)).hear('n3', ack(2, 2));
     expect(core.raft.commit).to.equal(0);
@@ -37,8 +37,8 @@ describe('a new leader', () => {
   });
 });
 
-describe('a leader', () => {
-  it('commits what a majority holds durably', () => {
+describe('Raft leader', () => {
+  it('commits an entry once it is durable on a majority', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync();
@@ -47,7 +47,7 @@ describe('a leader', () => {
     expect(core.raft.commit).to.equal(2);
   });
 
-  it('counts its own disk only after its own sync', () => {
+  it('counts itself towards a majority only after its own sync', () => {
     const core = settledLeader();
     core.propose('a');
     core.hear('n3', ack(1, 2)).startSave();
@@ -55,7 +55,7 @@ describe('a leader', () => {
     expect(core.finishSave().raft.commit).to.equal(2);
   });
 
-  it('commits on its followers alone while its own disk is slow', () => {
+  it('commits with its followers alone while its own disk is slow', () => {
     const core = settledLeader();
     core.propose('a');
     core.startSave().hear('n2', ack(1, 2)).hear('n3', ack(1, 2));
@@ -63,30 +63,30 @@ describe('a leader', () => {
     expect(core.raft.log.durable).to.equal(1);
   });
 
-  it('does not count an acknowledgement of an earlier term', () => {
+  it('ignores an acknowledgement from an earlier term', () => {
     const core = leader({ log: [1, 1], hardState: { term: 4, vote: '' } });
     core.hear('n2', ack(4, 3)).hear('n2', ack(1, 3));
     expect(core.raft.commit).to.equal(0);
   });
 
-  it('does not count an acknowledgement of a stranger', () => {
+  it('ignores an acknowledgement from a non-member', () => {
     const core = settledLeader({ members: ['n1', 'n2', 'n3'] });
     core.propose('a');
     core.hear('n9', ack(1, 2)).sync();
     expect(core.raft.commit).to.equal(1);
   });
 
-  it('does not go on when more is acknowledged than it has', () => {
+  it('throws if a follower acknowledges more entries than the leader has', () => {
     expect(() => leader().hear('n2', ack(1, 7))).to.throw(InvariantError);
   });
 
-  it('steps down when it hears of a later term', () => {
+  it('steps down when a reply has a higher term', () => {
     const core = settledLeader().hear('n2', reject(5, 1, 0, 0));
     expect(core.raft.view()).to.include({ role: 'follower', term: 5, leader: '' });
     expect(core.propose('a')).to.equal('not leader');
   });
 
-  it('refuses proposals above its limit of uncommitted bytes, and takes them again when they are committed', () => {
+  it('rejects proposals above uncommitted_bytes_max, and accepts them again after a commit', () => {
     const core = settledLeader({ settings: { uncommitted_bytes_max: 100 } });
     const long = 'x'.repeat(101);
     expect(core.propose(long)).to.equal(2);
@@ -95,7 +95,7 @@ describe('a leader', () => {
     expect(core.propose('b')).to.equal(3);
   });
 
-  it('takes the same bytes off the limit that it put on, however acknowledgements cut its runs', () => {
+  it('counts uncommitted bytes exactly, even if entry batches are committed in parts', () => {
     const core = settledLeader({ settings: { uncommitted_bytes_max: 500 } });
     for (let i = 0; i < 200; i++) {
       const first = core.propose('a', 'b', 'c') as number;
@@ -106,13 +106,13 @@ describe('a leader', () => {
     expect(core.propose('b')).to.equal('too much uncommitted');
   });
 
-  it('splits what is proposed at once into runs of bounded size', () => {
+  it('splits a large proposal into entry batches of bounded size', () => {
     const core = settledLeader({ settings: { run_bytes_max: 10 } });
     core.propose('12345', '67890', 'abc', 'a long word of its own', 'd');
     expect(runsOf(core)).to.deep.equal(['1-1', '2-3', '4-4', '5-5', '6-6']);
   });
 
-  it('puts a configuration alone in its run', () => {
+  it('puts a configuration entry into its own entry batch', () => {
     const core = settledLeader();
     const { configuration } = core.raft.view();
     const change = { kind: CONFIGURATION, payload: encodeConfiguration(configuration) };
@@ -121,16 +121,16 @@ describe('a leader', () => {
   });
 });
 
-describe('what is sent to a follower', () => {
-  it('goes out without waiting once the logs agree, up to the window', () => {
+describe('Raft appends to a follower', () => {
+  it('pipelines appends once the logs match, up to the in-flight limit', () => {
     const core = settledLeader({ settings: { appends_in_flight_max: 3 } });
     for (let i = 0; i < 5; i++) core.propose(`${i}`);
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['2-2', '3-3', '4-4']);
     core.hear('n2', ack(1, 3));
-    expect(core.take('append', 'n2').map(spanOf), 'what has come together goes as one').to.deep.equal(['5-6']);
+    expect(core.take('append', 'n2').map(spanOf), 'queued entries are sent in one append').to.deep.equal(['5-6']);
   });
 
-  it('is bounded in bytes, for one append and for all under way', () => {
+  it('limits the bytes per append and the total bytes in flight', () => {
     const size = run(1, 2, ['0123456789']).size;
     const core = settledLeader({
       settings: { append_bytes_max: 2 * size, append_bytes_in_flight_max: 3 * size, run_bytes_max: 1 },
@@ -141,7 +141,7 @@ describe('what is sent to a follower', () => {
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['6-7']);
   });
 
-  it('is bounded in runs: small ones come by the thousand', () => {
+  it('limits the number of entry batches per append', () => {
     const core = settledLeader({ settings: { append_runs_max: 4 } });
     core.unlink('n2');
     for (let i = 0; i < 10; i++) core.propose(`${i}`);
@@ -149,20 +149,20 @@ describe('what is sent to a follower', () => {
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['2-5', '6-9', '10-11']);
   });
 
-  it('carries the commit index', () => {
+  it("includes the leader's commit index", () => {
     const core = settledLeader();
     core.propose('a');
     expect(core.take('append', 'n2')[0]?.commit).to.equal(1);
   });
 
-  it('starts in the middle of a run when the follower has the first part', () => {
+  it('starts in the middle of an entry batch if the follower has its first entries', () => {
     const core = leader({ runs: [run(1, 1, ['a', 'b', 'c'])] });
     core.hear('n2', reject(2, 3, 2, 1)).load();
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['3-4']);
   });
 });
 
-describe('a follower whose log differs', () => {
+describe('replication to a Raft follower with a divergent log', () => {
   const LOG = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
   const agreeing = (terms: readonly number[]) => {
     let at = 0;
@@ -181,7 +181,7 @@ describe('a follower whose log differs', () => {
     ['none', []],
   ];
   for (const [name, terms] of logs)
-    it(`is brought to the leader's in a few steps (figure 7, ${name})`, () => {
+    it(`converges on the leader's log in a few appends (figure 7, ${name})`, () => {
       const lead = leader({ log: LOG, hardState: { term: 7, vote: '' } });
       const behind = new Core({ id: 'n2', log: terms, hardState: { term: 7, vote: '' } });
       lead.unlink('n2').link('n2').apply();
@@ -197,11 +197,11 @@ describe('a follower whose log differs', () => {
         }
       expect(behind.terms).to.deep.equal([...LOG, 8]);
       expect(lead.raft.matches()['n2']).to.equal(11);
-      expect(appends, 'one step a term that differs, not one an entry').to.be.at.most(5);
+      expect(appends, 'one append per conflicting term, not per entry').to.be.at.most(5);
       expect(agreeing(behind.terms)).to.equal(10);
     });
 
-  it('is never sent again what it has acknowledged, whatever it rejects', () => {
+  it('never resends acknowledged entries after a stale rejection', () => {
     const core = settledLeader();
     core.propose('a');
     core.hear('n2', ack(1, 2));
@@ -210,7 +210,7 @@ describe('a follower whose log differs', () => {
     expect(core.take('append', 'n2')).to.deep.equal([]);
   });
 
-  it('rejects several appends under way, and is asked once', () => {
+  it('sends one probe if several appends in flight are rejected', () => {
     const core = settledLeader();
     for (const text of ['a', 'b', 'c']) core.propose(text);
     core.sent = [];
@@ -219,8 +219,8 @@ describe('a follower whose log differs', () => {
   });
 });
 
-describe('what is lost on the way', () => {
-  it('is sent again when the follower answers heartbeats but owes an acknowledgement', () => {
+describe('lost Raft appends', () => {
+  it('resends an unacknowledged append after resend_ms if the follower replies to heartbeats', () => {
     const core = settledLeader({ settings: { resend_ms: 500 } });
     core.propose('a');
     core.sent = [];
@@ -231,7 +231,7 @@ describe('what is lost on the way', () => {
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['2-2']);
   });
 
-  it('is not taken for lost because a heartbeat from before it is answered late', () => {
+  it('does not resend because of a late reply to a heartbeat sent before the append', () => {
     const core = settledLeader({ settings: { resend_ms: 500 } });
     core.beat('n2');
     const sentAt = core.now;
@@ -241,7 +241,7 @@ describe('what is lost on the way', () => {
     expect(core.take('append', 'n2')).to.deep.equal([]);
   });
 
-  it('is sent again although the window is full', () => {
+  it('resends even if the in-flight limit is reached', () => {
     const core = settledLeader({ settings: { appends_in_flight_max: 2, resend_ms: 500 } });
     for (let i = 0; i < 9; i++) core.propose(`${i}`);
     core.sent = [];
@@ -250,7 +250,7 @@ describe('what is lost on the way', () => {
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['2-10']);
   });
 
-  it('is looked for again, empty-handed, by an empty append', () => {
+  it('probes with an empty append after a reconnection if there are no new entries', () => {
     const core = leader({ log: [1, 1], hardState: { term: 1, vote: '' } }).hear('n2', ack(2, 2));
     core.unlink('n2').link('n2');
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['3-3']);
@@ -258,7 +258,7 @@ describe('what is lost on the way', () => {
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['4-3']);
   });
 
-  it('with a link is sent again when the link is back, from what is known to agree', () => {
+  it('resends from the match index after a reconnection', () => {
     const core = settledLeader();
     core.propose('a');
     core.hear('n2', ack(1, 2));
@@ -270,11 +270,11 @@ describe('what is lost on the way', () => {
   });
 });
 
-describe('a follower far behind', () => {
+describe('replication to a Raft follower that lags far behind', () => {
   const long = (options = {}) =>
     leader({ log: Array.from({ length: 3000 }, () => 1), settings: { log_cache_bytes_max: 0, ...options } });
 
-  it('is sent what has to be read back from disk first', () => {
+  it('loads evicted entries from disk before sending them', () => {
     const core = long().hear('n2', reject(2, 3000, 0, 0));
     expect(core.take('append', 'n2')).to.deep.equal([]);
     expect(core.loads[0]?.first).to.equal(1);
@@ -282,13 +282,13 @@ describe('a follower far behind', () => {
     expect(core.take('append', 'n2').map(({ previousIndex }) => previousIndex)).to.deep.equal([0]);
   });
 
-  it('shares what is read with others as far behind, and nothing is read twice at once', () => {
+  it('shares disk reads between lagging followers, and never loads a batch twice concurrently', () => {
     const core = long({ append_bytes_max: 300 })
       .hear('n2', reject(2, 3000, 0, 0))
       .hear('n3', reject(2, 3000, 6, 1));
     for (let round = 0; round < 100; round++) {
       const asked = core.loads.map(({ first }) => first);
-      expect(new Set(asked).size, 'no run twice').to.equal(asked.length);
+      expect(new Set(asked).size, 'no batch is loaded twice').to.equal(asked.length);
       expect(asked.length).to.be.at.most(64);
       core.load(1);
       for (const id of ['n2', 'n3'])
@@ -297,21 +297,21 @@ describe('a follower far behind', () => {
     for (const id of ['n2', 'n3']) expect(core.raft.matches()[id]).to.be.greaterThan(60);
   });
 
-  it('is sent what is read ahead as it comes, and as one what has come while the window was full', () => {
+  it('sends prefetched entries as they load, and coalesces those loaded while the in-flight limit was reached', () => {
     const core = long({ appends_in_flight_max: 2 }).hear('n2', reject(2, 3000, 0, 0));
     expect(core.loads.map(({ first }) => first)).to.deep.equal(Array.from({ length: 64 }, (_, i) => 1 + i));
     core.load(64);
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['1-1']);
     core.hear('n2', ack(2, 1));
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['2-64']);
-    expect(core.loads[0]?.first, 'what comes next is read meanwhile').to.equal(65);
+    expect(core.loads[0]?.first, 'the next entries are prefetched').to.equal(65);
     core.load(64);
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['65-65']);
     core.hear('n2', ack(2, 64));
     expect(core.take('append', 'n2').map(spanOf)).to.deep.equal(['66-128']);
   });
 
-  it('is not asked for twice from disk because its link came and went', () => {
+  it('does not repeat pending disk reads after a reconnection', () => {
     const core = long().hear('n2', reject(2, 3000, 0, 0));
     const asked = core.loads.length;
     core.unlink('n2').link('n2');
@@ -320,7 +320,7 @@ describe('a follower far behind', () => {
     expect(core.take('append', 'n2').length).to.be.at.least(1);
   });
 
-  it('is not served from disk by one that no longer leads', () => {
+  it('does not send loaded entries after the leader has stepped down', () => {
     const core = long().hear('n2', reject(2, 3000, 0, 0));
     core.heartbeat('n3', 9);
     core.sent = [];
@@ -328,7 +328,7 @@ describe('a follower far behind', () => {
     expect(core.take('append')).to.deep.equal([]);
   });
 
-  it('catches up with thousands of small runs, most of them on disk, while others are appended', () => {
+  it('catches up on thousands of small entry batches from disk while new entries are appended', () => {
     const cluster = new Cluster({ settings: { log_cache_bytes_max: 2000, append_runs_max: 100 } }).start('n1', 'n2');
     cluster.until(() => cluster.agrees());
     for (let i = 0; i < 3000; i++) cluster.propose(cluster.leader(), `${i}`);
@@ -341,11 +341,11 @@ describe('a follower far behind', () => {
     }
     cluster.until(() => cluster.agrees(), 5000);
     expect(cluster.group('n3').log.last).to.be.at.least(3100);
-    expect(cluster.group('n3').term, 'nobody was disturbed').to.equal(begin);
+    expect(cluster.group('n3').term, 'no election took place').to.equal(begin);
     expect(cluster.group(cluster.leader()).log.cached, 'memory stays bounded').to.be.below(8 * (512 << 10));
   });
 
-  it('does not make its leader doubt itself while it catches up', () => {
+  it('does not trigger a leadership transfer while commits wait for the follower to catch up', () => {
     const core = long()
       .hear('n2', reject(2, 3000, 0, 0))
       .unlink('n3');
@@ -356,6 +356,6 @@ describe('a follower far behind', () => {
       core.pass(100);
     }
     expect(core.raft.commit).to.equal(0);
-    expect(core.propose('a'), 'it is not handing over').to.equal(3002);
+    expect(core.propose('a'), 'no leadership transfer is in progress').to.equal(3002);
   });
 });

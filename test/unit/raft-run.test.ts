@@ -43,8 +43,8 @@ function entriesOf(run: Run, from = run.first, to = lastOf(run)): [number, numbe
 
 const hex = ({ kind, payload }: Proposal) => Buffer.concat([Buffer.from([kind]), payload]).toString('hex');
 
-describe('the memory of runs', () => {
-  it('is shared only by runs of one group, since a log gives up its oldest first', () => {
+describe('memory of Raft entry batches', () => {
+  it('is shared only within one Raft group, because each log frees its oldest entries first', () => {
     const memoryOf = (group: string) =>
       encodeRun(group, 1, 1, 0, [{ kind: 1, payload: Buffer.alloc(9) }]).bytes?.buffer;
     const [one, other] = [memoryOf('s1'), memoryOf('s2')];
@@ -52,8 +52,8 @@ describe('the memory of runs', () => {
   });
 });
 
-describe('a run', () => {
-  it('is read as it was written', () => {
+describe('Raft entry batch', () => {
+  it('round-trips through encoding and decoding', () => {
     fc.assert(
       fc.property(anyRun, ({ run, entries }) => {
         expect(decodeRun(bytesOf(run))).to.deep.equal(run);
@@ -63,7 +63,7 @@ describe('a run', () => {
     );
   });
 
-  it('gives the entries of a range and no others', () => {
+  it('iterates over exactly the entries in an index range', () => {
     fc.assert(
       fc.property(anyRun, fc.nat(25), fc.nat(25), ({ run, entries }, skip, count) => {
         const from = run.first + skip;
@@ -73,7 +73,7 @@ describe('a run', () => {
     );
   });
 
-  it('is cut to any part of itself, which has its own bytes, the same time, and no place on disk', () => {
+  it('slices into a valid batch with its own bytes, the same time and no disk location', () => {
     fc.assert(
       fc.property(anyRun, fc.nat(), fc.nat(), ({ run }, a, b) => {
         const from = run.first + (a % run.count);
@@ -87,7 +87,7 @@ describe('a run', () => {
     );
   });
 
-  it('keeps the version of its entries when it is cut', () => {
+  it('keeps its entry version when sliced', () => {
     const run = encodeRun('g', 1, 1, 0, [
       { kind: 16, payload: Buffer.from('a') },
       { kind: 16, payload: Buffer.from('b') },
@@ -96,7 +96,7 @@ describe('a run', () => {
     expect(bytesOf(sliceRun(run, 2, 2)).readUInt16BE(2 + 1 + 18)).to.equal(ENTRIES_VERSION - 1);
   });
 
-  it('cannot be cut while it is not in memory', () => {
+  it('cannot be sliced while it is evicted from memory', () => {
     const run = encodeRun('g', 1, 1, 0, [
       { kind: 16, payload: Buffer.from('a') },
       { kind: 16, payload: Buffer.from('b') },
@@ -104,12 +104,12 @@ describe('a run', () => {
     expect(() => sliceRun({ ...run, bytes: null }, 2, 2)).to.throw(RunError);
   });
 
-  it('is refused with a RunError, never otherwise, whatever the bytes', () => {
+  it('throws no other error type than its own when decoding random bytes', () => {
     const garbage = fc.uint8Array({ maxLength: 200 }).map((bytes) => Buffer.from(bytes));
     fc.assert(fc.property(garbage, readsOrRefuses), { numRuns: 2000 });
   });
 
-  it('is refused with a RunError, or is a run, when some of its bytes are others', () => {
+  it('either decodes or throws its own error type if some bytes are corrupt', () => {
     const changes = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
     const changed = fc.tuple(anyRun, changes, fc.nat(3)).map(([{ run }, bytes, cut]) => {
       const copy = Buffer.from(bytesOf(run));
@@ -119,7 +119,7 @@ describe('a run', () => {
     fc.assert(fc.property(changed, readsOrRefuses), { numRuns: 2000 });
   });
 
-  it('is kept where it came when it is long and came by itself, and else in a copy that holds on to nothing', () => {
+  it("reuses the frame's memory only if it is large and fills the frame, and is otherwise copied", () => {
     const isCopied = (payload_bytes: number, around_bytes: number) => {
       const bytes = bytesOf(encodeRun('g', 1, 1, 0, [{ kind: 16, payload: Buffer.alloc(payload_bytes, 7) }]));
       const frame = Buffer.alloc(around_bytes + bytes.length);
@@ -131,7 +131,7 @@ describe('a run', () => {
     expect([isCopied(20_000, 30), isCopied(20_000, 20_000), isCopied(300, 30)]).to.deep.equal([false, true, true]);
   });
 
-  it('is refused when it is of a newer version, of no term, at no index or without entries', () => {
+  it('is rejected if it has a newer version, term 0, index 0, no entries or inconsistent lengths', () => {
     const good = () => bytesOf(encodeRun('g', 1, 1, 0, [{ kind: 16, payload: Buffer.from('a') }]));
     const head = 2 + 1;
     const wrong: [string, (bytes: Buffer) => void][] = [

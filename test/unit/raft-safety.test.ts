@@ -102,7 +102,7 @@ function explore(seed: number): Tally {
   tally.committed = cluster.checks.committed('g');
   tally.reads = cluster.reads;
   const states = members.map((id) => cluster.machine(id).state(GROUP));
-  expect(new Set(states.map((state) => state.join())).size, 'all hold the same').to.equal(1);
+  expect(new Set(states.map((state) => state.join())).size, 'all members have the same state').to.equal(1);
   tally.changes = states[0]?.filter(isConfiguration).length ?? 0;
   tally.snapshots = cluster.installed;
   tally.repairs = cluster.repairs;
@@ -223,11 +223,11 @@ function misfortune(cluster: Cluster, any: () => string): void {
   }
 }
 
-describe('a group of Raft under every misfortune', () => {
+describe('Raft group under random faults', () => {
   const total: Tally = { proposed: 0, committed: 0, reads: 0, snapshots: 0, repairs: 0, changes: 0 };
 
   for (let first = 1; first <= SEEDS; first += 50)
-    it(`keeps Election Safety, Log Matching, Leader Completeness and State Machine Safety, seeds from ${first}`, () => {
+    it(`preserves Election Safety, Log Matching, Leader Completeness and State Machine Safety for 50 seeds from ${first}`, () => {
       for (let seed = first; seed < first + 50; seed++) {
         try {
           const tally = explore(seed);
@@ -243,7 +243,7 @@ describe('a group of Raft under every misfortune', () => {
       }
     });
 
-  it('was tried in earnest: much was proposed, committed and read, sent as a snapshot and repaired, and members came and went', () => {
+  it('covers enough proposals, commits, reads, snapshots, repairs and membership changes across all seeds', () => {
     expect(total.proposed).to.be.greaterThan(5 * SEEDS);
     expect(total.committed).to.be.greaterThan(5 * SEEDS);
     expect(total.reads).to.be.greaterThan(SEEDS);

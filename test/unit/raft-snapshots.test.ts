@@ -18,8 +18,8 @@ import {
 } from './raft-harness.js';
 import { ALONE, JOINT, purged, runOf } from './raft-purged.js';
 
-describe('a leader whose follower needs what is purged', () => {
-  it('finds that out, wants a snapshot sent, and sends nothing else meanwhile', () => {
+describe('Raft leader whose follower needs compacted entries', () => {
+  it('requests a snapshot transfer, and sends that follower no appends until it ends', () => {
     const core = purged(4).hear('n3', reject(2, 5, 2, 1));
     expect(core.snapshots).to.deep.equal(['n3']);
     core.propose('a');
@@ -27,7 +27,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.take('append', 'n2')).to.have.length(1);
   });
 
-  it('goes on behind the snapshot', () => {
+  it("resumes replication after the snapshot's index", () => {
     const core = purged(4)
       .hear('n3', reject(2, 5, 2, 1))
       .snapshotSent('n3', 5);
@@ -38,7 +38,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.raft.matches()['n3']).to.equal(6);
   });
 
-  it('sends no snapshot where the start itself could agree', () => {
+  it("sends no snapshot if the follower's log can match at the compaction point", () => {
     const core = purged(4)
       .hear('n3', reject(2, 5, 4, 1))
       .load();
@@ -48,14 +48,14 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.snapshots).to.deep.equal([]);
   });
 
-  it('sends one when the follower has the start, but of another term', () => {
+  it("sends a snapshot if the follower's entry at the compaction point has another term", () => {
     const core = leader({ log: [1, 1, 3, 3], hardState: { term: 4, vote: '' } });
     core.hear('n2', ack(5, 5)).apply().compact(3);
     core.hear('n3', reject(5, 4, 4, 2));
     expect(core.snapshots).to.deep.equal(['n3']);
   });
 
-  it('takes no old rejection for a reason to send another', () => {
+  it('does not request a second snapshot because of a stale rejection', () => {
     const core = purged(4)
       .hear('n3', reject(2, 5, 2, 1))
       .hear('n3', reject(2, 5, 2, 1))
@@ -63,7 +63,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.snapshots).to.deep.equal(['n3']);
   });
 
-  it('is not led astray by late acknowledgements from before the snapshot, and needs none that has come unnecessary', () => {
+  it('keeps waiting after an old acknowledgement, but resumes appends if the follower catches up without the snapshot', () => {
     const core = purged(4)
       .hear('n3', reject(2, 5, 2, 1))
       .hear('n3', ack(2, 2));
@@ -71,10 +71,10 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.take('append', 'n3')).to.deep.equal([]);
     core.propose('a');
     core.hear('n3', ack(2, 5));
-    expect(core.take('append', 'n3').map(endOf), 'it has got there without').to.deep.equal([7]);
+    expect(core.take('append', 'n3').map(endOf), 'it caught up without the snapshot').to.deep.equal([7]);
   });
 
-  it('asks again whether it is still needed some time after one has failed, not at once', () => {
+  it('probes again after a delay if a snapshot transfer fails', () => {
     const core = purged(4)
       .hear('n3', reject(2, 5, 2, 1))
       .snapshotFailed('n3');
@@ -88,7 +88,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.snapshots).to.deep.equal(['n3', 'n3']);
   });
 
-  it('does not take a long transfer for a loss', () => {
+  it('does not treat a long snapshot transfer as lost', () => {
     const core = purged(4).hear('n3', reject(2, 5, 2, 1));
     for (let i = 0; i < 20; i++) {
       core.beat('n2', 'n3');
@@ -97,7 +97,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect([core.take('append', 'n3'), core.snapshots]).to.deep.equal([[], ['n3']]);
   });
 
-  it('looks anew when the link was down meanwhile: it may have come, or not', () => {
+  it('probes again after a reconnection, because the snapshot may or may not have arrived', () => {
     const core = purged(4)
       .hear('n3', reject(2, 5, 2, 1))
       .unlink('n3')
@@ -109,7 +109,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.take('append', 'n3'), 'nothing while the link is down').to.deep.equal([]);
   });
 
-  it('wants nothing sent any more that it wanted in the same turn, when the link goes or it leads no longer', () => {
+  it('withdraws a snapshot request from the same loop iteration on a disconnection or resignation', () => {
     for (const end of [
       (core: Core) => core.raft.disconnected('n3', core.now),
       (core: Core) => core.raft.resign('enough', core.now),
@@ -122,7 +122,7 @@ describe('a leader whose follower needs what is purged', () => {
     }
   });
 
-  it('purges while it probes: it asks about the first entry that is left', () => {
+  it('probes at the new start of the log if it compacts during a probe', () => {
     const core = leader({ log: [1, 1, 1, 1], hardState: { term: 1, vote: '' } });
     core.hear('n2', ack(2, 5)).apply();
     core.hear('n3', reject(2, 4, 1, 1)).load();
@@ -133,7 +133,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.snapshots).to.deep.equal(['n3']);
   });
 
-  it('purges while it sends one: the next follows, twice in a row if need be', () => {
+  it('sends a second snapshot if it compacts past the first during the transfer', () => {
     const core = purged(3).hear('n3', reject(2, 5, 2, 1));
     core.compact(5).snapshotSent('n3', 4);
     expect(core.only('append', 'n3')).to.include({ previousIndex: 5 });
@@ -143,7 +143,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.only('append', 'n3')).to.include({ previousIndex: 6, previousTerm: 2 });
   });
 
-  it('purges what is being read from disk for it: what comes of that is ignored, and it is not waited for', () => {
+  it('ignores a pending disk read for entries that have since been compacted', () => {
     const core = leader({ log: [1, 1, 1, 1], settings: { log_cache_bytes_max: 0, append_bytes_max: 1 } });
     core.hear('n2', ack(2, 5)).apply();
     core.hear('n3', reject(2, 4, 0, 0));
@@ -156,7 +156,7 @@ describe('a leader whose follower needs what is purged', () => {
     expect(core.raft.matches()['n3']).to.equal(5);
   });
 
-  it('does not name it as its transfer target, nor any that is under repair', () => {
+  it('does not choose that follower, or one under repair, as a transfer target', () => {
     const core = purged(4)
       .unlink('n2')
       .hear('n3', reject(2, 5, 2, 1));
@@ -168,8 +168,8 @@ describe('a leader whose follower needs what is purged', () => {
   });
 });
 
-describe('a follower that is given a snapshot', () => {
-  it('has applied and committed it, in the configuration that it brings', () => {
+describe('Raft follower that receives a snapshot', () => {
+  it('treats the snapshot as committed and applied, and adopts its configuration', () => {
     const core = follower('n2', { log: [1, 1] });
     expect(core.install(9, 1, { time: 700, configuration: JOINT })).to.equal(true);
     expect(core.raft.view()).to.deep.include({
@@ -186,7 +186,7 @@ describe('a follower that is given a snapshot', () => {
     expect(core.raft.commit).to.equal(10);
   });
 
-  it('wants none at or below what it has committed, and takes none at or below what it has applied', () => {
+  it('declines a snapshot at or below its commit index, and never installs one at or below its applied index', () => {
     const core = follower('n2', { log: [1, 1, 1] });
     core.heartbeat('n2', 1, 2);
     expect([1, 2, 3].map((index) => core.raft.mayInstall(index, 1))).to.deep.equal([false, false, true]);
@@ -196,7 +196,7 @@ describe('a follower that is given a snapshot', () => {
     expect(core.raft.view()).to.include({ first: 1, snapshot: 0, commit: 2 });
   });
 
-  it('takes one that it wanted although its entries were committed, or it was elected, while the rows were made to count', () => {
+  it('installs an accepted snapshot even if it committed those entries or became leader during the write', () => {
     const core = follower('n2', { log: [1, 1, 1] });
     expect(core.raft.mayInstall(2, 1)).to.equal(true);
     core.heartbeat('n2', 1, 3);
@@ -207,10 +207,12 @@ describe('a follower that is given a snapshot', () => {
     expect(elected.raft.view()).to.include({ role: 'leader', first: 3, snapshot: 2, commit: 2, last: 4 });
     elected.hear('n3', ack(2, 4));
     expect(elected.raft.commit).to.equal(4);
-    expect(() => leader({ log: [1, 1, 1] }).install(9, 1), 'what is no entry of its own').to.throw(InvariantError);
+    expect(() => leader({ log: [1, 1, 1] }).install(9, 1), "a snapshot beyond the leader's own log").to.throw(
+      InvariantError,
+    );
   });
 
-  it('keeps what follows it in its log, and the configurations in there', () => {
+  it('keeps the entries and configurations after the snapshot if its log matches', () => {
     const core = follower('n2').hear(
       'n2',
       append(1, 0, 0, [run(1, 1, ['a', 'b']), run(1, 3, ['c']), runOf(1, 4, JOINT)]),
@@ -220,10 +222,10 @@ describe('a follower that is given a snapshot', () => {
     expect(core.raft.view()).to.deep.include({ first: 3, last: 4, durable: 4, commit: 2, configuration: JOINT });
     expect(core.raft.configurationAt(2)).to.deep.equal(ALONE);
     core.hear('n3', append(2, 3, 1, [run(2, 4, ['x'])]));
-    expect(core.raft.view().configuration, 'what was not committed is cut like any other').to.deep.equal(ALONE);
+    expect(core.raft.view().configuration, 'uncommitted entries can still be truncated').to.deep.equal(ALONE);
   });
 
-  it('discards its whole log when the entry there is another one, the longer tail and its configurations too', () => {
+  it('discards its whole log, including later entries and configurations, if it conflicts with the snapshot', () => {
     const core = follower('n2', { hardState: { term: 2, vote: '' } });
     core.hear(
       'n2',
@@ -238,11 +240,11 @@ describe('a follower that is given a snapshot', () => {
         .hear('n3', append(3, 5, 3))
         .take('append_reply')
         .at(-1),
-      'nothing of the old tail agrees',
+      'no old entry after the snapshot remains',
     ).to.deep.equal(reject(3, 5, 4, 3));
   });
 
-  it('writes down where its log begins anew before the runs behind that', () => {
+  it('persists the new start of the log before the entries that follow it', () => {
     const core = follower('n2').hear(
       'n2',
       append(1, 0, 0, [run(1, 1, ['a', 'b']), run(1, 3, ['c', 'd', 'e']), run(1, 6, ['f'])]),
@@ -252,7 +254,7 @@ describe('a follower that is given a snapshot', () => {
     expect(save?.start).to.deep.equal({ index: 4, term: 1 });
     expect(
       save?.runs.map(({ first, count }) => [first, count]),
-      'what it holds is not written any more',
+      'entries in the snapshot are not written',
     ).to.deep.equal([
       [5, 1],
       [6, 1],
@@ -262,7 +264,7 @@ describe('a follower that is given a snapshot', () => {
     expect(core.raft.log.runAt(5)?.place).not.to.equal(null);
   });
 
-  it('lets what was on its way to disk prove nothing of what comes in its place (ABA)', () => {
+  it('does not mark new entries as durable when a write of the discarded log completes (ABA)', () => {
     const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
     core.hear('n2', append(3, 2, 1, [run(2, 3, ['c', 'd', 'e', 'f'])])).startSave();
     // A new leader knows an entry 4 of term 3, and what was verified in the last term is no longer so.
@@ -270,19 +272,19 @@ describe('a follower that is given a snapshot', () => {
     core.startSave();
     expect(core.install(4, 3)).to.equal(true);
     core.hear('n3', append(4, 4, 3, [run(4, 5, ['x', 'y'])])).finishSave();
-    expect(core.raft.log.durable, 'entries 5 and 6 on disk are those that went').to.equal(4);
+    expect(core.raft.log.durable, 'entries 5 and 6 on disk are the discarded ones').to.equal(4);
     expect(core.sync().raft.log.durable).to.equal(6);
     expect(core.take('append_reply', 'n3').at(-1)).to.deep.equal(ack(4, 6));
   });
 
-  it('writes no entries of the log that went', () => {
+  it('does not write pending entries of the discarded log', () => {
     const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
     core.hear('n2', append(3, 2, 1, [run(2, 3, ['c', 'd', 'e', 'f'])])).heartbeat('n3', 4);
     expect(core.install(4, 3)).to.equal(true);
     expect(core.startSave().saving[0]).to.deep.include({ start: { index: 4, term: 3 }, runs: [] });
   });
 
-  it('takes none of a leader whose term is not on its disk', () => {
+  it("rejects a snapshot until the leader's term is durable", () => {
     const core = follower('n2', { log: [1, 1] });
     core.heartbeat('n3', 5);
     expect(core.raft.mayInstall(9, 5)).to.equal(false);
@@ -292,11 +294,11 @@ describe('a follower that is given a snapshot', () => {
     expect(core.install(9, 4, { leaderTerm: 5 })).to.equal(true);
   });
 
-  it('wants none when it leads itself', () => {
+  it('declines a snapshot if it is itself the leader', () => {
     expect(leader().raft.mayInstall(9, 1)).to.equal(false);
   });
 
-  it('takes two in a row, the second before the first is written', () => {
+  it('installs a second snapshot before the first is persisted', () => {
     const core = follower('n2', { log: [1, 1] });
     core.install(5, 1);
     core.hear('n2', append(1, 5, 1, [run(1, 6, ['x'])]));
@@ -308,7 +310,7 @@ describe('a follower that is given a snapshot', () => {
     expect(core.raft.view()).to.deep.include({ first: 10, last: 9, durable: 9, commit: 9, configuration: JOINT });
   });
 
-  it('votes and stands with it', () => {
+  it("uses the snapshot's index and term when voting and campaigning", () => {
     const core = follower('n2', { log: [1, 1], hardState: { term: 4, vote: '' } });
     core.install(9, 3, { leaderTerm: 4 });
     core.pass(3000);
@@ -323,8 +325,8 @@ describe('a follower that is given a snapshot', () => {
   });
 });
 
-describe('a cluster that gives its log back', () => {
-  it('brings back a follower that was away for longer than the log reaches, and its leader notices nothing', () => {
+describe('simulated Raft group with log compaction', () => {
+  it('catches up a follower with one snapshot after a long outage, without an election', () => {
     const cluster = new Cluster({ settings: { log_cache_bytes_max: 300 } }).start();
     cluster.until(() => cluster.agrees());
     const [away = ''] = cluster.followers();
@@ -343,7 +345,7 @@ describe('a cluster that gives its log back', () => {
     expect(cluster.machine(away).state(GROUP)).to.deep.equal(cluster.machine(cluster.leader()).state(GROUP));
   });
 
-  it('sends entries, not a snapshot, to one that was away for a short while', () => {
+  it('sends entries instead of a snapshot after a short outage', () => {
     const cluster = new Cluster().start();
     cluster.until(() => cluster.agrees());
     const [away = ''] = cluster.followers();
@@ -357,7 +359,7 @@ describe('a cluster that gives its log back', () => {
     expect(cluster.snapshots).to.equal(0);
   });
 
-  it('starts again as a whole from checkpoints and what is left of the logs', () => {
+  it('recovers from checkpoints and compacted logs after all nodes restart', () => {
     const cluster = new Cluster().start();
     cluster.until(() => cluster.agrees());
     for (let i = 0; i < 20; i++) cluster.propose(cluster.leader(), `${i}`);

@@ -33,12 +33,13 @@ function command(core: Core, took: Readonly<Record<string, number>> = {}): strin
 function busyLeader(options: CoreOptions = {}, took: Readonly<Record<string, number>> = {}): Core {
   const core = settledLeader(options);
   const others = (options.members?.length ?? 3) - 1;
-  for (let i = 0; i < 8; i++) expect(command(core, took), 'the first ones go to all').to.have.length(others);
+  for (let i = 0; i < 8; i++)
+    expect(command(core, took), 'the first proposals go to all followers').to.have.length(others);
   return core;
 }
 
-describe('thrifty replication', () => {
-  it('commits with one follower, and sends the other one everything in one append', () => {
+describe('thrifty Raft replication (deferring appends to followers outside the majority)', () => {
+  it('commits with one follower, and later sends the deferred entries to the other in one append', () => {
     const core = busyLeader();
     for (let i = 1; i < thrift_ms - 1; i++) {
       expect(command(core)).to.deep.equal(['n2']);
@@ -49,7 +50,7 @@ describe('thrifty replication', () => {
     expect([runs.length, commit]).to.deep.equal([thrift_ms - 2, core.raft.log.last]);
   });
 
-  it('commits nothing that only the leader has, and waits no longer than thrift_ms for a follower that hangs', () => {
+  it('falls back to the deferred follower after thrift_ms if the preferred follower hangs', () => {
     const core = busyLeader();
     const index = core.propose('x') as number;
     core.sync();
@@ -65,7 +66,7 @@ describe('thrifty replication', () => {
     }
   });
 
-  it('stays with its follower, unless another one is much quicker', () => {
+  it('keeps its preferred follower unless another one is much faster', () => {
     const counted = (took: Record<string, number>) => {
       const core = busyLeader();
       const told = Array.from({ length: 100 }, () => command(core, took)).slice(50);
@@ -75,43 +76,43 @@ describe('thrifty replication', () => {
     expect(counted({ n1: 0.125, n2: 1, n3: 0.125 })).to.equal('n3');
   });
 
-  it('counts on two of the four followers of five voters', () => {
+  it('prefers the two fastest followers in a group of five', () => {
     const core = busyLeader({ members: ['n1', 'n2', 'n3', 'n4', 'n5'] }, { n2: 2, n4: 2 });
     expect(command(core)).to.deep.equal(['n3', 'n5']);
     expect(core.raft.commit).to.equal(core.raft.log.last);
   });
 
-  it('spares nobody when proposals come seldom', () => {
+  it('defers nothing if proposals are infrequent', () => {
     const core = busyLeader().pass(thrift_ms);
     for (let i = 0; i < 3; i++) expect(command(core)).to.deep.equal(['n2', 'n3']);
   });
 
-  it("spares nobody while the leader's own disk is slow, or those of all others", () => {
+  it("defers nothing if the leader's disk, or every follower's disk, is slow", () => {
     const slow = thrift_ms / 2;
     expect(command(busyLeader({}, { n1: slow }))).to.deep.equal(['n2', 'n3']);
     expect(command(busyLeader({}, { n2: slow, n3: slow }))).to.deep.equal(['n2', 'n3']);
   });
 
-  it('spares nobody when the other follower is gone', () => {
+  it('sends directly to the deferred follower once the preferred follower disconnects', () => {
     const core = busyLeader();
     command(core);
     expect(command(core.unlink('n2'))).to.deep.equal(['n3']);
   });
 
-  it('keeps no large entries back', () => {
+  it('does not defer large entries', () => {
     const core = busyLeader();
     core.propose('x'.repeat(append_bytes_max / 2));
     expect(Object.keys(sent(core))).to.deep.equal(['n2', 'n3']);
   });
 
-  it('sends a follower its entries as soon as it has a read to answer', () => {
+  it('sends the deferred entries as soon as the follower requests a read index', () => {
     const core = busyLeader();
     command(core);
     core.hear('n3', { kind: 'read_index', group: GROUP, term: core.raft.term, context: 1 });
     expect(core.only('append', 'n3').commit).to.equal(core.raft.log.last);
   });
 
-  it('lets a follower that is spared take over without delay', () => {
+  it('transfers leadership to a deferred follower without delay', () => {
     const core = busyLeader();
     command(core);
     expect(core.raft.isQuick('n3', core.now)).to.equal(true);
@@ -120,7 +121,7 @@ describe('thrifty replication', () => {
     expect(core.take('timeout_now', 'n3')).to.have.length(1);
   });
 
-  it('does not wake again and again for a spared follower that is being removed, and may be sent nothing', () => {
+  it('does not busy-loop for a deferred follower that is being removed and cannot be sent entries', () => {
     const core = busyLeader();
     expect(command(core)).to.deep.equal(['n2']);
     core.aim(['n1', 'n2']).pass(STEP_MS);
@@ -133,37 +134,37 @@ describe('thrifty replication', () => {
     expect(core.raft.deadline()).to.be.above(due);
   });
 
-  it('spares nobody while the members are changing', () => {
+  it('defers nothing during a membership change', () => {
     const core = busyLeader().aim(['n1', 'n2', 'n4']);
     sent(core);
     expect(command(core)).to.deep.equal(['n2', 'n3']);
   });
 });
 
-describe('a follower that is asked for a pre-vote by one that lacks entries', () => {
+describe('Raft follower that gets a pre-vote request from a node with a shorter log', () => {
   const { election_ms } = DEFAULT_RAFT_SETTINGS;
   /** How long it waits from then on until it stands itself, ms. */
   const wait = (core: Core) =>
     core.hear('n3', request(core.raft.term + 1, 1, 1, { pre: true })).raft.deadline() - core.now;
 
-  it('stands itself in a moment, if it misses the leader too', () => {
+  it('campaigns almost immediately if it has also lost contact with the leader', () => {
     const core = follower('n2', { log: [1, 1] }).pass(election_ms);
     expect(core.raft.deadline() - core.now).to.be.above(100);
     expect(wait(core)).to.be.below(10);
   });
 
-  it('does not while it hears the leader', () => {
+  it('does not campaign early while it is in contact with the leader', () => {
     expect(wait(follower('n2', { log: [1, 1] }))).to.be.at.least(election_ms);
   });
 
-  it('does not while it waits for the outcome of an election', () => {
+  it('does not campaign early while it awaits the outcome of an election', () => {
     const core = follower('n2', { log: [1, 1] }).pass(election_ms);
     expect(wait(core.hear('n2', request(2, 2, 1)).sync())).to.be.at.least(election_ms);
   });
 });
 
-describe('the end of a turn', () => {
-  it('has nothing to do for a disk that saves an entry before or after a majority has it', () => {
+describe('pending Raft output at the end of a loop iteration', () => {
+  it('is flagged only by the disk write or acknowledgement that commits an entry', () => {
     const core = settledLeader();
     const index = core.propose('x') as number;
     const { raft } = core.startSave();

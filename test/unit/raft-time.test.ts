@@ -13,8 +13,8 @@ function elect(core: Core): Core {
   return core.hear('n2', grant(core.raft.term)).sync();
 }
 
-describe('cluster time', () => {
-  it('advances on a leader by what elapses', () => {
+describe('cluster time of a Raft group', () => {
+  it('advances on the leader by the elapsed time', () => {
     const core = settledLeader();
     const before = core.time;
     for (let i = 0; i < 20; i++) {
@@ -24,14 +24,14 @@ describe('cluster time', () => {
     expect(core.time - before).to.equal(2000);
   });
 
-  it('advances on a leader to whom nothing happens', () => {
+  it('advances on an idle leader', () => {
     const core = new Core({ members: ['n1'] }).timeOut().sync();
     const before = core.time;
     core.pass(60_000);
     expect(core.time - before).to.be.within(59_000, 60_000);
   });
 
-  it('advances by half a second at most after a stall, however long that was', () => {
+  it('advances by at most 500 ms after a process stall of any length', () => {
     const core = settledLeader();
     const before = core.time;
     core.now += 3600_000;
@@ -39,7 +39,7 @@ describe('cluster time', () => {
     expect(core.time - before).to.be.at.most(500);
   });
 
-  it('loses no fractions', () => {
+  it('accumulates fractions of a millisecond', () => {
     const core = new Core({ members: ['n1'] }).timeOut().sync();
     const before = core.time;
     for (let i = 0; i < 1000; i++) {
@@ -50,18 +50,18 @@ describe('cluster time', () => {
     expect(core.time - before).to.be.within(699, 700);
   });
 
-  it('stands still on a follower until it hears more', () => {
+  it('advances on a follower only with messages from the leader', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.pass(900);
     expect(core.time).to.equal(5000);
     core.heartbeat('n2', 1, 0, 4000);
-    expect(core.time, 'it does not go back').to.equal(5000);
+    expect(core.time, 'it does not decrease').to.equal(5000);
     core.hear('n2', append(1, 1, 1, [run(1, 2, ['a'], 7000)]));
     expect(core.time).to.equal(7000);
   });
 
-  it('goes on with a new leader from the latest that the leader of its last entry told', () => {
+  it('continues on a new leader from the latest time sent by the leader of its last entry', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.unlink('n2');
@@ -70,7 +70,7 @@ describe('cluster time', () => {
     expect(core.raft.log.runAt(2)?.time).to.be.at.least(5000);
   });
 
-  it('leaps over no time that a leader before the last one told: the last one had not heard it, and made entries', () => {
+  it('ignores a higher time from an earlier leader if a later leader has appended entries', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.hear('n3', append(2, 1, 1, [run(2, 2, ['a'], 3000)]));
@@ -80,7 +80,7 @@ describe('cluster time', () => {
     expect(core.raft.log.runAt(3)?.time).to.be.within(3000, 3000 + core.now - electedAt);
   });
 
-  it('leaps over no time that a leader told of whose entries none has come', () => {
+  it('ignores the time sent by a leader from which no entry has arrived', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 3000);
     core.heartbeat('n3', 2, 0, 5000);
@@ -89,7 +89,7 @@ describe('cluster time', () => {
     expect(core.raft.log.runAt(2)?.time).to.be.within(3000, 3000 + core.now - electedAt);
   });
 
-  it('leaps over no time of entries that are cut', () => {
+  it('ignores the times of truncated entries', () => {
     const core = follower('n2', { runs: [run(1, 1, ['a'], 1000), run(2, 2, ['b'], 5000)] });
     core.hear('n3', append(3, 1, 1, [run(1, 2, ['c'], 2000)]));
     const electedAt = core.now;
@@ -97,12 +97,12 @@ describe('cluster time', () => {
     expect(core.raft.log.runAt(3)?.time).to.be.within(2000, 2000 + core.now - electedAt);
   });
 
-  it('goes on after a restart from the greatest that is on the disk', () => {
+  it('continues after a restart from the highest time on disk', () => {
     const core = elect(new Core({ runs: [run(1, 1, ['a'], 9000)] }));
     expect(core.raft.log.runAt(2)?.time).to.be.within(9000, 9001);
   });
 
-  it('is not advanced by the time before the election', () => {
+  it('does not count the time without a leader', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.pass(900).unlink('n2');
@@ -110,7 +110,7 @@ describe('cluster time', () => {
     expect(core.time).to.be.below(5100);
   });
 
-  it('is the same in an entry at every replica, and tells heartbeats', () => {
+  it("is included in the leader's heartbeats and entries", () => {
     const core = settledLeader();
     core.pass(300);
     const { rows } = core.beat('n2');
@@ -119,7 +119,7 @@ describe('cluster time', () => {
     expect(core.raft.log.runAt(2)?.time).to.equal(core.time);
   });
 
-  it('never falls from entry to entry, nor runs ahead of real time, whoever leads', () => {
+  it('never decreases between entries or runs ahead of real time across leader changes', () => {
     for (let seed = 1; seed <= 10; seed++) {
       const cluster = new Cluster({ seed }).start();
       for (let i = 0; i < 10; i++) {

@@ -48,9 +48,9 @@ class Limiter {
   }
 }
 
-describe('a rate limit', () => {
+describe('queue rate limit', () => {
   for (const rate of [1, 2, 3, 7, 10, 100, 1001])
-    it(`of ${rate} is never exceeded in a sliding second, and is nearly sustained`, () => {
+    it(`never exceeds ${rate} per sliding second, and nearly sustains that rate`, () => {
       for (const pause_ms of [1, 7, 80]) {
         const limiter = new Limiter(rate);
         // Each `rate` deliveries take the window and at most one slot and one round trip of the worker.
@@ -63,13 +63,13 @@ describe('a rate limit', () => {
       }
     });
 
-  it('is reached for a large rate whose interval is not a whole number of microseconds', () => {
+  it('reaches a high rate whose interval in microseconds is not an integer', () => {
     const limiter = new Limiter(99_999);
     limiter.drain(950);
     expect(limiter.peak()).to.equal(99_999);
   });
 
-  it('counts the deliveries under the previous rate when it is lowered', () => {
+  it('still counts earlier deliveries after the rate is lowered', () => {
     const limiter = new Limiter(100);
     const before = limiter.drain(500);
     limiter.set(10);
@@ -77,14 +77,14 @@ describe('a rate limit', () => {
     expect(limiter.peak(before)).to.equal(10);
   });
 
-  it('applies at once when it is raised', () => {
+  it('applies a raised rate immediately', () => {
     const limiter = new Limiter(1);
     limiter.drain(1);
     limiter.set(100);
     expect(limiter.drain(500)).to.be.within(45, 55);
   });
 
-  it('allows nothing extra when it is set again and again', () => {
+  it('allows no extra deliveries if the same rate is set repeatedly', () => {
     const limiter = new Limiter(20);
     for (let i = 0; i < 300; i++) {
       limiter.set(20);
@@ -93,7 +93,7 @@ describe('a rate limit', () => {
     expect(limiter.peak()).to.equal(20);
   });
 
-  it('has a bounded window', () => {
+  it('keeps a bounded number of slots in its sliding window', () => {
     let window = withDelivery([], 0);
     for (let time = 1; time < 3000; time++) {
       window = withDelivery(window, time);
@@ -101,7 +101,7 @@ describe('a rate limit', () => {
     }
   });
 
-  it('allows a tenth more after idle time before the switch, as release 0.2.0 did', () => {
+  it('allows 10% more after idle time under the v3 rules, as release 0.2.0 did', () => {
     expect(new Limiter(100, RULES_V3).drain(1000)).to.equal(110);
   });
 });

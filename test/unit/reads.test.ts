@@ -8,7 +8,7 @@ import { bodyOf } from './replica.js';
 
 const READS_MAX = 65_536;
 
-describe('reads at a node', () => {
+describe('client reads on a node', () => {
   let world: GroupsWorld;
   let client: Listener;
   let correlation: number;
@@ -35,13 +35,13 @@ describe('reads at a node', () => {
     expect(client.failure(of)).to.include({ code, definite: true });
   }
 
-  it('are answered, by whoever leads and by others', () => {
+  it('serves reads on the leader and on followers', () => {
     const asked = ['n1', 'n2'].map((id) => ask(id));
     world.until(() => client.answers.length === 2);
     expect(asked.map((one) => client.said[one])).to.deep.equal([0, 0]);
   });
 
-  it('are rejected with OVERLOADED while reads of the same operation have used up their share of time', () => {
+  it('rejects a read with OVERLOADED while its operation has exhausted its time budget', () => {
     const machine = world.node('n1').replica('s0')?.machine;
     if (machine !== undefined) machine.afterOperation = () => (world.now += 60);
     const asked = [ask(), ask(), ask(), ask('n1', { group: 'c' })];
@@ -52,7 +52,7 @@ describe('reads at a node', () => {
     expect(client.failure(asked[2] ?? 0)).to.include({ code: 'OVERLOADED', definite: true });
   });
 
-  it('are answered again within a second after the process was suspended during a read', () => {
+  it('restores the time budget within a second after the process was suspended during a read', () => {
     const budget = new WorkBudget(() => world.now, 100);
     budget.spend(() => (world.now += 60_000));
     expect(budget.isExhausted).to.equal(true);
@@ -60,16 +60,16 @@ describe('reads at a node', () => {
     expect(budget.isExhausted).to.equal(false);
   });
 
-  it('are refused where there is no such group', () => {
+  it('rejects a read for an unknown Raft group with NO_SUCH_GROUP', () => {
     expectCode(ask('n1', { group: 's9' }), 'NO_SUCH_GROUP');
   });
 
-  it('are refused DEADLINE when no majority confirms them in time', () => {
+  it('rejects a read with DEADLINE if no majority confirms it in time', () => {
     for (const id of ['n2', 'n3']) world.unreached.add(`${id}/s0`);
     expectCode(ask('n1', { deadline_ms: 50 }), 'DEADLINE');
   });
 
-  it('are refused in their own time, also one that comes at the moment when another is refused', () => {
+  it("applies each read's own deadline, even if it arrives just as another read times out", () => {
     for (const id of ['n2', 'n3']) world.unreached.add(`${id}/s0`);
     const first = ask('n1', { deadline_ms: 50 });
     world.turn();
@@ -81,7 +81,7 @@ describe('reads at a node', () => {
     expect(client.said[second]).to.equal('DEADLINE');
   });
 
-  it('are confirmed together when they come in one turn', () => {
+  it('confirms reads from the same loop iteration with one read index request', () => {
     const { multi } = world.node('n1');
     const heard: string[] = [];
     const receive = multi.receive.bind(multi);
@@ -95,7 +95,7 @@ describe('reads at a node', () => {
     expect(heard.filter((kind) => kind === 'read_index')).to.have.length(1);
   });
 
-  it('are sent elsewhere by a follower that is still getting its state, and wait at such a leader', () => {
+  it('rejects with NO_LEADER on a follower that is still loading its state, and waits on a loading leader', () => {
     const replica = world.replica('n2', 's0');
     replica.suspend(replica.machine);
     expectCode(ask('n2', { deadline_ms: 50 }), 'NO_LEADER');
@@ -109,7 +109,7 @@ describe('reads at a node', () => {
     expect(client.said[asked]).to.equal(0);
   });
 
-  it('are refused RETRY when the leader changes meanwhile', () => {
+  it('rejects a pending read with RETRY or NO_LEADER if the leader changes', () => {
     const { raft } = world.replica('n1', 's0');
     for (const id of ['n2', 'n3']) world.unreached.add(`${id}/s0`);
     const asked = ask();
@@ -120,7 +120,7 @@ describe('reads at a node', () => {
     expect(client.said[asked]).to.be.oneOf(['RETRY', 'NO_LEADER']);
   });
 
-  it('are refused OVERLOADED at once when too many wait, and the others are answered', () => {
+  it('rejects a read immediately with OVERLOADED if too many are waiting, and serves the others', () => {
     for (let i = 0; i < READS_MAX; i++) ask();
     expect(client.answers).to.have.length(0);
     const refused = ask();
@@ -133,7 +133,7 @@ describe('reads at a node', () => {
     expect(client.said[after]).to.equal(0);
   });
 
-  it('of `c`, when too many wait, have keepalives refused OVERLOADED too: that says nothing about the session', () => {
+  it('rejects a keepalive with OVERLOADED if too many reads of group c are waiting, without ending the session', () => {
     const session = world.open('n1');
     for (let i = 0; i < READS_MAX; i++) ask('n1', { group: 'c' });
     world.reads('n1').keepalive(client, { kind: 'keepalive', correlation: ++correlation, session });

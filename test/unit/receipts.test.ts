@@ -11,19 +11,19 @@ const output = (...ran: [command: string, result: unknown][]) =>
 
 const [first, second, third] = ['s7.jobs.1.1', 's7.jobs.2.1', 's7.jobs.3.1'].map((receipt) => ({ receipt }));
 
-describe('the receipts of a terminal', () => {
-  it('are those of messages that it took and has said nothing final of, the newest first', () => {
+describe('Tab completion of message receipts', () => {
+  it('lists the receipts of consumed messages that are not yet acked or nacked, newest first', () => {
     const taken = output(['consume jobs --n 2', [first, second]], ['consume jobs', [third]]);
     expect(receiptsIn(taken)).to.deep.equal(['s7.jobs.3.1', 's7.jobs.2.1', 's7.jobs.1.1']);
     const ended = output(['ack s7.jobs.1.1', [first]], ['extend s7.jobs.2.1', {}], ['nack s7.jobs.3.1', {}]);
     expect(receiptsIn([...taken, ...ended])).to.deep.equal(['s7.jobs.2.1']);
   });
 
-  it('are not those of messages that were done when they came', () => {
+  it('omits messages consumed with --auto-ack', () => {
     expect(receiptsIn(output(['consume jobs --auto-ack', [{ receipt: null }]]))).to.deep.equal([]);
   });
 
-  it('complete what is said of a message', () => {
+  it('offers receipts for ack, nack, extend and reject', () => {
     const receipts = ['s7.jobs.2.1', 's7.jobs.1.1'];
     const names = { nodes: [], groups: [], locks: [], receipts };
     for (const line of ['ack ', 'nack s', 'extend ', 'reject '])

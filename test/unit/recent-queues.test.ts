@@ -6,10 +6,10 @@ import { Queues } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
 import { Replica } from './replica.js';
 
-describe('the queues that people are shown', () => {
+describe('recently active queues', () => {
   const shown = (machine: GroupMachine) => machine.service(Queues)?.recentQueues() ?? [];
 
-  it('are those with messages or workers that had something to do last, eight at most', () => {
+  it('lists at most the eight most recently active queues that have messages or workers', () => {
     const machine = shardMachine('s0');
     const replica = new Replica(machine);
     replica.time = 1000;

@@ -43,8 +43,8 @@ function expectSame(recording: Recording, shown: ReadonlyMap<number, ScreenState
   for (const [at, state] of shown) expect(toldOf(recording.stateAt(at)), `at ${at}`).to.deep.equal(toldOf(state));
 }
 
-describe('a recording', () => {
-  it('has every moment as it was shown, also once it is packed', async () => {
+describe('TUI recording', () => {
+  it('reproduces the screen state at every moment, also after compression', async () => {
     const { screen, shown } = story();
     expectSame(screen.recording, shown);
     while (screen.recording.chapters.slice(0, -1).some(({ packed }) => packed === null)) await sleep(1);
@@ -52,7 +52,7 @@ describe('a recording', () => {
     expectSame(screen.recording, shown);
   });
 
-  it('has them in a file, and in what is saved of that again', () => {
+  it('reproduces the screen state after saving to a file, reloading and saving again', () => {
     const { screen, shown } = story();
     screen.recording.opens = 9000;
     const copy = recordingIn(fileOf(screen.recording), 'a.recording');
@@ -63,7 +63,7 @@ describe('a recording', () => {
     expectSame(recordingOf('demo', told), new Map([...shown].slice(1)));
   });
 
-  it('says of a file that is none, or not whole, what is wrong with it', () => {
+  it('reports whether a file is truncated, corrupt, of a newer format or not a recording', () => {
     const bytes = fileOf(story().screen.recording);
     const text = gunzipSync(bytes).toString();
     const why = (file: Buffer) => {
@@ -95,7 +95,7 @@ describe('a recording', () => {
     expect(why(bent)).to.match(/^x is (?:corrupt|truncated)/);
   });
 
-  it('may tell more than this screen knows', () => {
+  it('ignores events of an unknown kind', () => {
     const { recording } = story().screen;
     const text = gunzipSync(fileOf(recording)).toString();
     const more = text.replace(/^\[(\d+),(\d+),.*$/m, '[$1,$2,{"kind":"weather","rain":true}]\n$&');
@@ -115,7 +115,7 @@ describe('a recording', () => {
     expect(copy.stateAt(copy.to).feed).to.deep.equal(screen.state.feed);
   });
 
-  it('forgets what is older than ten minutes, and what is too much', () => {
+  it('keeps only about the last ten minutes', () => {
     const screen = watched();
     for (let second = 0; second < 700; second++) screen.pass(1000);
     const { from, to } = screen.recording;
@@ -123,7 +123,7 @@ describe('a recording', () => {
     expect(recordingOf('demo', screen.recording.told()).from).to.equal(from);
   });
 
-  it('has ten minutes of a busy cluster in 20 MB', async () => {
+  it('stores ten minutes of a busy cluster in less than 20 MB', async () => {
     const screen = watched();
     const groups = ['c', ...Array.from({ length: 32 }, (_, shard) => `s${shard}`)];
     const commits = groups.map(() => 1000);
@@ -158,20 +158,20 @@ describe('a recording', () => {
     expect((600 / seconds) * bytes).to.be.below(20 << 20);
   });
 
-  it('is gone through by events, by time and by each thing that was told', () => {
+  it('steps through history by logged event, by time interval and by status update', () => {
     const { screen } = story();
     const { recording, state } = screen;
     const killed = state.feed.find(({ text }) => text.startsWith('n1 was killed'))?.at ?? 0;
     expect(stepped(state, recording, state.now, 'event', -1)).to.equal(killed);
     expect(stepped(state, recording, killed, 'event', 1), 'no later one').to.equal(killed);
     expect(stepped(state, recording, killed, 100, 1)).to.equal(killed + 100);
-    expect(stepped(state, recording, killed, 'news', 1), 'n2 told that it leads').to.equal(killed + 340);
+    expect(stepped(state, recording, killed, 'news', 1), 'n2 reported that it is the leader').to.equal(killed + 340);
     expect(stepped(state, recording, killed, 'end', -1)).to.equal(recording.from);
     expect(stepped(state, recording, recording.from, 10_000, -1)).to.equal(recording.from);
     expect(stepped(state, recording, killed, 'end', 1)).to.equal(state.now);
   });
 
-  it('shows of the log what the nodes had then, though it is read later', () => {
+  it('shows the Raft log as the nodes had it at that moment, even if the entries are fetched later', () => {
     const screen = watched();
     const replica = { commit: 1044, applied: 1044, last: 1044 };
     const tell = (node: string, state: GroupState) =>
@@ -200,7 +200,7 @@ describe('a recording', () => {
     expect(screen.state.past?.log, 'of another group').to.equal(null);
   });
 
-  it('is shown while time stands still; what is typed meanwhile is answered below', () => {
+  it('shows a past state during rewind, together with the output of commands typed since', () => {
     const { screen } = story();
     screen.store.dispatch({ kind: 'stand', at: 2000 });
     screen.store.dispatch({ kind: 'output', change: { do: 'note', text: 'typed since', tone: 'plain' } });

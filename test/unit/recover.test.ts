@@ -13,7 +13,7 @@ import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 
-describe('the choice of a surviving replica', () => {
+describe('recover: choice of a surviving replica', () => {
   const replica = (lastTerm: number, lastIndex: number, index = 0) => ({ lastTerm, lastIndex, checkpoint: { index } });
   const voters = (...ids: string[]) => ({ voters: ids, outgoing: [], learners: [] });
 
@@ -22,7 +22,7 @@ describe('the choice of a surviving replica', () => {
     expect(rankReplicas(ranked.toReversed())).to.deep.equal(ranked);
   });
 
-  it('rejects a replica that its own log has removed, even if the shard is moving back', () => {
+  it('rejects a replica that its own log has removed, even if the shard is moving back to its node', () => {
     expect(isCurrentReplica('n1', voters('n2'), { replicas: ['n1'], settled: false })).to.equal(false);
   });
 
@@ -30,14 +30,14 @@ describe('the choice of a surviving replica', () => {
     expect(isCurrentReplica('n1', voters('n1'), { replicas: ['n2'], settled: true })).to.equal(false);
   });
 
-  it('accepts the old voter and the learner of a move that is not finished', () => {
+  it('accepts both the old voter and the learner of an unfinished shard move', () => {
     const moving = { ...voters('n1'), learners: ['n2'] };
     for (const node of ['n1', 'n2'])
       expect(isCurrentReplica(node, moving, { replicas: ['n2'], settled: false })).to.equal(true);
   });
 });
 
-describe('the replay of a surviving log', () => {
+describe('recover: replay of a surviving log', () => {
   const { applyEntry } = GroupMachine.prototype;
   afterEach(() => {
     GroupMachine.prototype.applyEntry = applyEntry;
@@ -67,7 +67,7 @@ describe('the replay of a surviving log', () => {
     expect(head.index).to.equal(20);
   });
 
-  it('gives the replica up if every entry throws', async () => {
+  it('fails if every entry throws', async () => {
     expect(await replayOpenings(() => true).catch((error: Error) => error.message)).to.equal('a bug');
   });
 });

@@ -4,7 +4,7 @@ import type { Groups } from '../../node/groups/groups.js';
 import type { Network } from '../../node/network/network.js';
 import { Redirects } from '../../node/requests/redirects.js';
 
-describe('the members that a node tells of', () => {
+describe('member list that a node reports to clients', () => {
   /** Its log has a map as of entry 20, with n1; n1 was removed by entry 30, and it has written down who is left. */
   function toldAt(applied: number): { ids: string[]; map: unknown } {
     const old = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '' }));
@@ -15,11 +15,11 @@ describe('the members that a node tells of', () => {
     return { ids: redirects.members().map(([id]) => id), map: Object(redirects.leaders()).map };
   }
 
-  it('are those of the map', () => {
+  it('comes from the cluster map if that is current', () => {
     expect(toldAt(30)).to.deep.equal({ ids: ['n2', 'n3'], map: 30 });
   });
 
-  it('are those that it has written down, while it applies its log anew: an older map names some that were removed', () => {
+  it('comes from the persisted members during log replay, because an older map includes removed nodes', () => {
     expect(toldAt(25)).to.deep.equal({ ids: ['n2', 'n3'], map: 0 });
   });
 });

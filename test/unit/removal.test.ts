@@ -41,7 +41,7 @@ function clusterOf({ size = 3, down = [], full, shard, isRemoved, isSoleReplica 
   return cluster;
 }
 
-describe('remove, before it changes anything,', () => {
+describe('remove command: checks before any change', () => {
   async function rejection(cluster: FakeCluster, line: string, keeper: FakeKeeper | null = null): Promise<string> {
     const { error } = await reply(contextOf(cluster, keeper), `${line} --yes`);
     expect(error).to.include({ code: 'REMOVAL_BLOCKED', definite: true });
@@ -65,7 +65,7 @@ describe('remove, before it changes anything,', () => {
     expect(await rejection(cluster, 'remove n3 --force', new FakeKeeper())).to.contain('--force kills n3');
   });
 
-  it('advises adding a node only once for the last member', async () => {
+  it('suggests adding a node, exactly once, if the last member is to be removed', async () => {
     const { error } = await reply(contextOf(clusterOf({ size: 1 })), 'remove n1 --yes');
     expect(`${error?.message} ${error?.hint}`.match(/\bAdd\b/g)).to.have.length(1);
   });
@@ -78,18 +78,18 @@ describe('remove, before it changes anything,', () => {
     expect(await rejection(clusterOf({ down: ['n2'] }), 'remove n3')).to.contain('n2 is down');
   });
 
-  it('fails if the only node that could take a replica is down or full', async () => {
+  it('fails if the only node that could take a replica is down or has a full disk', async () => {
     expect(await rejection(clusterOf({ size: 4, down: ['n4'] }), 'remove n3')).to.contain('s0: n4 is down');
     expect(await rejection(clusterOf({ size: 4, full: 'n4' }), 'remove n3')).to.contain('the disk of n4 is full');
   });
 
-  it('fails if a file cannot get enough other copies', async () => {
+  it('fails if a file cannot get enough replicas on other nodes', async () => {
     const cluster = clusterOf({ full: 'n2' });
     Object.assign(cluster.files, { list: () => [{ path: 'a.txt', on: ['n1', 'n3'] }] });
     expect(await rejection(cluster, 'remove n3')).to.contain('last copies of the file a.txt');
   });
 
-  it('accepts a lost node that waits only for another lost node', async () => {
+  it('allows removing a lost node whose removal is blocked only by another lost node', async () => {
     const cluster = clusterOf({
       size: 6,
       down: ['n5', 'n6'],
@@ -106,7 +106,7 @@ describe('remove, before it changes anything,', () => {
   });
 });
 
-describe('remove, once it has sent its command,', () => {
+describe('remove command: after the request is sent', () => {
   const timing = { poll_ms: 0, survey_ms: 0, blocked_ms: 0, stalled_ms: 20 };
   function wait(scene: Scene, signal = new AbortController().signal): Promise<number | ConcordError> {
     const command = { node: null, line: 'remove', flags: {} };
@@ -114,7 +114,7 @@ describe('remove, once it has sent its command,', () => {
     return awaitRemoval('n3', 1, call, timing).catch((error: ConcordError) => error);
   }
 
-  it('says that the member may be marked if the reply is lost', async () => {
+  it('reports that the member may be marked as leaving if the reply is lost', async () => {
     const { error } = await reply(contextOf(clusterOf({})), 'remove n3 --yes');
     expect(error?.message).to.contain('may or may not be marked as leaving');
   });
@@ -124,11 +124,11 @@ describe('remove, once it has sent its command,', () => {
     expect(String(error)).to.contain('no quorum in s0').and.contain('stays marked as leaving');
   });
 
-  it('says that the member stays marked if the wait is interrupted', async () => {
+  it('reports that the member stays marked as leaving if the wait is interrupted', async () => {
     expect(String(await wait({ size: 4 }, AbortSignal.abort()))).to.contain('stays marked as leaving');
   });
 
-  it('fails if nothing moves', async () => {
+  it('fails if the replica moves make no progress', async () => {
     expect(String(await wait({ size: 4 }))).to.contain('no progress');
   });
 

@@ -17,8 +17,8 @@ function understand(nodes: readonly PemFiles[]): boolean {
   });
 }
 
-describe('the renewal of a certificate', () => {
-  it('goes node by node, and wherever it is interrupted its state tells how to go on', () => {
+describe('rotation of the shared certificate', () => {
+  it('keeps all nodes trusting each other, and can resume from any interrupted state', () => {
     const nodes: PemFiles[] = [old, old, old];
     for (const step of STEPS)
       for (const [i, files] of nodes.entries()) {
@@ -30,7 +30,7 @@ describe('the renewal of a certificate', () => {
     expect(nodes).to.deep.equal([next, next, next]);
   });
 
-  it('has each file fit the others while they are replaced one by one', () => {
+  it("keeps a node's CA, certificate and key files consistent while they are replaced one at a time", () => {
     let files: PemFiles = old;
     for (const step of STEPS) {
       const wanted = take(step, files, next);
@@ -41,12 +41,12 @@ describe('the renewal of a certificate', () => {
     }
   });
 
-  it('asks of no node what it has behind it', () => {
+  it('reports every step as done for a node that has finished the rotation', () => {
     const done = STEPS.reduce((files, step) => take(step, files, next), old);
     for (const step of STEPS) expect(hasTaken(step, done, next)).to.equal(true);
   });
 
-  it('is left to whoever has made the certificate', () => {
+  it('does not rotate a certificate that an external CA issued', () => {
     const authority = new Authority();
     expect(newestOf([authority.certify('concord')])).to.equal(null);
   });

@@ -27,7 +27,7 @@ function recordedRuns(): { place: Buffer; run: FoundRun }[] {
   return runs;
 }
 
-describe('a replica that is started again', () => {
+describe('log replay after a restart', () => {
   const runs = recordedRuns();
   let now: number;
   /** Each look at the clock takes a millisecond. */
@@ -98,14 +98,14 @@ describe('a replica that is started again', () => {
     return { inFlight };
   }
 
-  it('reads many small runs at once, but not all, and each of them once', () => {
+  it('reads 16 to 64 small entry batches concurrently, and each batch only once', () => {
     lead();
     const { inFlight } = replay((all) => all);
     expect(Math.max(...inFlight)).to.be.within(16, 64);
     expect(inFlight.reduce((sum, one) => sum + one)).to.equal(runs.length);
   });
 
-  it('sends readers elsewhere that would have to wait for that', () => {
+  it('rejects a read with NO_LEADER if it would have to wait long for the replay', () => {
     lead();
     let refusal: ConcordError | null | undefined;
     groups.coordination.confirm(now + 30_000, (error) => {
@@ -118,13 +118,13 @@ describe('a replica that is started again', () => {
     };
     turn();
     turn();
-    expect(refusal, 'another moment may be enough').to.equal(undefined);
+    expect(refusal, 'the read waits briefly first').to.equal(undefined);
     now += 250;
     turn();
     expect(refusal).to.include({ code: 'NO_LEADER', definite: true });
   });
 
-  it('applies no more in a turn than others can wait for', () => {
+  it('limits the time spent applying entries in one loop iteration', () => {
     lead();
     const applied: number[] = [];
     isSlow = true;
@@ -137,7 +137,7 @@ describe('a replica that is started again', () => {
     expect(Math.max(...applied)).to.be.at.most(20);
   });
 
-  it('applies those of `c` first: everything else needs sessions and the map', () => {
+  it('replays the coordination group first, because the shards need its sessions and cluster map', () => {
     const [shard] = groups.shards();
     lead(shard);
     lead();
@@ -149,7 +149,7 @@ describe('a replica that is started again', () => {
     expect(shard?.applied).to.be.below(SESSIONS / 10);
   });
 
-  it('applies the few of one shard before the many of another', () => {
+  it('replays a shard with a short log before a shard with a long log', () => {
     const [long, brief] = groups.shards();
     lead(long);
     lead(brief);
@@ -162,7 +162,7 @@ describe('a replica that is started again', () => {
     expect(long?.applied).to.be.below(SESSIONS / 10);
   });
 
-  it('applies them in their order, in whatever order they come', () => {
+  it('applies entries in log order, even if disk reads complete out of order', () => {
     lead();
     replay((all) => all.reverse());
     expect([...groups.sessions.all()]).to.have.length(SESSIONS);

@@ -77,7 +77,7 @@ function resultOf(outcome: Outcome | undefined): unknown {
   return outcome?.form === 'result' ? decode(outcome.bytes) : outcome;
 }
 
-describe('the rate limiter', () => {
+describe('rate limiter across restarts', () => {
   /** The number of messages that a waiting worker gets when another worker's session ends a second after the last command. */
   function deliveredAfterSessionEnd(version: number, isRestarted: boolean): number {
     const shard = new Group(version);
@@ -92,15 +92,15 @@ describe('the rate limiter', () => {
     return (resultOf(settled?.outcome) as unknown[]).length;
   }
 
-  it('decides by the time of the entry after the switch, whether or not the replica was restarted', () => {
+  it('uses the time of the log entry under the v4 rules, whether or not the replica was restarted', () => {
     expect([false, true].map((isRestarted) => deliveredAfterSessionEnd(RULES_V4, isRestarted))).to.eql([10, 10]);
   });
 
-  it('decides by the time of the last queue command before the switch, as release 0.2.0 did', () => {
+  it('uses the time of the last queue command under the v3 rules, as release 0.2.0 did', () => {
     expect([false, true].map((isRestarted) => deliveredAfterSessionEnd(RULES_V3, isRestarted))).to.eql([1, 1]);
   });
 
-  it('has nothing due after a restart for a queue that is below its rate', () => {
+  it('has no deadline after a restart for a queue that is below its rate limit', () => {
     const shard = new Group(RULES_V4);
     shard.run(1, 'queue.rate', [100]);
     shard.restart();
@@ -108,9 +108,9 @@ describe('the rate limiter', () => {
   });
 });
 
-describe('a schedule with a priority above 9', () => {
+describe('schedule with a priority above 9', () => {
   for (const priority of [10, 2 ** 32 - 1])
-    it(`keeps its messages over a restart, and delivers them after the switch (priority ${priority})`, () => {
+    it(`keeps its messages across a restart, and delivers them under the v4 rules (priority ${priority})`, () => {
       const shard = new Group(RULES_V3);
       shard.run(1, 'queue.schedule', ['urgent', BODY, priority, '', '', 1000, false]);
       shard.time += 1000;
@@ -126,10 +126,10 @@ describe('a schedule with a priority above 9', () => {
     });
 });
 
-describe('a key whose version exceeds 2^53 - 1', () => {
+describe('cache key whose version exceeds 2^53 - 1', () => {
   for (const [value, title] of [
-    [BODY, 'loads if the key has a value, and counts its versions again after the switch'],
-    [null, 'loads if the key was deleted, and counts its versions again after the switch'],
+    [BODY, 'loads if the key has a value, and increments its version again under the v4 rules'],
+    [null, 'loads if the key was deleted, and increments its version again under the v4 rules'],
   ] as const)
     it(title, () => {
       const shard = new Group(RULES_V3);
@@ -145,8 +145,8 @@ describe('a key whose version exceeds 2^53 - 1', () => {
     });
 });
 
-describe('a refusal that quotes a long argument', () => {
-  it('is truncated, so that it can be read back for a retry', () => {
+describe('error message that quotes a long argument', () => {
+  it('is truncated, so that the cached response can be loaded for a retry', () => {
     const group = new Group(RULES_V3, 'c');
     const session = group.run(0, 'session.open', ['client', 10_000]) as number;
     group.run(session, 'file.revert', ['x'.repeat(1024), 1]);
@@ -155,8 +155,8 @@ describe('a refusal that quotes a long argument', () => {
   });
 });
 
-describe('the index of deduplication ids', () => {
-  it('finds the oldest of two messages with one id, even after the index has grown', () => {
+describe('index of deduplication IDs', () => {
+  it('finds the older of two messages with the same ID, even after the index has grown', () => {
     const index = new HashIndex();
     // The second value wraps around to the first place, and is moved first when the index grows.
     for (const id of [1, 2]) index.add(31, id);

@@ -15,12 +15,12 @@ const B = 12;
 
 const shard = () => new Replica(shardMachine('s0'));
 
-describe('replicas', () => {
+describe('determinism of replicas', () => {
   const machineOf = (group: 'c' | 's0', tables: Tables): GroupMachine =>
     group === 'c' ? coordinationMachine(tables).machine : shardMachine('s0', tables);
 
   for (const group of ['c', 's0'] as const) {
-    it(`of ${group} come to the same state from the same bytes, whatever these are and however their tables came to be`, () => {
+    it(`reaches the same state in group ${group} from any entries, regardless of restarts and table history`, () => {
       fc.assert(
         fc.property(
           fc.array(fc.tuple(anyEntry(group), fc.constantFrom(0, 0, 0, 3)), { maxLength: 120, size: 'max' }),
@@ -57,7 +57,7 @@ describe('replicas', () => {
     });
   }
 
-  it('tell different states apart', () => {
+  it('produces a different fingerprint for each different state', () => {
     const seen = new Set<string>();
     const s0 = shard();
     const note = (): void => {

@@ -25,17 +25,17 @@ describe('the settings `replicas` and `zone`', () => {
   const told = (...flags: string[]) =>
     readConfig(['--id', 'n1', '--listen', '127.0.0.1:1', '--data', 'd', '--peers', 'n1=127.0.0.1:1', ...flags], '1');
 
-  it('accept `copies` as the older name of `replicas`, unless the two differ', () => {
+  it('accepts `copies` as the old name of `replicas`, unless their values differ', () => {
     for (const flag of ['--replicas', '--copies']) expect(told(flag, '5')).to.include({ replicas: 5, copies: 5 });
     expect(() => told('--replicas', '3', '--copies', '5')).to.throw('newer name replicas');
   });
 
-  it('reject a zone that the cluster map would reject', () => {
+  it('rejects a zone name that the cluster map would reject', () => {
     expect(told('--zone', 'eu-west-1a').zone).to.equal('eu-west-1a');
     expect(() => told('--zone', 'rack 1')).to.throw('zone: must be');
   });
 
-  it('are read from the file of a local cluster', () => {
+  it('reads replicas and zones from the configuration file of a local cluster', () => {
     const text = 'version: 1\ncluster: a\ndata: d\nnodes: { n1: "127.0.0.1:1" }\nreplicas: 5\nzones: { n1: a }';
     const { settings, zones } = parseConfig(text, '/c.yaml');
     expect([settings.replicas, zones]).to.deep.equal([5, { n1: 'a' }]);
@@ -43,7 +43,7 @@ describe('the settings `replicas` and `zone`', () => {
 });
 
 describe('the zone of a member on the cluster map', () => {
-  it('is set for members only, and is deleted with the member', () => {
+  it('can be set only for a member, and is deleted when the member is removed', () => {
     const c = new MapGroup().found(1).place(['s0', 1, ['n1', 'n2'], '']);
     const client = c.group.session();
     const set = (id: string, zone: string) => client.run('member.zone', [id, zone]).now;
@@ -58,7 +58,7 @@ describe('the zone of a member on the cluster map', () => {
     expect([c.gone('n3').map.zoneOf('n3'), set('n3', 'a')]).to.deep.equal(['', 'UNKNOWN_NODE']);
   });
 
-  it('is reported again, after a delay, for as long as the map differs from the setting', () => {
+  it('is reported again after a delay, until the cluster map matches the setting', () => {
     const { map } = new MapGroup().found();
     const pending: (() => void)[] = [];
     const reporter = new ZoneReporter('n1', 'a', { map: () => map, report: (done) => pending.push(done) });
@@ -72,8 +72,8 @@ describe('the zone of a member on the cluster map', () => {
   });
 });
 
-describe('the backup of a cache with zones', () => {
-  it('moves to another zone, and falls back to its own zone if no other is up', () => {
+describe("choice of a cache's backup replica with zones", () => {
+  it('prefers another zone, and falls back to its own zone if no other zone is up', () => {
     const zones = new Map<string, string>();
     let up = ['n2', 'n3'];
     const host = {
@@ -100,7 +100,7 @@ describe('the backup of a cache with zones', () => {
   });
 });
 
-describe('the failures that `status` says the cluster survives', () => {
+describe('failure tolerance reported by `status`', () => {
   interface Scene {
     /** The voters of the only shard. */
     readonly shard: string;
@@ -133,7 +133,7 @@ describe('the failures that `status` says the cluster survives', () => {
     return toleranceLines(toleranceOf(surveyOf(scene)), nodes);
   }
 
-  it('are one for five nodes with three replicas, with the command that raises it', () => {
+  it('reports one node failure for five nodes with three replicas, and the command to raise it', () => {
     expect(lines({ shard: 'n1 n2 n3' })).to.deep.equal([
       'survives 1 node failure (5 nodes, replication factor 3); to survive 2, run `concord replicas 5`',
       'zone failures are not covered: no node has the `zone` setting',
@@ -141,7 +141,7 @@ describe('the failures that `status` says the cluster survives', () => {
     ]);
   });
 
-  it('follow the actual voters, not the replication factor or the zone settings', () => {
+  it('is based on the actual voters, not on the replication factor or the zone settings', () => {
     expect(lines({ shard: 'n1 n2 n3', replicas: 5 })[0]).to.match(
       /^survives 1 node failure .*once the replicas have moved/,
     );
@@ -158,29 +158,29 @@ describe('the failures that `status` says the cluster survives', () => {
     ]).to.deep.equal([1, 0, 0]);
   });
 
-  it('count the nodes that are down separately', () => {
+  it('reports the remaining tolerance separately while nodes are down', () => {
     const left = (down: string) => toleranceOf(surveyOf({ shard: FIVE.join(' '), replicas: 5, down }));
     expect(['', 'n1', 'n1 n2', 'n1 n2 n3'].map((down) => left(down).node_failures_left)).to.deep.equal([2, 1, 0, null]);
     expect(left('n1 n2').node_failures).to.equal(2);
   });
 
-  it('are replaced by the outage while there is no quorum', () => {
+  it('reports the outage instead while there is no quorum', () => {
     expect(lines({ shard: 'n1 n2 n3', down: 'n1 n2 n3' }).join())
       .to.contain('too many nodes are down')
       .and.not.contain('survive');
   });
 
-  it('include files, which need a majority of all members', () => {
+  it('accounts for files, which need a majority of all members', () => {
     const scene = { shard: 'n1 n2 n3', c: 'n1 n2 n3', down: 'n4 n5' };
     expect(lines(scene).at(-1)).to.equal('with the nodes that are up now, survives no further node failure');
   });
 
-  it('name the nodes without a zone, and say how many zones are needed', () => {
+  it('names the nodes without a zone, and the number of zones needed', () => {
     expect(lines({ shard: 'n1 n3 n5', zones: 'aabb-' })[1]).to.contain('no zone is set on n5');
     expect(lines({ shard: 'n1 n2 n5', zones: 'aaabb' })[1]).to.contain('spread the nodes over 3 zones');
   });
 
-  it('agree with the verdict on the screen, for five replicas', () => {
+  it("matches the TUI's health summary with five replicas", () => {
     const members = FIVE.map((id) => ({ id, address: addressOf(id), connected: true, leaving: false }));
     const states = FIVE.map((id) => {
       const replica = id === 'n1' ? leading(id, { voters: FIVE }) : group({ voters: FIVE });
@@ -203,7 +203,7 @@ describe('the failures that `status` says the cluster survives', () => {
 describe('the command `replicas`', () => {
   const context = (answer: unknown) => contextOf(new FakeCluster({ 'shard.replicas': answer, status: statusBut() }));
 
-  it('changes the cluster only if it is given a factor', () => {
+  it('counts as a change only if a replication factor is given', () => {
     expect([parse('replicas').effect, parse('replicas 5').effect]).to.deep.equal(['reads', 'changes']);
   });
 
@@ -212,12 +212,12 @@ describe('the command `replicas`', () => {
     expect(JSON.stringify(await reply(context(3), 'replicas 4'))).to.contain('prefer an odd number');
   });
 
-  it('rejects a factor above the maximum', async () => {
+  it('rejects a replication factor outside 1 to 9', async () => {
     expect(await code(context(3), 'replicas 10')).to.equal('USAGE');
     expect(() => parse('replicas 0')).to.throw('1 to 9,');
   });
 
-  it('names the release that it needs if the nodes are older', async () => {
+  it('names the required release if the nodes are too old', async () => {
     for (const line of ['replicas', 'replicas 5'])
       expect(JSON.stringify(await reply(context(new ConcordError('UNKNOWN_COMMAND')), line))).to.contain('0.3.0');
   });

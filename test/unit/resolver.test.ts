@@ -39,8 +39,8 @@ function resolverWithFakeDns() {
   };
 }
 
-describe('the resolver', () => {
-  it('shares one lookup among concurrent attempts, and starts a fresh one afterwards', () => {
+describe('DNS resolver', () => {
+  it('shares one lookup among concurrent connection attempts, and starts a new one afterwards', () => {
     const { resolve, answer, results } = resolverWithFakeDns();
     resolve('a');
     resolve('a');
@@ -58,7 +58,7 @@ describe('the resolver', () => {
     expect(lookups.map(({ host }) => host)).to.deep.equal(['b', 'c']);
   });
 
-  it('uses the previous answer while a lookup is slow, and the late answer for the next attempt', () => {
+  it('uses the previous result while a lookup is slow, and the late result for the next attempt', () => {
     const { resolve, answer, fireTimers, results } = resolverWithFakeDns();
     for (const address of ['127.0.0.1', '127.0.0.2', '127.0.0.3']) {
       resolve('a');
@@ -68,7 +68,7 @@ describe('the resolver', () => {
     expect(results).to.deep.equal(['127.0.0.1', '127.0.0.1', '127.0.0.2']);
   });
 
-  it('uses the previous answer if DNS fails, but not if the name no longer exists', () => {
+  it('uses the previous result if DNS fails, but not if the name no longer exists', () => {
     const { resolve, answer, fail, results } = resolverWithFakeDns();
     resolve('a');
     answer('127.0.0.1');
@@ -79,7 +79,7 @@ describe('the resolver', () => {
     expect(results).to.deep.equal(['127.0.0.1', '127.0.0.1', 'ENOTFOUND', 'EAI_AGAIN']);
   });
 
-  it('varies the order of addresses on later attempts', () => {
+  it('varies the order of addresses on later connection attempts', () => {
     const { resolve, answer, results } = resolverWithFakeDns();
     for (let i = 0; i < 2; i++) {
       resolve('a');
@@ -90,13 +90,13 @@ describe('the resolver', () => {
 });
 
 describe('errors of outgoing sockets', () => {
-  it('are classified by cause', () => {
+  it('classifies each error code by cause', () => {
     const codes = ['ENOTFOUND', 'EAI_AGAIN', 'ECONNREFUSED', 'ETIMEDOUT', 'EHOSTUNREACH', 'CERT_HAS_EXPIRED', ''];
     const causes = codes.map((code) => causeOfSocketError(errorOf(code)));
     expect(causes).to.deep.equal(['dns', 'dns', 'refused', 'timeout', 'network', 'certificate', 'certificate']);
   });
 
-  it('name every address of a host name that failed', () => {
+  it('combines the errors of all addresses of a host name into one message', () => {
     const error = withMessage(new AggregateError([errorOf('ECONNREFUSED', 'one'), errorOf('ETIMEDOUT', 'two')]));
     expect(error).to.include({ message: 'one, two', code: 'ETIMEDOUT' });
   });

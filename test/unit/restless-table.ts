@@ -16,7 +16,7 @@ export const restless: MakeTable = (key, row) => {
     for (const [one, value] of rows) inner.put(one, value);
   };
   const refuse = (): never => {
-    throw new Error('a restless table cannot be cut');
+    throw new Error('a rebuilding table cannot be checkpointed');
   };
   return {
     get size() {

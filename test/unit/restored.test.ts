@@ -220,22 +220,22 @@ const shardEntries: fc.Arbitrary<Entries> = (() => {
   });
 })();
 
-describe('a machine that is put together from rows', () => {
-  it('goes on as before: sessions, locks, semaphores, fences, news', () => {
+describe('state machine restored from a checkpoint', () => {
+  it('behaves like the original for sessions, locks, semaphores, fences and lock events', () => {
     goesOn('c', lockSteps.map(lockEntries), 60);
   });
 
-  it('goes on as before: members, placements', () => {
+  it('behaves like the original for members and shard placements', () => {
     const entries = mapSteps.map((list) => mapEntries(list).map((entry) => [entry, 0] as const));
     goesOn('c', entries, 50);
   });
 
-  it('goes on as before: queues, waits, replies, fences, sweeps', () => {
+  it('behaves like the original for queues, waiters, cached responses, fences and session sweeps', () => {
     goesOn('s0', shardEntries, 60);
   });
 
   for (const group of ['c', 's0'] as const)
-    it(`goes on as before, whatever the entries are (${group})`, () => {
+    it(`behaves like the original for arbitrary entries in group ${group}`, () => {
       const entries = fc.array(fc.tuple(anyEntry(group), fc.constantFrom(0, 0, 3)), { maxLength: 120, size: 'max' });
       goesOn(group, entries, 30);
     });

@@ -71,18 +71,18 @@ const USERS = [
   'join',
 ];
 const TABLE: [what: string, message: Message, may: string][] = [
-  ['a job into jobs-1', job, 'x . . . x x .'],
-  ['a job into the default queue', command('queue.enqueue', [Buffer.from('1')]), '. . . . x x .'],
+  ['enqueuing to queue jobs-1', job, 'x . . . x x .'],
+  ['enqueuing to the default queue', command('queue.enqueue', [Buffer.from('1')]), '. . . . x x .'],
   [
-    'an acknowledgement that produces elsewhere',
+    'an ack that produces to another queue',
     command('queue.ack', [[], [['mail', Buffer.from('1'), 0, 4]]] as never, { about: 'jobs' }),
     '. . . . x x .',
   ],
-  ['the size of jobs', read('queue.size', [], 'jobs'), 'x x . x x x .'],
-  ['all queues', read('queue.list', ['', '', 10]), '. . . x x x .'],
-  ['a lock', command('lock.acquire', [1, [['ab', 3]], 0, 0, 0, 0, '']), '. . x . x x .'],
+  ['reading the size of queue jobs', read('queue.size', [], 'jobs'), 'x x . x x x .'],
+  ['listing all queues', read('queue.list', ['', '', 10]), '. . . x x x .'],
+  ['acquiring a lock', command('lock.acquire', [1, [['ab', 3]], 0, 0, 0, 0, '']), '. . x . x x .'],
   [
-    'two locks, one of another team',
+    'acquiring two locks, one outside the permitted pattern',
     command('lock.acquire', [
       1,
       [
@@ -97,61 +97,73 @@ const TABLE: [what: string, message: Message, may: string][] = [
     ]),
     '. . . . x x .',
   ],
-  ['who holds a lock', read('lock.find', ['ab']), '. . x x x x .'],
-  ['to take a lock from its holder', command('lock.revoke', ['ab', 0]), '. . . . . x .'],
-  ['permits', command('sem.acquire', [1, 'pool', 1, 0]), '. . x . x x .'],
-  ['a key of a cache', { kind: 'cache_read', correlation: 1, deadline_ms: 1, key: 'img:1', flags: 0 }, '. . x x x x .'],
+  ['reading the holders of a lock', read('lock.find', ['ab']), '. . x x x x .'],
+  ['revoking a lock', command('lock.revoke', ['ab', 0]), '. . . . . x .'],
+  ['acquiring semaphore permits', command('sem.acquire', [1, 'pool', 1, 0]), '. . x . x x .'],
   [
-    'a key that is named alike',
+    'reading a cached key',
+    { kind: 'cache_read', correlation: 1, deadline_ms: 1, key: 'img:1', flags: 0 },
+    '. . x x x x .',
+  ],
+  [
+    'reading a key that differs only in case',
     { kind: 'cache_read', correlation: 1, deadline_ms: 1, key: 'IMG:1', flags: 0 },
     '. . . x x x .',
   ],
-  ['a shared line for a near cache', command('line.take', [1, 0], { about: 'img:1' }), '. . x x x x .'],
-  ['a line that may be exclusive', command('line.take', [2, 0], { about: 'img:1' }), '. . x . x x .'],
-  ['a line to write to it', command('line.take', [3, 0], { about: 'img:1' }), '. . x . x x .'],
+  ['taking a shared cache line for a near cache', command('line.take', [1, 0], { about: 'img:1' }), '. . x x x x .'],
+  ['taking a cache line that may be exclusive', command('line.take', [2, 0], { about: 'img:1' }), '. . x . x x .'],
+  ['taking a cache line for writing', command('line.take', [3, 0], { about: 'img:1' }), '. . x . x x .'],
   [
-    'to pass for the cache of a node',
+    "opening a session as a node's cache",
     command('session.open', ['cache:n1', 10_000], { about: 'cache' }),
     '. . . . . x .',
   ],
-  ['to write a key', command('line.write', [null, 0, null], { about: 'img:1' }), '. . x . x x .'],
-  ['to move a file to another place', command('file.move', ['img/a', 'etc/a', null]), '. . . . x x .'],
-  ['to remove a file', command('file.remove', ['img/a', null]), '. . x . x x .'],
-  ['bytes of a file', { kind: 'chunk_read', correlation: 1, deadline_ms: 1, hash: HASH, fetch: true }, '. . x x x x .'],
-  ['to bring bytes', { kind: 'chunk_write', correlation: 1, hash: HASH, data: HASH, spread: true }, '. . x . x x .'],
+  ['writing a key', command('line.write', [null, 0, null], { about: 'img:1' }), '. . x . x x .'],
+  ['moving a file to another directory', command('file.move', ['img/a', 'etc/a', null]), '. . . . x x .'],
+  ['removing a file', command('file.remove', ['img/a', null]), '. . x . x x .'],
   [
-    'to raise the fence of a lock',
+    'reading a file chunk',
+    { kind: 'chunk_read', correlation: 1, deadline_ms: 1, hash: HASH, fetch: true },
+    '. . x x x x .',
+  ],
+  [
+    'writing a file chunk',
+    { kind: 'chunk_write', correlation: 1, hash: HASH, data: HASH, spread: true },
+    '. . x . x x .',
+  ],
+  [
+    'raising the fencing token of a lock',
     command('queue.enqueue', [Buffer.from('1')], { about: 'jobs', fence: 'deploy:99' }),
     '. . . . x x .',
   ],
-  ['the state of a node', admin('status'), '. . . x x x .'],
-  ['to empty the cache of a node', admin('cache', { flush: true }), '. . . . . x .'],
-  ['to cut a node off', admin('partition', { peers: null, way: 'both' }), '. . . . . x .'],
-  ['to remove a member', command('member.leave', ['n1']), '. . . . . x .'],
-  ['to make a user', command('user.set', ['eve', [['operate', '', '']], 0, HASH, 0]), '. . . . . x .'],
-  ['to keep its own session', { kind: 'keepalive', correlation: 1, session: 2 }, 'x x x x x x x'],
-  ['to keep the session of another', { kind: 'keepalive', correlation: 1, session: 3 }, '. . . . . x .'],
-  ['to end the session of another', command('session.close', [3]), '. . . . . x .'],
-  ['what a new node needs', admin('invited'), '. . . . . x x'],
+  ["reading a node's status", admin('status'), '. . . x x x .'],
+  ["flushing a node's cache", admin('cache', { flush: true }), '. . . . . x .'],
+  ['partitioning a node', admin('partition', { peers: null, way: 'both' }), '. . . . . x .'],
+  ['removing a member', command('member.leave', ['n1']), '. . . . . x .'],
+  ['creating a user', command('user.set', ['eve', [['operate', '', '']], 0, HASH, 0]), '. . . . . x .'],
+  ["a keepalive for the user's own session", { kind: 'keepalive', correlation: 1, session: 2 }, 'x x x x x x x'],
+  ["a keepalive for another user's session", { kind: 'keepalive', correlation: 1, session: 3 }, '. . . . . x .'],
+  ["closing another user's session", command('session.close', [3]), '. . . . . x .'],
+  ['the request that a joining node makes', admin('invited'), '. . . . . x x'],
   [
-    'an operation that nobody knows',
+    'an unknown operation',
     { ...(read('queue.size', []) as Extract<Message, { kind: 'read' }>), operation: 9999 },
     '. . . . . x .',
   ],
-  ['what cannot be read', { kind: 'command', correlation: 1, envelope: HASH }, '. . . . . x .'],
+  ['a malformed command', { kind: 'command', correlation: 1, envelope: HASH }, '. . . . . x .'],
 ];
 
-describe('rights', () => {
+describe('permissions', () => {
   for (const [what, message, may] of TABLE)
     describe(`for ${what}`, () => {
       const cells = may.split(' ');
       for (const [i, user] of USERS.entries())
-        it(`${cells[i] === 'x' ? 'are' : 'are not'} \`${user}\``, () => {
+        it(`${cells[i] === 'x' ? 'allows' : 'forbids'} it with the permission \`${user}\``, () => {
           expect(answer(user, message)).to.equal(cells[i] === 'x' ? undefined : 'FORBIDDEN');
         });
     });
 
-  it('are asked for by every operation but those about what is one’s own', () => {
+  it('requires a permission for every command except those on the caller’s own session', () => {
     const free = Object.entries(OPERATIONS).filter(([, { needs, form }]) => {
       try {
         return form === 'command' && needs(encode(['x', 1]), 'x') === NOTHING;
@@ -168,12 +180,12 @@ describe('rights', () => {
     ]);
   });
 
-  it('are of nobody who speaks for another', () => {
+  it('forbids a command that names another user as its principal', () => {
     const forged = command('queue.enqueue', [Buffer.from('1')], { about: 'jobs', principal: 'ben' });
     expect(answer('write all', forged)).to.equal('FORBIDDEN');
   });
 
-  it('are typed as they are shown', () => {
+  it('parses and formats permissions in the same syntax, and rejects malformed ones', () => {
     for (const text of ['write queue=jobs* key=img:* read key=conf:*', 'read all', 'operate', 'write file=a=b'])
       expect(rightsText(readRights(text.split(' ')) as never)).to.equal(text);
     for (const wrong of ['queue=jobs', 'write', 'write jobs', 'read write all', 'write queue=', 'write user=x'])
@@ -193,9 +205,9 @@ describe('the backup permission', () => {
     expect(requests.filter((request) => !isAllowed(request))).to.deep.equal([]);
   });
 
-  it('allows nothing else but keeping its own session', () => {
+  it('allows only a cache flush and its own keepalive among the other requests', () => {
     const allowed = TABLE.filter(([, message]) => isAllowed(message)).map(([what]) => what);
-    expect(allowed).to.deep.equal(['to empty the cache of a node', 'to keep its own session']);
+    expect(allowed).to.deep.equal(["flushing a node's cache", "a keepalive for the user's own session"]);
     expect(isAllowed(admin('cache', { flush: true, capacity: 1 }))).to.equal(false);
     expect(isAllowed(admin('certificate'))).to.equal(false);
   });

@@ -4,14 +4,14 @@ import { ringAnswer } from '../../node/observe/ring.js';
 import { groupOfShard, shardOf } from '../../protocol/shards.js';
 import { MapGroup } from './map-words.js';
 
-describe('what a node says of the ring', () => {
-  it('is nothing before there is one', () => {
+describe('response to the `ring` admin request', () => {
+  it('fails with NOT_FOUNDED before the cluster is bootstrapped', () => {
     expect(() => ringAnswer(new MapGroup().map, ''))
       .to.throw()
       .with.property('code', 'NOT_FOUNDED');
   });
 
-  it('is a share for each member, also for one that has come just now or is leaving', () => {
+  it("lists each member's share of the shards, including members that have just joined or are leaving", () => {
     const c = new MapGroup().found(4);
     c.join('n4');
     c.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
@@ -26,7 +26,7 @@ describe('what a node says of the ring', () => {
     });
   });
 
-  it('names the shard of a queue, its nodes, and the way there', () => {
+  it("names a queue's shard and replicas, and explains the placement", () => {
     const c = new MapGroup().found(4);
     const group = groupOfShard(shardOf('jobs', 4));
     const told = ringAnswer(c.map, 'jobs{7}');

@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import { InOrder } from '../../node/replicas/in-order.js';
 import { Requests } from '../../protocol/client/links/requests.js';
 
-describe('requests by correlation id', () => {
-  it('come back once, by the id that they were given', () => {
+describe('pending requests by correlation ID', () => {
+  it('returns a request only once for its assigned ID', () => {
     const requests = new Requests<string>();
     const ids = ['a', 'b', 'c'].map((one) => requests.add(one));
     expect(new Set(ids).size).to.equal(3);
@@ -16,7 +16,7 @@ describe('requests by correlation id', () => {
     expect([requests.size, requests.take(ids[0] ?? 0), requests.clear()]).to.deep.equal([0, undefined, []]);
   });
 
-  it('are as in a map, however they come and go', () => {
+  it('behaves like a Map under random additions and removals', () => {
     const steps = fc.array(fc.oneof(fc.constant('add' as const), fc.nat()), { maxLength: 600 });
     fc.assert(
       fc.property(steps, (todo) => {
@@ -40,7 +40,7 @@ describe('requests by correlation id', () => {
     );
   });
 
-  it('are kept however many there are', () => {
+  it('grows to hold 1,000 requests', () => {
     const requests = new Requests<number>();
     const ids = Array.from({ length: 1000 }, (_, i) => requests.add(i));
     expect(ids.filter((_, i) => i % 3 === 0).map((id) => requests.take(id))).to.deep.equal(
@@ -50,7 +50,7 @@ describe('requests by correlation id', () => {
     expect(requests.clear().slice(0, 4)).to.deep.equal([1, 2, 4, 5]);
   });
 
-  it('keep an old one while thousands of others come and go', () => {
+  it('keeps an old request while 100,000 others are added and removed', () => {
     const requests = new Requests<string>();
     const old = requests.add('old');
     for (let i = 0; i < 100_000; i++) {
@@ -61,7 +61,7 @@ describe('requests by correlation id', () => {
     expect(requests.take(old)).to.equal('old');
   });
 
-  it('are not taken for others by an id of long ago', () => {
+  it('does not match a stale ID to a newer request', () => {
     const requests = new Requests<string>();
     const gone = requests.add('gone');
     requests.take(gone);
@@ -73,8 +73,8 @@ describe('requests by correlation id', () => {
   });
 });
 
-describe('values in the order of their indexes', () => {
-  it('are as in a map, however they come and go', () => {
+describe('queue of values ordered by log index', () => {
+  it('behaves like a Map under random additions and removals', () => {
     const steps = fc.array(fc.record({ add: fc.nat(3), take: fc.nat(3) }), { maxLength: 300 });
     fc.assert(
       fc.property(steps, (todo) => {
@@ -101,7 +101,7 @@ describe('values in the order of their indexes', () => {
     );
   });
 
-  it('are kept however many there are', () => {
+  it('keeps all values in order as it grows', () => {
     const values = new InOrder<number>();
     let added = 0;
     let taken = 0;
@@ -113,7 +113,7 @@ describe('values in the order of their indexes', () => {
     expect(values.clear()).to.deep.equal(left);
   });
 
-  it('begin anew when they are cleared', () => {
+  it('accepts a lower index after it is cleared', () => {
     const values = new InOrder<string>();
     values.add(9, 'nine');
     expect(values.clear()).to.deep.equal(['nine']);
@@ -121,7 +121,7 @@ describe('values in the order of their indexes', () => {
     expect([values.take(9), values.size]).to.deep.equal([undefined, 0]);
   });
 
-  it('never fall', () => {
+  it('throws if an index is not higher than the previous index', () => {
     const values = new InOrder<string>();
     values.add(9, 'nine');
     expect(() => values.add(9, 'again')).to.throw('9 came after 9');

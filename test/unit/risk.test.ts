@@ -9,8 +9,8 @@ function fragile(critical: readonly string[], ...ids: string[]): { id: string; c
   return ids.map((id) => ({ id, critical }));
 }
 
-describe('what one more failure stops', () => {
-  it('is told without names of nodes where it holds of all that are left', () => {
+describe('summary of the risk from one more node failure', () => {
+  it('omits node names if every remaining node is critical', () => {
     const both = fragile(['n1', 'n2'], 'c', 's0');
     expect(riskOf(both, ['n1', 'n2'], 2)).to.equal('one more failure stops locks (c), queues (s0)');
     const all = fragile(['n1', 'n2'], 'c', ...shards(...Array(32).keys()));
@@ -18,7 +18,7 @@ describe('what one more failure stops', () => {
     expect(riskOf(all.slice(1), ['n1', 'n2'], 33)).to.equal('one more failure stops 32 groups (s0 s1 and 30 more)');
   });
 
-  it('names whose failure stops what, where not every one does', () => {
+  it('names the critical nodes and the Raft groups that depend on them if the nodes differ in risk', () => {
     const together = fragile(['n1', 'n2'], 'c', 's0');
     expect(riskOf(together, ['n1', 'n2', 'n3'], 2)).to.equal('losing any of n1 n2 stops locks (c), queues (s0)');
     expect(riskOf(together, ['n1', 'n2', 'n3'], 2, true)).to.equal('losing any of n1 n2 stops groups c s0');
@@ -28,7 +28,7 @@ describe('what one more failure stops', () => {
     );
   });
 
-  it('counts where many groups stand differently, the worst loss first, and leaves the names out where room is scarce', () => {
+  it('counts the Raft groups at risk per node, worst first, and omits group names in the short form', () => {
     const many = [
       ...fragile(['n2', 'n10'], ...shards(0, 1, 2)),
       ...fragile(['n2', 'n4'], ...shards(3, 4)),
@@ -40,7 +40,7 @@ describe('what one more failure stops', () => {
     expect(riskOf(many, ['n2', 'n4', 'n10'], 33, true)).to.equal('losing n2 stops 5 groups, n10 stops 4, n4 stops 3');
   });
 
-  it('does not go on for ever where there are many nodes', () => {
+  it('lists at most four nodes and summarizes the rest', () => {
     const many = Array.from({ length: 9 }, (_, nth) =>
       fragile([`n${nth + 1}`], ...shards(...Array(9 - nth).keys())),
     ).flat();
@@ -49,7 +49,7 @@ describe('what one more failure stops', () => {
     );
   });
 
-  it('is nothing where nothing is fragile', () => {
+  it('is empty if no Raft group is at risk', () => {
     expect(riskOf([], ['n1'], 33)).to.equal('');
     expect(nameGroups(['c'], 33)).to.equal('locks (c)');
   });

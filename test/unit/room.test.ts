@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { hasRoom } from '../../node/storage/lmdb.js';
 
-describe('a folder', () => {
+describe('free space check of a directory', () => {
   const { writeFileSync } = fs;
   let folder: string;
 
@@ -18,12 +18,12 @@ describe('a folder', () => {
     fs.rmSync(folder, { recursive: true });
   });
 
-  it('has room while files can be written, and keeps nothing of the trial', () => {
+  it('returns true if a file can be written, and removes its probe file', () => {
     expect(hasRoom(folder)).to.equal(true);
     expect(fs.readdirSync(folder)).to.deep.equal([]);
   });
 
-  it('has none for a user whose quota is used up, however much the disk has', () => {
+  it("returns false if the user's quota is exceeded, even if the disk has free space", () => {
     Object.assign(fs, {
       writeFileSync: (path: string) => {
         writeFileSync(path, 'a part');

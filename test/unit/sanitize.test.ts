@@ -26,31 +26,35 @@ function lettersCounted<T>(run: () => T): { readonly letters: number; readonly r
   }
 }
 
-describe('sanitize', () => {
+describe('terminal text sanitizer', () => {
   const cases: [string, string, string][] = [
-    ['leaves plain text alone', 'enqueue(1) -> 41', 'enqueue(1) -> 41'],
-    ['leaves letters of all scripts alone', 'grüße 宽字 привет', 'grüße 宽字 привет'],
-    ['takes colours out', `${ESC}[31mred${ESC}[0m`, 'red'],
-    ['takes cursor movements out', `a${ESC}[2J${ESC}[1;1Hb${ESC}7c`, 'abc'],
-    ['takes titles and links out', `a${ESC}]0;title\u0007b${ESC}]8;;http://x${ESC}\\c`, 'abc'],
-    ['takes device strings out', `a${ESC}P1$r0m${ESC}\\b${ESC}_x${ESC}\\c`, 'abc'],
-    ['takes the 8-bit forms out', 'a\u009b31mb\u009d0;t\u009cc', 'abc'],
-    ['takes control characters out', 'a\u0000\u0007\b\u007fb', 'ab'],
-    ['makes blanks of line ends and tabs', 'a\tb\r\nc\u2028d', 'a b c d'],
-    ['takes bidi overrides out', 'a\u202eb\u2066c\u200fd', 'abcd'],
-    ['takes other formats out', 'a\ufff9b\u0600c', 'abc'],
-    ['takes joiners and selectors out', 'a\u200db\ufe0fc\u200b', 'abc'],
-    ['takes joined emoji apart', '👩‍👩‍👧', '👩👩👧'],
-    ['takes skin tones off', '👋🏽', '👋'],
-    ['spells flags', '🇩🇪', 'DE'],
-    ['composes what can be composed', 'e\u0301', 'é'],
-    ['marks what it does not know', 'a\ud800b\u0378\ue000', 'a\ufffdb\ufffd\ufffd'],
-    ['keeps a few marks on a letter, not a tower of them', `a${'\u0316'.repeat(40)}b`, `a${'\u0316'.repeat(4)}b`],
-    ['drops a mark that stands alone', '\u0316x', 'x'],
+    ['leaves plain text unchanged', 'enqueue(1) -> 41', 'enqueue(1) -> 41'],
+    ['leaves non-ASCII letters unchanged', 'grüße 宽字 привет', 'grüße 宽字 привет'],
+    ['removes colour sequences', `${ESC}[31mred${ESC}[0m`, 'red'],
+    ['removes cursor movement sequences', `a${ESC}[2J${ESC}[1;1Hb${ESC}7c`, 'abc'],
+    ['removes window title and hyperlink sequences', `a${ESC}]0;title\u0007b${ESC}]8;;http://x${ESC}\\c`, 'abc'],
+    ['removes device control strings', `a${ESC}P1$r0m${ESC}\\b${ESC}_x${ESC}\\c`, 'abc'],
+    ['removes 8-bit escape sequences', 'a\u009b31mb\u009d0;t\u009cc', 'abc'],
+    ['removes control characters', 'a\u0000\u0007\b\u007fb', 'ab'],
+    ['replaces line breaks and tabs with spaces', 'a\tb\r\nc\u2028d', 'a b c d'],
+    ['removes bidirectional overrides', 'a\u202eb\u2066c\u200fd', 'abcd'],
+    ['removes other Unicode format characters', 'a\ufff9b\u0600c', 'abc'],
+    ['removes zero-width joiners and variation selectors', 'a\u200db\ufe0fc\u200b', 'abc'],
+    ['splits a joined emoji into its components', '👩‍👩‍👧', '👩👩👧'],
+    ['removes skin tone modifiers', '👋🏽', '👋'],
+    ['replaces a flag emoji with its country code', '🇩🇪', 'DE'],
+    ['composes a letter and a combining mark into one code point', 'e\u0301', 'é'],
+    [
+      'replaces lone surrogates and unassigned or private-use code points with U+FFFD',
+      'a\ud800b\u0378\ue000',
+      'a\ufffdb\ufffd\ufffd',
+    ],
+    ['keeps at most four combining marks on a letter', `a${'\u0316'.repeat(40)}b`, `a${'\u0316'.repeat(4)}b`],
+    ['drops a combining mark that has no base character', '\u0316x', 'x'],
   ];
   for (const [name, text, safe] of cases) it(name, () => expect(sanitize(text)).to.equal(safe));
 
-  it('leaves nothing that acts on a terminal, whatever comes in, and changes nothing the second time', () => {
+  it('is idempotent and leaves no control characters for arbitrary input', () => {
     const nasty = fc.constantFrom(
       ESC,
       '[',
@@ -82,7 +86,7 @@ describe('sanitize', () => {
   });
 });
 
-describe('cells', () => {
+describe('text width in terminal cells', () => {
   const widths: [string, number][] = [
     ['', 0],
     ['abc', 3],
@@ -94,9 +98,10 @@ describe('cells', () => {
     ['★●✓━', 4],
     ['한국', 4],
   ];
-  for (const [text, width] of widths) it(`counts ${width} for "${text}"`, () => expect(widthOf(text)).to.equal(width));
+  for (const [text, width] of widths)
+    it(`measures "${text}" as width ${width}`, () => expect(widthOf(text)).to.equal(width));
 
-  it('cuts to a width with a mark, never through a wide character', () => {
+  it('truncates with an ellipsis and never splits a wide character', () => {
     expect(cutTo('abcdef', 4)).to.equal('abc…');
     expect(cutTo('abcd', 4)).to.equal('abcd');
     expect(cutTo('宽字宽', 5)).to.equal('宽字…');
@@ -104,19 +109,19 @@ describe('cells', () => {
     expect(cutTo('abc', 0)).to.equal('');
   });
 
-  it('fills to a width on either side', () => {
+  it('pads to a width on the left or the right', () => {
     expect(fitTo('ab', 4)).to.equal('ab  ');
     expect(fitTo('41', 4, 'right')).to.equal('  41');
     expect(fitTo('宽字宽', 4)).to.equal('宽… ');
   });
 
-  it('breaks lines at blanks where there are some', () => {
+  it('wraps at spaces where possible', () => {
     expect(wrapTo('one two three', 8, 9)).to.deep.equal(['one two', 'three']);
     expect(wrapTo('onetwothree', 4, 9)).to.deep.equal(['onet', 'woth', 'ree']);
     expect(wrapTo('one two three four', 8, 2)).to.deep.equal(['one two', 'three f…']);
   });
 
-  it('looks at no more of a long text than it shows', () => {
+  it('segments only the visible part of a long text', () => {
     const look = lookOf({ ascii: false, colour: false });
     const long = '漢é'.repeat(8000);
     const { editor } = emptyScreen('demo', false, 0);
@@ -135,7 +140,7 @@ describe('cells', () => {
     }
   });
 
-  it('keeps to the width, whatever the text', () => {
+  it('never exceeds the requested width for arbitrary text', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }).map(sanitize), fc.integer({ min: 1, max: 12 }), (text, width) => {
         expect(widthOf(cutTo(text, width))).to.be.at.most(width);

@@ -31,41 +31,41 @@ function bomb(length: number): Buffer {
 }
 
 describe('the limits of decode', () => {
-  it('refuses the bomb of nested headers that would take gigabytes to decode', () => {
+  it('rejects nested array headers that would take gigabytes to decode', () => {
     expect(refused(bomb(256 << 10))).to.match(/nested deeper/);
     expect(() => decode(bomb(256 << 10))).to.throw(ConcordError);
   });
 
-  it('refuses wide bombs too: counts that fit the frame one by one and not together', () => {
+  it('rejects array lengths that fit the frame individually but not in total', () => {
     const wide = Buffer.alloc(200_000, 0xdc);
     for (let at = 0; at + 3 <= wide.length; at += 3) wide.writeUInt16BE(0xffff, at + 1);
     expect(refused(wide)).to.not.equal('accepted');
   });
 
-  it('refuses counts and lengths that are claimed and not there', () => {
+  it('rejects counts and lengths that exceed the input', () => {
     for (const lead of [0xdd, 0xdf, 0xdb, 0xc6])
       expect(refused(bytes(lead, 0xff, 0xff, 0xff, 0xff, 1)), lead.toString(16)).to.match(/exceeds the input/);
     expect(refused(bytes(0x92, 1))).to.match(/exceeds the input/);
     expect(refused(bytes(0x81, text('k')))).to.match(/truncated/);
   });
 
-  it('refuses every cut of a good value', () => {
+  it('rejects every truncation of a valid value', () => {
     const good = Buffer.from(msgpack.encode([1, 'text', Buffer.alloc(300), { key: [1.5, -3, null, true] }]));
     expect(refused(good)).to.equal('accepted');
     for (let length = 0; length < good.length; length++)
       expect(refused(good.subarray(0, length)), `${length} bytes`).to.not.equal('accepted');
   });
 
-  it('refuses bytes after the value', () => {
+  it('rejects trailing bytes after the value', () => {
     expect(refused(bytes(1, 2))).to.match(/after the value/);
   });
 
-  it('refuses extension types and the unused lead byte', () => {
+  it('rejects extension types and the unused lead byte', () => {
     for (const lead of [0xc1, 0xc7, 0xc8, 0xc9, 0xd4, 0xd5, 0xd6, 0xd7, 0xd8])
       expect(refused(Buffer.concat([bytes(lead), Buffer.alloc(32)])), lead.toString(16)).to.match(/type 0x/);
   });
 
-  it('refuses keys that are no strings, and __proto__ in any form of string', () => {
+  it('rejects non-string map keys, and the key __proto__ in every string encoding', () => {
     expect(refused(bytes(0x81, 1, 1))).to.match(/not a string/);
     expect(refused(bytes(0x81, 0xc4, 1, 1, 1))).to.match(/not a string/);
     const name = [...Buffer.from('__proto__')];
@@ -75,18 +75,18 @@ describe('the limits of decode', () => {
     expect(refused(bytes(0x91, 0xa9, name))).to.equal('accepted');
   });
 
-  it('refuses a map inside a map key position but takes maps as values', () => {
+  it('rejects a map as a map key but accepts it as a value', () => {
     expect(refused(bytes(0x81, 0x80, 1))).to.match(/not a string/);
     expect(refused(bytes(0x82, text('a'), 0x81, text('b'), 1, text('c'), 0x90))).to.equal('accepted');
   });
 
-  it('takes nesting up to the limit and refuses one more', () => {
+  it('accepts nesting up to the depth limit and rejects one more level', () => {
     const nested = (depth: number) => Buffer.concat([Buffer.alloc(depth, 0x91), bytes(1)]);
     expect(refused(nested(LIMITS.depth_max))).to.equal('accepted');
     expect(refused(nested(LIMITS.depth_max + 1))).to.match(/nested deeper/);
   });
 
-  it('takes items up to the limit and refuses one more', () => {
+  it('accepts items up to the limit and rejects one more', () => {
     const list = (items: number) => {
       const input = Buffer.alloc(5 + items, 1);
       input[0] = 0xdd;
@@ -97,7 +97,7 @@ describe('the limits of decode', () => {
     expect(refused(list(LIMITS.items_max))).to.match(/items/);
   });
 
-  it('refuses 64-bit integers that would be rounded', () => {
+  it('rejects 64-bit integers that would be rounded', () => {
     const integer = (lead: number, value: bigint) => {
       const input = Buffer.alloc(9);
       input[0] = lead;
@@ -112,7 +112,7 @@ describe('the limits of decode', () => {
       expect(refused(integer(0xd3, bad)), String(bad)).to.match(/2\^53/);
   });
 
-  it('lets through exactly what decodes, for random bytes', () => {
+  it('accepts random bytes only if they decode', () => {
     const random = fc.uint8Array({ maxLength: 60 }).map((input) => Buffer.from(input));
     fc.assert(
       fc.property(random, (input) => {
@@ -122,7 +122,7 @@ describe('the limits of decode', () => {
     );
   });
 
-  it('lets through whatever the encoder makes of plain values', () => {
+  it('accepts every plain value that the encoder produces', () => {
     const plain = fc.object({ values: [fc.string(), fc.integer(), fc.boolean(), fc.constant(null), fc.double()] });
     fc.assert(
       fc.property(plain, (value) => {

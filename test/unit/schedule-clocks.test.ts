@@ -90,14 +90,14 @@ function led(start: number, version = 4) {
 
 describe('late runs of a schedule', () => {
   for (const when of ['* * * * * *', 1000]) {
-    it(`are each produced after a delay of up to 5 s (${when})`, () => {
+    it(`are all produced after a delay of up to 5 s (${when})`, () => {
       const { set, pass, jobs, next } = led(0);
       set(when);
       pass(4200);
       expect([jobs(), next()]).to.deep.equal([4, 800]);
     });
 
-    it(`are replaced by one run after a longer delay, or before the rules switch (${when})`, () => {
+    it(`are coalesced into one run after a delay of over 5 s, or under the rules before 0.3.0 (${when})`, () => {
       for (const [version, delay] of [
         [4, 30_200],
         [3, 4200],
@@ -110,14 +110,14 @@ describe('late runs of a schedule', () => {
     });
   }
 
-  it('are replaced by one run if the interval is shorter than a second', () => {
+  it('are coalesced into one run if the interval is shorter than a second', () => {
     const { set, pass, jobs } = led(0);
     set(10);
     pass(1000);
     expect(jobs()).to.equal(1);
   });
 
-  it('are not lost if the cluster stops between a run and its next plan', () => {
+  it('are not lost if the cluster stops between a run and the planning of the next run', () => {
     const { set, apply, pass, jobs } = led(2 * HOUR);
     set(NIGHTLY);
     apply(dateEntry(MIDNIGHT + 3 * HOUR, false));
@@ -126,8 +126,8 @@ describe('late runs of a schedule', () => {
   });
 });
 
-describe('an every-second schedule', () => {
-  it('is planned before others that wait for a plan', () => {
+describe('a schedule that runs every second', () => {
+  it('is planned before other schedules that have no next run time yet', () => {
     const { set, store, apply, planOnce } = led(0);
     set('* * * * * *', '', false, 'pulse');
     for (const name of ['a', 'z']) store(NIGHTLY, '', false, name);
@@ -136,8 +136,8 @@ describe('an every-second schedule', () => {
   });
 });
 
-describe('a cron schedule whose clocks are set', () => {
-  it('runs at its time of day after a jump forward, while an interval keeps its pace', () => {
+describe('a cron schedule when the wall clock jumps', () => {
+  it('runs at its time of day after a jump forward, while an interval schedule is unaffected', () => {
     const { set, jump, pass, jobs } = led(-4 * HOUR);
     set(NIGHTLY);
     set(HOUR, '', false, 'interval');
@@ -147,7 +147,7 @@ describe('a cron schedule whose clocks are set', () => {
     expect(jobs()).to.equal(1);
   });
 
-  it('runs once for all times that a jump passes, or skips them if they are over a minute late', () => {
+  it('runs once for all times that a jump passes, or in skip mode not at all if over a minute late', () => {
     for (const [skips, late, expected] of [
       [false, 10 * DAY, 1],
       [true, MINUTE + 1, 0],
@@ -160,7 +160,7 @@ describe('a cron schedule whose clocks are set', () => {
     }
   });
 
-  it('is not early after a jump back', () => {
+  it('does not run early after a jump back', () => {
     for (const back of [30_000, HOUR]) {
       const { set, jump, pass, jobs } = led(3 * HOUR - 1000);
       set(NIGHTLY);
@@ -172,7 +172,7 @@ describe('a cron schedule whose clocks are set', () => {
     }
   });
 
-  it('runs at a time that comes again after a jump back, if it has not run then', () => {
+  it('runs at a time that recurs after a jump back, if it has not yet run at that time', () => {
     const { set, jump, next } = led(4 * HOUR);
     set(NIGHTLY);
     jump(-2 * HOUR);
@@ -183,9 +183,9 @@ describe('a cron schedule whose clocks are set', () => {
     ['repeats no run after a jump back of up to a minute', '* * * * * *', MINUTE, MINUTE + 1000],
     ['does not repeat a nightly run after a jump back of up to 3 hours', NIGHTLY, 3 * HOUR, DAY + 3 * HOUR],
     ['does not repeat an hourly run after a jump back of minutes', '@hourly', 5 * MINUTE, HOUR + 5 * MINUTE],
-    ['does not pause for an hour if it is frequent', '* * * * *', HOUR, MINUTE],
+    ['does not pause an every-minute schedule after a jump back of an hour', '* * * * *', HOUR, MINUTE],
     ['runs again after a jump back of more than 3 hours', NIGHTLY, 7 * HOUR, 7 * HOUR],
-    ['is not silenced by a clock that was years ahead', NIGHTLY, 1000 * DAY + HOUR, HOUR],
+    ['resumes after the correction of a clock that was years ahead', NIGHTLY, 1000 * DAY + HOUR, HOUR],
   ] as const)
     it(what, () => {
       const { set, jump, pass, elect, jobs, next } = led(3 * HOUR - 1000);
@@ -195,12 +195,12 @@ describe('a cron schedule whose clocks are set', () => {
       expect([jobs(), next()]).to.deep.equal([1, expected]);
       pass(expected - 500);
       elect();
-      expect([jobs(), next()], 'under the next leader').to.deep.equal([1, 500]);
+      expect([jobs(), next()], 'after a leader change').to.deep.equal([1, 500]);
       pass(500);
       expect(jobs()).to.equal(2);
     });
 
-  it('still runs its planned time while the clocks are unknown', () => {
+  it('still runs at its planned time while the wall-clock time is unknown', () => {
     const { set, apply, replica, jobs } = led(2 * HOUR);
     set(NIGHTLY);
     apply(dateEntry(0, false));
@@ -210,8 +210,8 @@ describe('a cron schedule whose clocks are set', () => {
   });
 });
 
-describe('a cron schedule of release 0.2.0', () => {
-  it('follows the wall clock after the rules switch', () => {
+describe('a cron schedule created by release 0.2.0', () => {
+  it('follows the wall clock after the cluster switches to the rules of 0.3.0', () => {
     const { set, elect, jump, jobs, next } = led(0, 3);
     set(NIGHTLY);
     elect(4);
@@ -220,7 +220,7 @@ describe('a cron schedule of release 0.2.0', () => {
     expect(jobs()).to.equal(1);
   });
 
-  it('is revived if a leader without its time zone has ended it', () => {
+  it('is reactivated after the upgrade if a leader that lacked its time zone had ended it', () => {
     const { store, apply, replica, elect, next } = led(0, 3);
     store(NIGHTLY, 'Europe/Berlin');
     apply(planEntry(MIDNIGHT, [['jobs', 's', replica.index, 0]]));
@@ -229,7 +229,7 @@ describe('a cron schedule of release 0.2.0', () => {
     expect(next()).to.equal(2 * HOUR);
   });
 
-  it('keeps its times if it was misread, shows the problem, and can be set again unchanged', () => {
+  it('keeps its run times if 0.2.0 misparsed its expression, reports the problem, and can be set again unchanged', () => {
     const { set, elect, check, next, problem, problems } = led(0, 3);
     set('0 12 * * ? *');
     elect(4);
@@ -239,7 +239,7 @@ describe('a cron schedule of release 0.2.0', () => {
     expect(check('0 13 * * ? *')).to.contain('AWS');
   });
 
-  it('cannot have `0/15` while a member of that release could become leader', () => {
+  it('rejects the syntax `0/15` while a 0.2.0 member could become leader', () => {
     expect(led(0, 3).check('0/15 * * * *')).to.contain('n3');
     expect(led(0).check('0/15 * * * *')).to.equal(undefined);
   });
@@ -262,7 +262,7 @@ describe('a leader that does not know the time zone of a schedule', () => {
     [3, 'Africa/Accra'],
     [4, 'Africa/Dakar'],
   ] as const)
-    it(`produces the planned run, logs the problem once, and leaves the rest to a later leader (rules ${version})`, () => {
+    it(`produces the planned run, logs the problem once, and leaves planning to a later leader (rules version ${version})`, () => {
       const { set, elect, pass, jobs, next, problem, problems } = led(0, version);
       set(NIGHTLY, zone);
       forget();
@@ -278,11 +278,11 @@ describe('a leader that does not know the time zone of a schedule', () => {
     });
 });
 
-describe('the list of queues', () => {
+describe('queue listing', () => {
   const names = ({ replica }: ReturnType<typeof led>) =>
     (replica.look('queue.list', ['', '', 10]) as ResultOf<'queue.list'>).map(([name]) => name);
 
-  it('has a queue until its last schedule is removed', () => {
+  it('includes an empty queue until its last schedule is removed', () => {
     const leader = led(0);
     for (const name of ['a', 'b', 'a']) leader.set(NIGHTLY, '', false, name);
     leader.ask(P, 'queue.unschedule', ['a']);
@@ -292,7 +292,7 @@ describe('the list of queues', () => {
     expect(leader.replica.machine.service(Queues)?.schedules.hasPlanned).to.equal(false);
   });
 
-  it('has a queue whose only setting is `keep_ms`', () => {
+  it('includes a queue whose only setting is `keep_ms`', () => {
     const leader = led(0);
     leader.ask(P, 'queue.keep', [HOUR]);
     expect(names(leader)).to.deep.equal(['jobs']);

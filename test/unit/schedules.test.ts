@@ -15,7 +15,7 @@ import { P, shard } from './work-shard.js';
 const HOUR = 3_600_000;
 const PLACE = { group: 's0', name: 'jobs' };
 
-describe('schedules', () => {
+describe('queue scheduling', () => {
   /** The queue `jobs`, and a leader whose clocks show `wall`. */
   function planned(wall = Date.parse('2026-03-28T12:00:00Z')) {
     const jobs = shard();
@@ -76,7 +76,7 @@ describe('schedules', () => {
     };
   }
 
-  it('produce each time after a span; what is said again goes on, what is changed begins anew', async () => {
+  it('produces once per interval, and restarts the timer only if an update changes the interval', async () => {
     const { set, all, pass, bodies } = planned();
     await set('tick', 'a', { every_ms: HOUR });
     pass(HOUR / 2);
@@ -91,7 +91,7 @@ describe('schedules', () => {
     expect(bodies()).to.deep.equal([]);
   });
 
-  it('produce by a calendar, in the time of a place, on the day when its clocks are put on too', async () => {
+  it('produces on a cron schedule in its time zone, including on the day that daylight saving time starts', async () => {
     const { set, all, pass, bodies } = planned();
     await set('nightly', 'clean', { cron: '0 3 * * *', timezone: 'Europe/Berlin' });
     expect((await all())[0]).to.include({ cron: '0 3 * * *', timezone: 'Europe/Berlin', next_ms: 13 * HOUR });
@@ -102,7 +102,7 @@ describe('schedules', () => {
     expect(bodies()).to.deep.equal(['clean', 'clean', 'clean']);
   });
 
-  it('do what was missed once, or leave it out, as told', async () => {
+  it('runs missed occurrences once or skips them, depending on `missed`', async () => {
     const { set, halt, pass, bodies } = planned();
     await set('once', 'a', { cron: '0 * * * *' });
     await set('skip', 'b', { cron: '0 * * * *', missed: 'skip' });
@@ -113,7 +113,7 @@ describe('schedules', () => {
     expect(bodies().sort()).to.deep.equal(['a', 'b', 'c']);
   });
 
-  it('are removed by their names, and found again after a restart', async () => {
+  it('restores schedules after a restart, and removes a schedule by name', async () => {
     const { set, ask, tables, replica, pass, bodies } = planned();
     await set('a', 1, { every_ms: HOUR });
     await set('b', 2, { cron: '@hourly' });
@@ -128,7 +128,7 @@ describe('schedules', () => {
     expect(bodies()).to.deep.equal([2]);
   });
 
-  it('are planned by the last word of their leader about what they are now', async () => {
+  it("ignores a leader's plan for an outdated, unknown or already planned schedule", async () => {
     const { replica, ask, all } = planned();
     ask(P, 'queue.schedule', ['a', Buffer.of(1), 4, '@hourly', '', 0, false]);
     const [{ made } = { made: 0 }] = replica.machine.unplanned();
@@ -141,7 +141,7 @@ describe('schedules', () => {
     expect(decodeEntry(planEntry(7, []))).to.deep.equal({ kind: 'plan', wall: 7, plans: [] });
   });
 
-  it('are rejected without exactly one of `cron` and `every_ms`, or with an unknown `missed`', async () => {
+  it('rejects a schedule without exactly one of `cron` and `every_ms`, or with an unknown `missed`', async () => {
     const { set } = planned();
     for (const wrong of [{}, { cron: '@daily', every_ms: 5 }, { every_ms: 5, missed: 'twice' as never }])
       expect(await set('a', 1, wrong).catch(({ code }) => code)).to.equal('INVALID');

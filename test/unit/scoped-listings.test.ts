@@ -45,7 +45,7 @@ describe('a listing scope', () => {
     }
   });
 
-  it('skips foreign names between and behind the permitted ones without reading them', () => {
+  it('skips unpermitted names between and after the permitted names without reading them', () => {
     const names = ['a:1', 'm', ...Array.from({ length: 5000 }, (_, i) => `m${10_000 + i}`), 'z:1'];
     const { found, visited } = scan(names, ['z:*', 'm', 'a:*']);
     expect(found).to.deep.equal(['a:1', 'm', 'z:1']);
@@ -115,7 +115,7 @@ describe('listings by a restricted user', () => {
       expect(await namesOf(operation, groups, { fence })).to.deep.equal(OWN);
     });
 
-  it("omit foreign locks from a session's locks and from the waits", async () => {
+  it("omit unpermitted locks from a session's locks and from the list of waiters", async () => {
     const held = await cluster.result(team.read('lock.list', ['*', operator.session.id, 10]));
     expect((held.value as [string][]).map(([name]) => name)).to.deep.equal(OWN);
     const waiter = await cluster.result(cluster.client('waiter'));
@@ -126,7 +126,7 @@ describe('listings by a restricted user', () => {
     expect([await waits(0), await waits(1)]).to.deep.equal([['z1'], []]);
   });
 
-  it('are forbidden without a permission of that kind', async () => {
+  it('are forbidden without a permission for the listed resource type', async () => {
     const client = await login('queues', 'write queue=*');
     expect(await codeOf(client.read('line.keys', ['', '', 10]))).to.equal('FORBIDDEN');
     expect(await codeOf(client.read('file.list', ['', '', 10]))).to.equal('FORBIDDEN');

@@ -18,8 +18,8 @@ function lines(width: number): string[] {
   );
 }
 
-describe('a table on the screen', () => {
-  it('has a column for each key, and a dash for what is void', () => {
+describe('TUI table', () => {
+  it('has a column for each key, and shows a dash for an empty value', () => {
     expect(lines(80)).to.deep.equal([
       'ID  ADDRESS         APPLIED  MISSING  SINCE  NOTE',
       'n1  127.0.0.1:7101        8  -         3.0s  -',
@@ -27,7 +27,7 @@ describe('a table on the screen', () => {
     ]);
   });
 
-  it('loses columns without content, then room between them, then ends of heads, and only then content', () => {
+  it('shrinks by dropping empty columns, then narrowing gaps, then truncating headers, and only then truncating values', () => {
     expect(lines(36)).to.deep.equal([
       'ID  ADDRESS         APPLIED  SINCE',
       'n1  127.0.0.1:7101        8   3.0s',

@@ -8,10 +8,10 @@ import { projectRoot } from '../mutations/source.js';
 
 const VERSION = /^\d+\.\d+\.\d+\n$/;
 
-describe('the programs of a checkout', () => {
+describe('executables in a source checkout', () => {
   const root = projectRoot();
 
-  it('run as `npx concord` without the registry @long', () => {
+  it('starts the CLI with `npx concord` without contacting the registry @long', () => {
     const cache = mkdtempSync(join(tmpdir(), 'concord-npx-'));
     try {
       const env = { ...process.env, npm_config_cache: cache, npm_config_offline: 'true' };
@@ -21,7 +21,7 @@ describe('the programs of a checkout', () => {
     }
   });
 
-  it('include a node that starts where `env` takes no options, as on Alpine', () => {
+  it('starts the node through /bin/sh, because `env` takes no options on Alpine', () => {
     const main = join(root, 'dist/node/main.js');
     expect(readFileSync(main, 'utf8')).to.match(/^#!\/bin\/sh\n/);
     expect(execFileSync(main, ['--version'], { encoding: 'utf8' })).to.match(VERSION);

@@ -89,7 +89,7 @@ describe('secrets and local files', () => {
     expect(inspect(await connect({ nodes: [SECRET] }).catch((thrown) => thrown))).to.not.contain(LEAK);
   });
 
-  it('keeps secrets out of the history, removes stored ones, and narrows its mode', async () => {
+  it('keeps secrets out of the history file, removes stored secrets, and restricts the file mode to 0600', async () => {
     writeFileSync(path('history'), `size\n${SECRET}\n`, { mode: 0o644 });
     const history = openHistory(path('history'));
     expect(await history.load()).to.deep.equal(['size']);
@@ -102,14 +102,14 @@ describe('secrets and local files', () => {
   });
 
   for (const kind of [BACKUP_FILE, RECORDING_FILE])
-    describe(`a ${kind.name}`, () => {
+    describe(`saving a ${kind.name}`, () => {
       const bytes = () => (kind === BACKUP_FILE ? new BackupWriter().begin('concord', 1) : recorded('size', 0));
       const write = async (name: string, force = false, read = () => Readable.from([bytes()])) =>
         savePrivate(read, await destinationOf(name, path(name)), { kind, force }).catch(
           (error: Error) => error.message,
         );
 
-      it('has mode 0600, also if it replaces an older one with a wider mode', async () => {
+      it('sets mode 0600, even when replacing an older file with a wider mode', async () => {
         await write('file');
         expect(modeOf('file')).to.equal(0o600);
         chmodSync(path('file'), 0o664);
@@ -124,7 +124,7 @@ describe('secrets and local files', () => {
         expect([await write('link', true), modeOf('notes')]).to.deep.equal([undefined, 0o600]);
       });
 
-      it('does not replace a file that appears while it is written', async () => {
+      it('does not replace an unrelated file that appears during the write', async () => {
         const read = () => {
           expect(readdirSync(folder).map(modeOf)).to.deep.equal([0o600]);
           writeFileSync(path('file'), 'text');

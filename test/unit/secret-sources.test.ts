@@ -34,7 +34,7 @@ describe('parsing a secret', () => {
     expect(parseSecrets(bytes, 'it').map(({ text }) => text)).to.deep.equal([SECRET, NEXT]);
   });
 
-  it('names the source and the cause in one line, without the value', () => {
+  it('reports the source and the cause of an error in one line, without the secret', () => {
     const cases: [unknown, string][] = [
       [' \n', 'is empty'],
       [utf16('\uFEFF'), 'is empty'],
@@ -79,7 +79,7 @@ describe('the secret store', () => {
     'returns no secret': [async () => undefined, 'got undefined'],
   };
   for (const [name, [failing, cause]] of Object.entries(failures))
-    it(`warns once and recovers if the function ${name}`, async () => {
+    it(`warns once and recovers if the source function ${name}`, async () => {
       source = failing;
       expect((await refresh())?.message).to.contain(cause);
       await refresh();
@@ -90,14 +90,14 @@ describe('the secret store', () => {
       expect([await refresh(), store.problem, store.current[0].text]).to.deep.equal([null, undefined, NEXT]);
     });
 
-  it('shares one call of an async function among concurrent connections', async () => {
+  it('shares one call of an async source function among concurrent refreshes', async () => {
     let calls = 0;
     source = async () => (++calls === 1 ? NEXT : '');
     expect(await Promise.all([refresh(), refresh(), refresh()])).to.deep.equal([null, null, null]);
     expect(calls).to.equal(1);
   });
 
-  it('uses a result that arrives after its timeout, unless a newer one has arrived', async () => {
+  it('uses a result that arrives after its timeout, unless a newer result has arrived', async () => {
     const returns: ((text: string) => void)[] = [];
     source = () => new Promise((resolve) => returns.push(resolve));
     await refresh();
@@ -110,7 +110,7 @@ describe('the secret store', () => {
     expect(store.current[0].text).to.equal(NEXT);
   });
 
-  it('does not call back after a cancellation', async () => {
+  it('does not call back after a refresh is cancelled', async () => {
     let isCalled = false;
     store.refresh(() => (isCalled = true)).cancel();
     await refresh();
@@ -127,7 +127,7 @@ describe('--secret-file', () => {
   });
   after(() => rmSync(folder, { recursive: true }));
 
-  it('names the file and the cause if the file is missing, a directory or endless', () => {
+  it('reports the file and the cause if the file is missing, a directory or too large', () => {
     expect(() => identityOf(join(folder, 'none'))).to.throw(/secret file .*none cannot be read: no such file/);
     expect(() => identityOf(folder)).to.throw('it is a directory');
     expect(() => identityOf('/dev/zero')).to.throw('larger than 64 KiB');

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';
 import { type Asked, LockGroup, type Party, threeParties } from './lock-words.js';
 
-describe('a semaphore', () => {
+describe('semaphore service', () => {
   let { group, a, b } = threeParties();
 
   beforeEach(() => {
@@ -17,7 +17,7 @@ describe('a semaphore', () => {
   const release = (of: Party, permits: number, owner = 1): Asked => of.run('sem.release', [owner, 'pool', permits]);
   const find = (): unknown => group.c.look('sem.find', ['pool']);
 
-  it('gives permits while there are some, and tells of who has them', () => {
+  it('grants permits while enough are free, and lists their holders', () => {
     expect(acquire(a, 2).now).to.deep.equal([3, 1, 2]);
     expect(acquire(b, 1, 0, 9).now).to.deep.equal([3, 0, 1]);
     expect(acquire(b, 1).now).to.equal('WOULD_BLOCK');
@@ -31,10 +31,10 @@ describe('a semaphore', () => {
       0,
     ]);
     expect(release(a, 1).now).to.deep.equal([3, 1, 1]);
-    expect(acquire(a, 1).now, 'more to the same owner').to.deep.equal([3, 0, 2]);
+    expect(acquire(a, 1).now, 'a second acquire by the same owner').to.deep.equal([3, 0, 2]);
   });
 
-  it('lets nobody pass one who asks for more', () => {
+  it('does not let a small request overtake an earlier, larger request', () => {
     acquire(a, 2);
     const many = acquire(b, 2, 1000);
     const few = acquire(b, 1, 1000, 2);
@@ -45,7 +45,7 @@ describe('a semaphore', () => {
     expect(few.now).to.deep.equal([3, 0, 1]);
   });
 
-  it('tells who gets none what is free, and who is before them', () => {
+  it('reports the free permits and the holders or earlier waiters when a request fails', () => {
     acquire(a, 2);
     const none = acquire(b, 2, 100);
     const taken = `semaphore pool has 1 of 3 permits free: anna (session ${a.session}) holds 2`;
@@ -59,7 +59,7 @@ describe('a semaphore', () => {
     expect(none.message).to.equal(`${taken}; timed out waiting for 2`);
   });
 
-  it('tells of many holders the first ones', () => {
+  it('names only the first two holders in an error message', () => {
     for (const owner of [1, 2, 3]) acquire(a, 1, 0, owner);
     const each = `anna (session ${a.session}) holds 1`;
     expect(acquire(b, 1).message).to.equal(
@@ -67,29 +67,29 @@ describe('a semaphore', () => {
     );
   });
 
-  it('goes on to the next when one in front gives up, is late, or its session ends', () => {
+  it('serves the next waiter when the first waiter cancels, times out or loses its session', () => {
     acquire(a, 2);
-    for (const leaves of ['gives up', 'is late', 'ends']) {
+    for (const leaves of ['cancels', 'times out', 'ends']) {
       const one = group.session();
       const many = acquire(one, 3, 100);
       const few = acquire(b, 1, 1000);
-      if (leaves === 'gives up') one.giveUp(many);
+      if (leaves === 'cancels') one.giveUp(many);
       else if (leaves === 'ends') group.expire(one);
       else group.wait(100);
-      expect(many.now, leaves).to.equal(leaves === 'is late' ? 'LOCK_TIMEOUT' : 'PENDING');
+      expect(many.now, leaves).to.equal(leaves === 'times out' ? 'LOCK_TIMEOUT' : 'PENDING');
       expect(few.now, leaves).to.deep.equal([3, 0, 1]);
       release(b, 1);
     }
   });
 
-  it('gets the permits of an ended session back, in the same entry', () => {
+  it('releases the permits of an expired session in the same log entry', () => {
     acquire(a, 3);
     const waiting = acquire(b, 2, 1000);
     group.expire(a);
     expect(waiting.now).to.deep.equal([3, 1, 2]);
   });
 
-  it('may be given another size: more serves those in line, less takes none away', () => {
+  it('serves waiters when the limit is raised, and revokes no permits when it is lowered', () => {
     acquire(a, 3);
     const waiting = acquire(b, 2, 1000);
     expect(b.run('sem.set', ['pool', 5]).now).to.deep.equal([5, 0, 5]);
@@ -97,14 +97,14 @@ describe('a semaphore', () => {
     const much = acquire(b, 4, 1000);
     const little = acquire(b, 1, 1000, 2);
     expect(b.run('sem.set', ['pool', 2]).now).to.deep.equal([2, 0, 5]);
-    expect([much.now, little.now], 'who can never be served is told').to.deep.equal(['INVALID', 'PENDING']);
+    expect([much.now, little.now], 'a request above the new limit is rejected').to.deep.equal(['INVALID', 'PENDING']);
     release(a, 3);
     expect(little.now).to.equal('PENDING');
     release(b, 1);
     expect(little.now).to.deep.equal([2, 0, 1]);
   });
 
-  it('goes when its size is 0 and nobody has or wants a permit', () => {
+  it('deletes a semaphore once its limit is 0 and it has no holders or waiters', () => {
     acquire(a, 1);
     expect(b.run('sem.set', ['pool', 0]).now).to.deep.equal([0, 0, 1]);
     expect(acquire(b, 1).now).to.equal('INVALID');
@@ -114,8 +114,8 @@ describe('a semaphore', () => {
     expect(group.kept()).to.deep.equal({});
   });
 
-  it('refuses what makes no sense', () => {
-    expect(acquire(a, 4, 1000).now, 'more than there are').to.equal('INVALID');
+  it('rejects invalid arguments, unknown semaphores and a release by a non-holder', () => {
+    expect(acquire(a, 4, 1000).now, 'more permits than the limit').to.equal('INVALID');
     expect(acquire(a, 0).now).to.equal('INVALID');
     expect(release(a, 0).now).to.equal('INVALID');
     expect(release(a, 1).now).to.equal('NOT_HOLDER');
@@ -127,7 +127,7 @@ describe('a semaphore', () => {
       expect(a.run(name, ['?'] as never).now, name).to.equal('INVALID');
   });
 
-  it('is one of so many, held by so many, waited for by so many', () => {
+  it('enforces the limits on semaphores, holders and waiters', () => {
     const semaphores = { ...SEMAPHORE_LIMITS, semaphores_max: 1, semaphore_holders_max: 2, semaphore_waiters_max: 1 };
     const few = new LockGroup({}, { semaphores });
     const one = few.session();
@@ -141,7 +141,7 @@ describe('a semaphore', () => {
     expect(one.run('sem.acquire', [2, 'pool', 1, 100]).now).to.equal('WAIT_LIMIT');
   });
 
-  it('never gives more than there are, whatever is done, and is empty in the end', () => {
+  it('never exceeds the limit under random operations, and holds no permits after all sessions end', () => {
     const step = fc.record({
       what: fc.constantFrom('acquire', 'acquire', 'acquire', 'release', 'release', 'size', 'wait', 'end', 'void'),
       party: fc.nat(2),
@@ -181,7 +181,7 @@ describe('a semaphore', () => {
           expect(held).to.be.at.most(most);
           expect(free).to.equal(Math.max(0, limit - held));
           expect(waiting).to.equal(any.coordination.machine.holdings().semaphore_waiters?.held);
-          if (free >= 3) expect(waiting, 'nobody waits in vain').to.equal(0);
+          if (free >= 3) expect(waiting, 'no request waits while enough permits are free').to.equal(0);
         }
         any.expire(...parties);
         expect(any.kept()).to.deep.equal({ semaphores: 1 });

@@ -6,7 +6,7 @@ import { reply } from '../terminal/screen-world.js';
 const lock = { lock: 'deploy', mode: 'x', token: 8, session: 7 };
 const RM_TOLD = 'deleted img/logo.png; for 24 hours, `revert` can restore a version listed by `versions img/logo.png`';
 
-describe('the answer to a command', () => {
+describe('success message of a command', () => {
   for (const [line, result, told] of [
     ['enqueue 5', { queue: 'default', id: 12 }, 'added message 12 to queue default'],
     [
@@ -40,18 +40,18 @@ describe('the answer to a command', () => {
     ['heal', { faults: [] }, 'no active faults'],
     ['use auto', { node: 'auto' }, 'commands now go to the current leader'],
   ] as const) {
-    it(`of \`${line}\` says "${told}"`, () => {
+    it(`formats the result of \`${line}\` as "${told}"`, () => {
       expect(sentenceOf(reply(line, result))).to.equal(told);
     });
   }
 
-  it('says what was not there', () => {
+  it('reports an empty queue or a missing key', () => {
     const none = { found: false } as const;
     expect(sentenceOf(reply('dequeue', null, none))).to.equal('queue default is empty');
     expect(sentenceOf(reply('read city', null, none))).to.equal('key city does not exist');
   });
 
-  it('is the result itself where that says all', () => {
+  it('is empty if the result needs no explanation or the command is unknown', () => {
     expect(sentenceOf(reply('nodes', [{ id: 'n1' }]))).to.equal('');
     expect(sentenceOf(reply('get notes.txt -', { size: 5, from: 'n2', text: 'hello' }))).to.equal('');
     expect(sentenceOf(reply('no such word', 5))).to.equal('');

@@ -4,8 +4,8 @@ import type { SessionRow } from '../../node/observe/state.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { lead } from '../simulation/words.js';
 
-describe('the rows of sessions', () => {
-  it('count the locks that each holds, and its commands that wait', async () => {
+describe('session listing', () => {
+  it("counts each session's held locks and waiting commands", async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start(...cluster.ids);
     await lead(cluster, 'n1', 'c', 's0');

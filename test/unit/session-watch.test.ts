@@ -10,7 +10,7 @@ const TTL_MS = 10_000;
 /** Cluster time may run late by this much, and ends are looked for in intervals. */
 const SLACK_MS = 300;
 
-describe('the watch over sessions', () => {
+describe('session expiry on the leader', () => {
   let world: GroupsWorld;
   let client: Listener;
   let correlation: number;
@@ -40,7 +40,7 @@ describe('the watch over sessions', () => {
     expect(client.said[asked]).to.equal(true);
   }
 
-  it('ends a session that is silent for its TTL, not before', () => {
+  it('expires a session that is idle for its TTL, and not earlier', () => {
     const session = world.open('n1', TTL_MS);
     world.pass(TTL_MS - SLACK_MS);
     expect(alive(session)).to.equal(true);
@@ -48,7 +48,7 @@ describe('the watch over sessions', () => {
     expect(alive(session)).to.equal(false);
   });
 
-  it('counts from the last sign of life', () => {
+  it('measures the TTL from the last keepalive', () => {
     const [kept, silent] = [world.open('n1', TTL_MS), world.open('n1', TTL_MS)];
     for (let i = 0; i < 5; i++) {
       world.pass(TTL_MS - SLACK_MS);
@@ -60,7 +60,7 @@ describe('the watch over sessions', () => {
     expect(alive(kept)).to.equal(false);
   });
 
-  it('asks the others at once only for a client that does not know yet whether it lives, or was silent for long', () => {
+  it('starts an immediate heartbeat round only for a first keepalive or after a long idle period', () => {
     const session = world.open('n1', TTL_MS);
     const { multi } = world.node('n1');
     const roundsFor = () => {
@@ -75,7 +75,7 @@ describe('the watch over sessions', () => {
     expect([first, second, roundsFor()]).to.deep.equal([1, 0, 1]);
   });
 
-  it('keeps no cache alive that somebody wants gone', () => {
+  it("does not renew a cache's session that another client has asked to close", () => {
     const session = world.open('n1', TTL_MS, 'cache:n1');
     const close = commandEntry(envelopeOf('c', world.open('n1', TTL_MS), 1, 'session.close', [session]));
     world.replica('n1', 'c').propose(proposalOf(close, LEAVING_SINCE), null);
@@ -88,7 +88,7 @@ describe('the watch over sessions', () => {
     expect(alive(session)).to.equal(false);
   });
 
-  it('counts no part of a millisecond too much', () => {
+  it('does not expire a session a fraction of a millisecond early', () => {
     const session = world.open('n1', TTL_MS);
     world.pass(100);
     world.now += 0.9;
@@ -102,7 +102,7 @@ describe('the watch over sessions', () => {
     expect(alive(session)).to.equal(false);
   });
 
-  it('counts the TTL of each session by itself', () => {
+  it("applies each session's own TTL", () => {
     const [short, long] = [world.open('n1', 1000), world.open('n1', 30_000)];
     world.pass(1000 + SLACK_MS);
     expect([alive(short), alive(long)]).to.deep.equal([false, true]);
@@ -110,7 +110,7 @@ describe('the watch over sessions', () => {
     expect(alive(long)).to.equal(false);
   });
 
-  it('counts as time goes while nothing else happens, however long the election timeout', () => {
+  it('expires sessions on time in an idle cluster with a long election timeout', () => {
     world = new GroupsWorld(['n1'], { election_ms: 60_000 });
     world.until(() => world.replica('n1', 'c').raft.settled, 200_000);
     const [kept, silent] = [world.open('n1', TTL_MS), world.open('n1', TTL_MS)];
@@ -124,7 +124,7 @@ describe('the watch over sessions', () => {
     expect(alive(kept)).to.equal(false);
   });
 
-  it('counts in cluster time: nobody ends because the cluster stood still', () => {
+  it('measures the TTL in cluster time, so a paused cluster expires no sessions', () => {
     // Alone a node goes on leading when it wakes up.
     begin(['n1']);
     const session = world.open('n1', 1000);
@@ -135,28 +135,28 @@ describe('the watch over sessions', () => {
     }
   });
 
-  it('looks through many sessions in turn, and ends all of them', () => {
+  it('scans over 10,000 sessions incrementally and expires all of them', () => {
     begin(['n1']);
     const sessions = world.openMany('n1', 10_001, 1000);
     world.until(() => !sessions.some((session) => alive(session)));
   });
 
-  it('answers SESSION_EXPIRED when there is no such session, and nothing but the leader from others', () => {
+  it('responds to a keepalive with SESSION_EXPIRED for an unknown session, and with NOT_LEADER on a follower', () => {
     const asked = ask(12345);
     world.until(() => client.said[asked] !== undefined);
     const elsewhere = ask(12345, 'n2');
     expect(client.said).to.deep.equal({ [asked]: 'SESSION_EXPIRED', [elsewhere]: 'NOT_LEADER' });
   });
 
-  it('acknowledges nothing while the end of that session is on its way', () => {
+  it("responds to a keepalive with RETRY while the session's expiry is uncommitted", () => {
     const session = world.open('n1', TTL_MS);
     world.pass(TTL_MS - SLACK_MS);
     for (const id of ['n2', 'n3']) world.stalled.add(`${id}/c`);
     world.pass(2 * SLACK_MS);
-    expect(alive(session), 'it is proposed and not committed').to.equal(true);
+    expect(alive(session), 'the expiry is proposed but not committed').to.equal(true);
     const asked = ask(session);
     world.until(() => client.said[asked] !== undefined);
-    expect(client.said[asked], 'neither that it lives nor that it ended').to.equal('RETRY');
+    expect(client.said[asked], 'the session is reported as neither alive nor expired').to.equal('RETRY');
     expect(alive(session)).to.equal(true);
     world.stalled.clear();
     world.turn();
@@ -166,7 +166,7 @@ describe('the watch over sessions', () => {
     expect(client.said[again]).to.equal('SESSION_EXPIRED');
   });
 
-  it('acknowledges nothing that no majority has confirmed', () => {
+  it('does not acknowledge a keepalive until a majority confirms the leadership', () => {
     const session = world.open('n1', TTL_MS);
     for (const id of ['n2', 'n3']) world.unreached.add(`${id}/c`);
     const asked = ask(session);
@@ -176,7 +176,7 @@ describe('the watch over sessions', () => {
     expect(client.said[asked]).to.be.oneOf(['NO_LEADER', 'NOT_LEADER']);
   });
 
-  it('acknowledges nothing before the first entry of its term is committed', () => {
+  it("does not acknowledge a keepalive before the first entry of the leader's term is committed", () => {
     const session = world.open('n1', TTL_MS);
     const { raft } = world.replica('n2', 'c');
     // From its election on nothing becomes durable anywhere.
@@ -194,7 +194,7 @@ describe('the watch over sessions', () => {
     expect(client.said[asked]).to.equal(true);
   });
 
-  it('counts anew under a new leader', () => {
+  it('restarts the TTL under a new leader', () => {
     const session = world.open('n1', TTL_MS);
     world.pass(TTL_MS - SLACK_MS);
     world.lead('n2', 'c');
@@ -204,7 +204,7 @@ describe('the watch over sessions', () => {
     expect(['n1', 'n2', 'n3'].map((id) => alive(session, id))).to.deep.equal([false, false, false]);
   });
 
-  it('knows nothing of who was alive once it leads no more', () => {
+  it('discards its keepalive times when it loses the leadership', () => {
     const session = world.open('n1', TTL_MS);
     world.pass(100);
     expect(world.node('n1').watch.silence(session)).to.be.a('number');
@@ -213,7 +213,7 @@ describe('the watch over sessions', () => {
     expect(world.node('n1').watch.dueIn()).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('proposes an end again that was not taken', () => {
+  it('retries an expiry proposal that was rejected', () => {
     begin(['n1', 'n2', 'n3'], 0);
     const session = world.open('n1', TTL_MS);
     world.pass(TTL_MS - SLACK_MS);
@@ -223,7 +223,7 @@ describe('the watch over sessions', () => {
     world.pass(2 * SLACK_MS);
     world.stalled.clear();
     world.pass(SLACK_MS);
-    expect(alive(session), 'the proposal was refused').to.equal(true);
+    expect(alive(session), 'the proposal was rejected').to.equal(true);
     world.pass(2500);
     expect(alive(session)).to.equal(false);
   });

@@ -17,8 +17,8 @@ function coordination(limits: { sessions_max?: number } = {}) {
   return { tables, machine, sessions, c, open, opened: (client?: string, ttl?: number) => open(client, ttl) as number };
 }
 
-describe('sessions', () => {
-  it('are named by the index of the entry that opened them', () => {
+describe('session service', () => {
+  it('uses the index of the opening log entry as the session ID', () => {
     const { c, sessions, open } = coordination();
     c.index = 41;
     c.time = 5000;
@@ -28,18 +28,18 @@ describe('sessions', () => {
     expect(sessions.alive(41)).to.equal(false);
   });
 
-  it('of caches end by their TTLs when another client closes them: until their clocks say so they go on with their hits', () => {
+  it("leaves a cache's session to expire by TTL if another client closes it, because the cache may still serve hits", () => {
     const { c, sessions, opened } = coordination();
     const [cache, other, next] = [opened('cache:n1'), opened('cli-1'), opened('cache:n1')];
     expect(c.ask(other, 1, 'session.close', [cache])).to.equal(true);
     expect([sessions.alive(cache), sessions.isLeaving(cache)]).to.deep.equal([true, true]);
-    expect(c.ask(next, 1, 'session.close', [cache]), 'the next life of the same node').to.equal(true);
+    expect(c.ask(next, 1, 'session.close', [cache]), 'closed by the next instance of the same node').to.equal(true);
     expect([sessions.alive(cache), sessions.isLeaving(cache)]).to.deep.equal([false, false]);
-    expect(c.ask(next, 2, 'session.close', [next]), 'its own').to.equal(true);
+    expect(c.ask(next, 2, 'session.close', [next]), 'closed by itself').to.equal(true);
     expect(sessions.alive(next)).to.equal(false);
   });
 
-  it('of caches are told from those of clients that are called like them, once all members know how', () => {
+  it('distinguishes cache sessions from client sessions with the same name, once all members support it', () => {
     const { c, sessions, opened } = coordination();
     const open = (name: string) => c.ask(0, 0, 'session.open', ['cache:n1', 10_000], { name }) as number;
     const before = opened('cache:n1');
@@ -51,10 +51,12 @@ describe('sessions', () => {
     expect([sessions.alive(client), sessions.isLeaving(cache)]).to.deep.equal([false, true]);
     const namesake = open('');
     c.ask(namesake, 1, 'session.close', [before]);
-    expect(sessions.isLeaving(before), 'it cannot know that the other is gone').to.equal(true);
+    expect(sessions.isLeaving(before), 'a client with the same name cannot know that the cache has stopped').to.equal(
+      true,
+    );
   });
 
-  it('are listed in the order of their ids', () => {
+  it('lists sessions in ID order', () => {
     const { c, sessions, opened } = coordination();
     const ids = [opened('a', 1000), opened('b', 3_600_000), opened('a', 2000)];
     expect(c.look('session.list', [])).to.deep.equal([
@@ -69,21 +71,21 @@ describe('sessions', () => {
     ]);
   });
 
-  it('list no more than what fits a frame', () => {
+  it('lists no more sessions than fit in a frame', () => {
     const { c, opened } = coordination();
     for (let i = 0; i <= ROWS_MAX; i++) opened('é'.repeat(255));
     expect(c.look('session.list', [])).to.have.length(ROWS_MAX);
   });
 
   for (const ttl of [0, 999, 3_600_001, 4_294_967_295]) {
-    it(`are refused with a TTL of ${ttl} ms`, () => {
+    it(`rejects a TTL of ${ttl} ms`, () => {
       const { open, sessions } = coordination();
       expect(open('cli-1', ttl)).to.equal('INVALID');
       expect(sessions.size).to.equal(0);
     });
   }
 
-  it('are refused under a name that cannot be shown', () => {
+  it('rejects a client name that is empty or not printable', () => {
     const { open, sessions } = coordination();
     for (const name of ['', 'a\u001b[2J', 'a\nb', 'a\u202eb', 'a\u0085b', 'a\u200bb']) {
       expect(open(name), JSON.stringify(name)).to.equal('INVALID');
@@ -93,7 +95,7 @@ describe('sessions', () => {
     expect(open('Ünïcödé 🚀')).to.be.a('number');
   });
 
-  it('are refused above their number, and welcome again when others have ended', () => {
+  it('rejects new sessions at the session limit until another session ends', () => {
     const { open, opened, c } = coordination({ sessions_max: 2 });
     const first = opened();
     opened();
@@ -102,7 +104,7 @@ describe('sessions', () => {
     expect(open()).to.be.a('number');
   });
 
-  it('close themselves, once: the repeat finds no session', () => {
+  it('lets a session close itself, and responds to a retry with SESSION_EXPIRED', () => {
     const { c, sessions, opened } = coordination();
     const id = opened();
     const applied = c.run(id, 1, 'session.close', [id]);
@@ -114,7 +116,7 @@ describe('sessions', () => {
     expect(c.ask(id, 1, 'session.close', [id])).to.equal('SESSION_EXPIRED');
   });
 
-  it('close one another, and a repeat of the order closes nothing more', () => {
+  it('lets a session close another session, and deduplicates a retry', () => {
     const { c, sessions, opened } = coordination();
     const [mine, other] = [opened(), opened()];
     expect(c.run(mine, 1, 'session.close', [other])).to.deep.include({ ended: [other] });
@@ -122,11 +124,11 @@ describe('sessions', () => {
     const repeat = c.run(mine, 1, 'session.close', [other]);
     expect(answer(repeat.outcome)).to.equal(true);
     expect(repeat.ended).to.deep.equal([]);
-    expect(c.ask(mine, 2, 'session.close', [other]), 'there is none any more').to.equal(false);
+    expect(c.ask(mine, 2, 'session.close', [other]), 'the other session no longer exists').to.equal(false);
     expect(c.ask(other, 1, 'session.close', [mine])).to.equal('SESSION_EXPIRED');
   });
 
-  it('expire by an entry, those that are still open', () => {
+  it('ends only the open sessions that an expiry entry lists', () => {
     const { c, opened, sessions } = coordination();
     const [closed, expired, alive] = [opened(), opened(), opened()];
     c.run(closed, 1, 'session.close', [closed]);
@@ -136,7 +138,7 @@ describe('sessions', () => {
     expect([...sessions.all()].map(({ id }) => id)).to.deep.equal([alive]);
   });
 
-  it('never come back', () => {
+  it('rejects every command of an expired session', () => {
     const { c, opened } = coordination();
     const id = opened();
     c.ask(id, 1, 'session.close', [999]);
@@ -145,7 +147,7 @@ describe('sessions', () => {
     expect(c.machine.outcome(id, 1)).to.equal(undefined);
   });
 
-  it('leave no row behind', () => {
+  it('leaves no rows after a session closes', () => {
     const { c, opened, tables } = coordination();
     const empty = tables.fingerprint();
     const id = opened();
@@ -154,17 +156,17 @@ describe('sessions', () => {
     expect(tables.fingerprint()).to.equal(empty);
   });
 
-  it('run commands of `c` exactly once, as in any group', () => {
+  it('applies sequence number checks in the coordination group, as in a shard', () => {
     const { c, opened } = coordination();
     const [mine, other] = [opened(), opened()];
-    expect(c.machine.hasLane(mine), 'without a command so far').to.equal(true);
+    expect(c.machine.hasLane(mine), 'before the first command').to.equal(true);
     expect(c.ask(mine, 2, 'session.close', [other])).to.equal('LANE_GAP');
     expect(c.ask(mine, 1, 'lane.void', [])).to.equal('VOID');
     expect(c.ask(mine, 1, 'session.close', [other])).to.equal('VOID');
     expect(c.ask(mine, 2, 'session.close', [other])).to.equal(true);
   });
 
-  it('are opened outside of any session and lane', () => {
+  it('accepts only `session.open` without a session, and rejects it within a session', () => {
     const { c, opened } = coordination();
     const id = opened();
     expect(c.ask(id, 1, 'session.open', ['cli-2', 10_000])).to.equal('INVALID');
@@ -172,7 +174,7 @@ describe('sessions', () => {
     expect(c.ask(0, 0, 'session.close', [id])).to.equal('INVALID');
   });
 
-  it('are no matter of a sweep', () => {
+  it('ignores a sweep entry in the coordination group', () => {
     const { c, opened, sessions } = coordination();
     const id = opened();
     expect(c.apply(sweepEntry(1000, [id])).ended).to.deep.equal([]);
@@ -180,7 +182,7 @@ describe('sessions', () => {
     expect(c.machine.ignored).to.equal(1);
   });
 
-  it('go on from the rows that are there', () => {
+  it('restores sessions and cached responses from existing rows', () => {
     const { c, opened, tables } = coordination();
     const id = opened();
     c.ask(id, 1, 'session.close', [999]);
@@ -189,7 +191,7 @@ describe('sessions', () => {
     expect(answer(machine.outcome(id, 1))).to.equal(false);
   });
 
-  it('take no argument for another', () => {
+  it('rejects malformed arguments, a read sent as a command, and a command sent as a read', () => {
     const { c, opened } = coordination();
     const id = opened();
     const wrong = envelopeOf('c', id, 1, 'session.list', []);
@@ -199,7 +201,7 @@ describe('sessions', () => {
     expect(c.look('session.list', [1] as never)).to.equal('INVALID');
   });
 
-  it('are opened on a disk that is nearly full too: nothing can be taken out without one', () => {
+  it('allows session operations on a nearly full disk, because deleting data requires a session', () => {
     const names = ['session.open', 'session.close', 'lane.void', 'lane.confirm'] as const;
     expect(names.filter((name) => OPERATIONS[name].grows(Buffer.alloc(0)))).to.deep.equal([]);
   });

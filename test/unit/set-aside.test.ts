@@ -4,7 +4,7 @@ import { setAside } from '../../node/storage/folder.js';
 import type { FileError } from '../../node/world/world.js';
 import { FOLDER, LogWorld, run, summary } from './log-world.js';
 
-describe('a damaged log that is set aside', () => {
+describe('quarantine of a corrupt log directory', () => {
   let world: LogWorld;
   beforeEach(() => {
     world = new LogWorld().open();
@@ -22,7 +22,7 @@ describe('a damaged log that is set aside', () => {
   };
   const paths = () => world.disk.paths().filter((path) => path.endsWith('0000000001.log'));
 
-  it('keeps its files as they are, and makes place for a new one', () => {
+  it('keeps the files unchanged and lets a new log start', () => {
     const damaged = world.contents(1);
     expect(world.refusal().code).to.equal('ROT');
     const { path } = aside();
@@ -32,7 +32,7 @@ describe('a damaged log that is set aside', () => {
     expect(world.disk.contents(`${path}/0000000001.log`).equals(damaged)).to.equal(true);
   });
 
-  it('never takes the place of another', () => {
+  it('never overwrites an earlier quarantined directory', () => {
     for (const number of [1, 2, 3]) {
       expect(aside()).to.deep.equal({ error: null, path: `${FOLDER}.damaged-${number}` });
       world.open().kill();
@@ -40,7 +40,7 @@ describe('a damaged log that is set aside', () => {
     expect(paths()).to.have.length(4);
   });
 
-  it('is there under the old name or the new one, wherever the power goes', () => {
+  it('leaves the directory under either its old or its new name after a power failure at any step', () => {
     for (let steps = 0; steps < 5; steps++)
       for (const fate of ['lost', 'kept'] as const) {
         const before = paths().length;
@@ -52,14 +52,14 @@ describe('a damaged log that is set aside', () => {
       }
   });
 
-  it('need not be there', () => {
+  it('succeeds without a path if the directory does not exist', () => {
     aside();
     expect(aside()).to.deep.equal({ error: null, path: null });
     world = new LogWorld();
     expect(aside()).to.deep.equal({ error: null, path: null });
   });
 
-  it('stays where it is when the disk fails, which is told', () => {
+  it('reports a disk error and leaves the directory in place', () => {
     for (const operation of ['list', 'rename', 'syncFolder'] as const) {
       world.disk.faults.fail({ operation, code: 'EIO' });
       expect(aside().error?.code, operation).to.equal('EIO');

@@ -48,18 +48,18 @@ describe('settings input', () => {
   }
 
   describe('relative paths', () => {
-    it('count from the file that contains them', () => {
+    it('resolve against the directory of the settings file that contains them', () => {
       const paths = { data: 'd', cert: 'c', key: 'k', ca: 'a', from: 'f', log_file: 'l' };
       const { config } = read(paths);
       for (const [name, path] of Object.entries(paths)) expect(config).to.have.property(name, join(root, 'conf', path));
     });
 
-    it('count from the working directory in a flag or a variable', () => {
+    it('resolve against the working directory if given in a flag or an environment variable', () => {
       const { config } = read({}, { CONCORD_NODE_LOG_FILE: 'l' }, ['--data', 'd']);
       expect(config).to.include({ data: join(root, 'd'), log_file: join(root, 'l') });
     });
 
-    it('do not include the names of standard input and output', () => {
+    it('are not resolved if they name standard input or output', () => {
       expect(read({ log_file: 'stdout' }, {}, ['--from', '-']).config).to.include({ from: '-', log_file: 'stdout' });
     });
 
@@ -71,14 +71,14 @@ describe('settings input', () => {
       expect(warnings.join()).to.contain(`data: ${join(root, 'data')}`);
     });
 
-    it('are rejected if both directories hold a node', () => {
+    it("are rejected if both the working directory and the settings file's directory contain node data", () => {
       putNode('data');
       putNode('conf/data');
       expect(() => read({ data: 'data' })).to.throw(`\`data: ${root}/data\` or \`data: ${root}/conf/data\``);
     });
   });
 
-  describe('text that a shell would have interpreted', () => {
+  describe("shell syntax in a setting's value", () => {
     for (const [value, cause] of [
       ['"/srv/n1"', 'quotes'],
       ["'/srv/n1'", 'quotes'],
@@ -88,12 +88,12 @@ describe('settings input', () => {
       ['$HOME/n1', 'not expanded'],
       ['/srv/n1 # the SSD', 'comment'],
     ] as const)
-      it(`is rejected by name in the path ${JSON.stringify(value)}`, () => {
+      it(`is rejected with the variable's name in the path ${JSON.stringify(value)}`, () => {
         for (const variable of ['CONCORD_NODE_DATA', 'CONCORD_NODE_LOG_FILE'])
           expect(() => read({}, { [variable]: value })).to.throw(new RegExp(`${variable}: .*${cause}`));
       });
 
-    it('is rejected by name in the path of the settings file and in the cluster name', () => {
+    it("is rejected with the variable's name in the settings file path and in the cluster name", () => {
       const around = { variables: { CONCORD_NODE_CONFIG: 'node.yaml\r' }, addresses: [] };
       expect(() => readTold([], '1', around)).to.throw(/CONCORD_NODE_CONFIG: .*carriage return/);
       expect(() => read({}, { CONCORD_NODE_CLUSTER: '"prod"' })).to.throw(/CONCORD_NODE_CLUSTER: .*quotes/);
@@ -112,14 +112,14 @@ describe('settings input', () => {
       expect(config).to.include({ shards: 4, faults: false, insecure: true, http: '[::1]:7180' });
     });
 
-    it('keeps selecting a directory in which release 0.2.0 has put a node', () => {
+    it('is accepted with a warning if release 0.2.0 created node data under that literal path', () => {
       putNode('~/n1');
       const { config, warnings } = read({ data: '~/n1' });
       expect(config.data).to.equal(join(root, '~/n1'));
       expect(warnings).to.have.length(1);
     });
 
-    it("is rejected in a local cluster's data directory, unless that exists", () => {
+    it("is rejected in a local cluster's data directory, unless that directory exists", () => {
       expect(() => readLocal('', undefined, '~/d')).to.throw(/line 3, column 1: data: .*not expanded/);
       mkdirSync('~/d', { recursive: true });
       expect(readLocal('', undefined, '~/d').data).to.equal(join(root, '~/d'));
@@ -134,30 +134,30 @@ describe('settings input', () => {
       expect(['2s', '1.5m', '20ms', '20'].map((text) => parseQuantity(text, 'ms'))).to.deep.equal([2e3, 9e4, 20, 20]);
     });
 
-    it('are rejected if they are ambiguous or of the other kind', () => {
+    it('are rejected if they are ambiguous or of the wrong kind', () => {
       for (const text of ['512M', '512m', '2s', '1,5Gi', '1.5', '-1Mi', 'Mi', ''])
         expect(parseQuantity(text, 'bytes'), text).to.equal(undefined);
       for (const text of ['2Mi', '1M', '1.000ms']) expect(parseQuantity(text, 'ms'), text).to.equal(undefined);
       expect(() => read({ shards: '4Ki' })).to.throw('shards: expected an integer');
     });
 
-    it('work in the file, in variables and in flags', () => {
+    it('are accepted in the settings file, in environment variables and in flags', () => {
       const { config } = read({ memory_budget: '1Gi' }, { CONCORD_NODE_ELECTION_MS: '2s' }, ['--log-budget', '2GiB']);
       expect(config).to.include({ memory_budget: 2 ** 30, election_ms: 2000, log_budget: 2 ** 31 });
     });
 
-    it("work in a local cluster's file", () => {
+    it("are accepted in a local cluster's configuration file", () => {
       const { settings, stop_grace_ms } = readLocal('memory_budget: 512Mi\nstop_grace_ms: 2s\n');
       expect([settings.memory_budget, stop_grace_ms]).to.deep.equal([512 << 20, 2000]);
     });
   });
 
-  describe('a suggested value can be pasted', () => {
+  describe('values suggested in messages', () => {
     const boundsIn = (message: string) => [...message.matchAll(/(\d\w*) to (\d\w*)/g)].flatMap((pair) => pair.slice(1));
     /** Settings that depend on each other, at the values that allow the whole range of the other. */
     const widest = { heartbeat_ms: 5, election_ms: 60_000, segment_bytes: 65_536, log_budget: 2 ** 40 };
 
-    it('from the range and the default of every numeric setting', () => {
+    it('accepts the printed range bounds and default of every numeric setting', () => {
       for (const [name, { kind, default: standard }] of ALL_SETTINGS) {
         if (kind !== 'number') continue;
         const bounds = boundsIn(messageOf(() => read({ [name]: -1 })));
@@ -169,14 +169,14 @@ describe('settings input', () => {
       }
     });
 
-    it("from the ranges and addresses of a local cluster's file", () => {
+    it("accepts the range bounds and addresses suggested for a local cluster's configuration file", () => {
       for (const name of ['stop_grace_ms', 'memory_budget', 'log_budget', 'cache_flush_ms', 'cache_bytes'])
         for (const value of boundsIn(messageOf(() => readLocal(`${name}: x`)))) readLocal(`${name}: ${value}`);
       const [, first, second] = /such as (\S+) or (\S+)/.exec(messageOf(() => readLocal('', 'localhost:1'))) ?? [];
       for (const address of [first, second]) readLocal('', address ?? '');
     });
 
-    it('from the syntax error for an IPv6 address without quotes', () => {
+    it('accepts the quoted form suggested for an unquoted IPv6 address', () => {
       const suggestion = (task: () => unknown) => /needs quotes: (\S+)/.exec(messageOf(task))?.[1] ?? '';
       expect(read({ http: suggestion(() => read({ http: '[::1]:80' })) }).config.http).to.equal('[::1]:80');
       readLocal(
@@ -185,7 +185,7 @@ describe('settings input', () => {
       );
     });
 
-    it('from the choices for advertise', () => {
+    it('accepts each address suggested for `advertise`', () => {
       const lines = { listen: '"[::]:7101"', peers: '', join: '127.0.0.1:7102', insecure: true };
       const message = messageOf(() => read(lines, {}, [], ['10.0.0.1', 'fd00::1']));
       const choices = message.split('reach this node: ')[1]?.split(', ') ?? [];
@@ -193,7 +193,7 @@ describe('settings input', () => {
       expect(advertised).to.deep.equal(['10.0.0.1:7101', '[fd00::1]:7101']);
     });
 
-    it('from the output of --check', () => {
+    it('accepts the output of --check as a settings file', () => {
       const peers = 'n1=[::1]:7101,n2=[::1]:7102';
       const told = read({ listen: '"[::1]:7101"', peers, cluster: '"2024"', data: '"a: #b"' });
       const rows = toldText(told).trimEnd().split('\n');

@@ -77,13 +77,13 @@ function example(): string {
   return `${[...head, ...lines].join('\n')}\n`;
 }
 
-describe('the settings of a node', () => {
-  it('are listed in node/docs/settings.md', () => {
+describe('documentation of node settings', () => {
+  it('lists every setting in node/docs/settings.md', () => {
     const page = pageWith('node/docs/settings.md', 'settings', list());
     expect(page).to.equal(withPart(page, 'settings', list()));
   });
 
-  it('stand in an example, which a node takes', () => {
+  it('has an up-to-date example file that a node accepts', () => {
     const file = join(projectRoot(), EXAMPLE);
     if (process.env['UPDATE'] === '1') writeFileSync(file, example());
     expect(readFileSync(file, 'utf8')).to.equal(example());
@@ -94,7 +94,7 @@ describe('the settings of a node', () => {
     expect(readConfig(['--config', file], '1')).to.deep.include({ id: 'n1', listen: '10.0.0.11:7101', join: [] });
   });
 
-  it('have the defaults of the rooms that they are for', () => {
+  it('states the same defaults as the Raft and cache modules use', () => {
     const { election_ms, heartbeat_ms } = DEFAULT_RAFT_SETTINGS;
     const { flush_ms, lines_max, bytes_max } = CACHE_SETTINGS;
     const defaults = (...names: (keyof typeof SETTINGS)[]) => names.map((name) => (SETTINGS[name] as Setting).default);

@@ -18,7 +18,7 @@ import { SETTINGS } from '../../protocol/settings.js';
 const ANALYZE = '/usr/bin/systemd-analyze';
 
 describe('concord-node setup', () => {
-  it('adds its cluster to those that a person knows, and leaves their lines and remarks alone', () => {
+  it("adds the cluster to the operator's list of clusters, and preserves existing entries and comments", () => {
     const before = '# mine\nshop: 10.0.0.1:7101 # the old one\n';
     const after = withCluster(before, 'concord', '10.0.0.11:7101');
     expect(after.startsWith(before)).to.equal(true);
@@ -29,7 +29,7 @@ describe('concord-node setup', () => {
     expect(withCluster(after, 'concord', '10.0.0.12:7101')).to.equal(after.replace('10.0.0.11', '10.0.0.12'));
   });
 
-  it('writes settings that a node takes', () => {
+  it('writes settings that a node accepts', () => {
     const settings = { id: 'n1', listen: '0.0.0.0:7101', data: '/var/lib/concord', join: ['10.0.0.11:7101'] };
     const { version, ...stored } = parse(fileText(settings)) as Record<string, unknown>;
     expect([version, stored]).to.deep.equal([1, settings]);
@@ -37,7 +37,7 @@ describe('concord-node setup', () => {
       expect(checkSetting(SETTINGS[name], stored[name]), name).to.equal(null);
   });
 
-  it('rejects invalid options before it knows the rest of the settings', () => {
+  it('rejects an invalid option before the other settings are known', () => {
     expect(() => validate({ advertise: '10.0.0.1' })).to.throw(/advertise/);
     expect(() => validate({ advertise: '0.0.0.0:7101' })).to.throw(/is a wildcard/);
     expect(() => validate({ listen: '127.0.0.1:0' })).to.throw(/needs a fixed port/);
@@ -71,7 +71,7 @@ describe('concord-node setup', () => {
     });
     afterEach(() => rmSync(data, { recursive: true }));
 
-    it('accepts what a node without data left, and rejects other files', () => {
+    it('accepts the leftovers of a node that stored no data, and rejects other files', () => {
       mkdirSync(join(data, 'log'));
       put('node.log');
       checkUnused(data);
@@ -82,7 +82,7 @@ describe('concord-node setup', () => {
     });
 
     for (const proof of ['identity.json', 'identity.json.deleted', 'log/restore-in-progress'])
-      it(`deletes only the files of a node if it has ${proof}`, () => {
+      it(`deletes only the node's files if the directory contains ${proof}`, () => {
         for (const path of ['log/1', 'base.damaged-1/1', 'node.log', 'node.3.lock', 'notes.txt']) put(path);
         put(proof, IDENTITY);
         expect(isNodeDirectory(data, false)).to.equal(true);
@@ -90,14 +90,14 @@ describe('concord-node setup', () => {
         expect(readdirSync(data).sort()).to.deep.equal(['lost+found', 'notes.txt']);
       });
 
-    it('deletes nothing if it never held a node', () => {
+    it('deletes nothing if the directory never held a node', () => {
       for (const path of ['log/syslog', 'files/photo', 'lib/state']) put(path);
       put('identity.json', '{"user": "ann"}');
       clearData(data);
       expect(readdirSync(data).sort()).to.deep.equal(['files', 'identity.json', 'lib', 'log', 'lost+found']);
     });
 
-    it("takes log and files without an identity for a node's only if setup claimed the directory", () => {
+    it('treats `log` and `files` without an identity file as node data only if setup claimed the directory', () => {
       expect(isNodeDirectory(data, false)).to.equal(true);
       for (const path of ['log/1', 'files/1']) put(path);
       expect([isNodeDirectory(data, false), isNodeDirectory(data, true)]).to.deep.equal([false, true]);
@@ -109,7 +109,7 @@ describe('the systemd unit', () => {
   const plain: UnitOptions = { program: ['/usr/bin/node', '/opt/main.js'], user: 'concord', writable: ['/data'] };
   const linesOf = (options: Partial<UnitOptions>) => renderUnit({ ...plain, ...options }).split('\n');
 
-  it('restarts the node forever, except after a configuration error or its removal', () => {
+  it("always restarts the node, except after a configuration error or the node's removal", () => {
     expect(linesOf({})).to.include.members([
       'User=concord',
       'ExecStart=/usr/bin/node /opt/main.js --config /etc/concord/node.yaml',
@@ -139,7 +139,7 @@ describe('the systemd unit', () => {
   });
 
   if (existsSync(ANALYZE))
-    it('is valid, and has an exposure of at most 3 even with every relaxation', function () {
+    it('passes systemd-analyze with an exposure score of at most 3, even with every restriction relaxed', function () {
       const folder = mkdtempSync(join(tmpdir(), 'concord-unit-'));
       const unit = join(folder, 'concord-node.service');
       const program = [process.execPath, '/home/my tools/main.js'];
@@ -158,7 +158,7 @@ describe('the native binary of lmdb', () => {
   const binary = new URL('../../../node_modules/@lmdb/lmdb-linux-x64/node.napi.glibc.node', import.meta.url);
 
   if (existsSync(binary))
-    it('needs exactly the library versions that Concord states', () => {
+    it('needs exactly the glibc and libstdc++ versions that Concord documents', () => {
       const text = readFileSync(binary, 'latin1');
       const newest = (library: string) =>
         [...text.matchAll(new RegExp(`${library}_(\\d[\\d.]*)`, 'g'))]
@@ -168,7 +168,7 @@ describe('the native binary of lmdb', () => {
       expect([newest('GLIBC'), newest('GLIBCXX')]).to.deep.equal([GLIBC_MIN, GLIBCXX_MIN]);
     });
 
-  it('has its load errors explained', () => {
+  it('gets an explanatory error message if it fails to load', () => {
     const old = { code: 'ERR_DLOPEN_FAILED', message: "/lib/libc.so.6: version `GLIBC_2.33' not found" };
     expect(explainNativeError(old)).to.contain('needs glibc 2.34');
     expect(explainNativeError(new Error('No native build was found for'), 'linux-s390x')).to.contain('linux-s390x');

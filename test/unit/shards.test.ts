@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { groupOfShard, hashedPart, hashOf, shardOf } from '../../protocol/shards.js';
 
-describe('the shard of a name', () => {
-  it('is told by a CRC-32 that any language has', () => {
+describe('mapping of names to shards', () => {
+  it('uses the standard CRC-32 of the name or its hash tag', () => {
     // From Python's zlib.crc32(hashed.encode()), and that modulo 32, 64 and 7.
     const known: [name: string, hashed: string, hash: number, of32: number, of64: number, of7: number][] = [
       ['jobs', 'jobs', 0xa8936dc5, 5, 5, 3],
@@ -31,7 +31,7 @@ describe('the shard of a name', () => {
     }
   });
 
-  it('is any of them for names that are numbered', () => {
+  it('distributes sequentially numbered names evenly over the shards', () => {
     for (const shards of [32, 64, 7]) {
       const chosen = Array.from({ length: 10_000 }, (_, i) => shardOf(`queue-${i + 1}`, shards));
       const counts = Array.from({ length: shards }, (_, shard) => chosen.filter((other) => other === shard).length);
@@ -40,11 +40,11 @@ describe('the shard of a name', () => {
     }
   });
 
-  it('is the only one when there is only one', () => {
+  it('selects s0 if there is only one shard', () => {
     expect(groupOfShard(shardOf('jobs', 1))).to.equal('s0');
   });
 
-  it('does not exist in a number of shards that no cluster has', () => {
+  it('throws a RangeError for an invalid shard count', () => {
     for (const shards of [0, -1, 65, 1.5, Number.NaN]) expect(() => shardOf('jobs', shards)).to.throw(RangeError);
   });
 });

@@ -5,7 +5,7 @@ import { Share, Sharing } from '../../node/network/sharing.js';
 /** Most requests that one of several users has under way. */
 const MOST = 64;
 
-describe('users of one node', () => {
+describe('fair scheduling of requests among users', () => {
   let now: number;
   let greedy: Share;
   let modest: Share;
@@ -40,12 +40,12 @@ describe('users of one node', () => {
     }
   }
 
-  it('have all of it while they are alone', () => {
+  it('does not limit the only active user', () => {
     ask(5000, 10_000);
     expect(begun).to.equal(5000);
   });
 
-  it('have a small part while another one has something under way, however long that takes', () => {
+  it('limits a user while another user has a request in flight, however long that request takes', () => {
     expect(modest.takes(0)).to.equal(true);
     now += 60_000;
     ask(5000);
@@ -54,7 +54,7 @@ describe('users of one node', () => {
     expect(begun).to.equal(MOST + 10);
   });
 
-  it('have a small part while another one comes again and again', () => {
+  it('limits a user while another user was recently active', () => {
     modest.takes(0);
     modest.ended(1, 0);
     now += 50;
@@ -65,7 +65,7 @@ describe('users of one node', () => {
     expect(begun, 'alone again').to.equal(100);
   });
 
-  it('wait for their bytes too, and get whatever is larger than their part by itself', () => {
+  it('limits the bytes in flight, and runs an oversized request on its own', () => {
     modest.takes(0);
     ask(3, 300_000);
     expect(begun).to.equal(1);
@@ -73,19 +73,19 @@ describe('users of one node', () => {
     expect(begun).to.equal(2);
   });
 
-  it('are served in the order in which they asked, also when room is left for a later request', () => {
+  it("starts a user's requests in FIFO order, even if a later request would fit", () => {
     modest.takes(0);
     ask(MOST);
     const order: string[] = [];
     greedy.wait(0, () => order.push('first') > 0);
     greedy.ended(1, 0);
     greedy.wait(0, () => order.push('second') > 0);
-    expect(greedy.takes(0), 'before the second one').to.equal(false);
+    expect(greedy.takes(0), 'a new request does not overtake the second request').to.equal(false);
     greedy.ended(1, 0);
     expect(order).to.deep.equal(['first', 'second']);
   });
 
-  it('keep no place for what nobody wants any more', () => {
+  it('reserves no capacity for cancelled requests', () => {
     modest.takes(0);
     ask(MOST);
     for (let i = 0; i < 10; i++) greedy.wait(0, () => false);
@@ -94,7 +94,7 @@ describe('users of one node', () => {
     expect(begun).to.equal(MOST + 1);
   });
 
-  it('start a request after a short delay even if their large request in flight never ends', () => {
+  it("starts a request after a short delay even if the user's large request in flight never ends", () => {
     modest.takes(0);
     ask(1, 1_000_000);
     ask(1);
@@ -103,7 +103,7 @@ describe('users of one node', () => {
     expect(begun).to.equal(2);
   });
 
-  it('are not delayed by their own stalled requests while their load is light', () => {
+  it('does not delay a user with a light load because of their own stalled requests', () => {
     modest.takes(0);
     for (let i = 1; i <= 1000; i++) {
       pass(1);
@@ -112,14 +112,14 @@ describe('users of one node', () => {
     }
   });
 
-  it('get only the guaranteed rate while none of their requests ends', () => {
+  it("grants only the guaranteed rate while none of the user's requests ends", () => {
     modest.takes(0);
     ask(5000);
     pass(100);
     expect(begun).to.equal(11 * MOST);
   });
 
-  it('get nothing in addition while their requests end faster than the guaranteed rate', () => {
+  it("grants nothing extra while the user's requests end faster than the guaranteed rate", () => {
     modest.takes(0);
     ask(50_000);
     for (let i = 0; i < 100; i++) {

@@ -7,7 +7,7 @@ import { addOptions } from '../../tui/options.js';
 import { completionScript, SHELLS } from '../../tui/shell/completion.js';
 import { WordCommand } from '../../tui/shell/program.js';
 
-describe('the completion of a shell', () => {
+describe('shell completion script', () => {
   const program = addOptions(new Command('concord'));
   for (const word of ['enqueue', 'queue', 'remove', 'exit'])
     program.addCommand(new WordCommand(word, `${word}!`, () => ''));
@@ -21,26 +21,26 @@ describe('the completion of a shell', () => {
     return execFileSync('bash', ['-c', script], { encoding: 'utf8' }).trim().split(' ');
   }
 
-  it('knows every word, its choices and its flags', () => {
+  it('completes commands, their choices and their flags', () => {
     expect(completed('en')).to.deep.equal(['enqueue']);
     expect(completed('queue', 'jobs', 'pa')).to.deep.equal(['pause']);
     expect(completed('remove', 'n4', '--fo')).to.deep.equal(['--force']);
     expect(completed('drill', '--ju')).to.deep.equal(['--junit']);
   });
 
-  it('knows the options of all, and passes over their values', () => {
+  it('completes global options and skips their values', () => {
     expect(completed('--conn')).to.deep.equal(['--connect']);
     expect(completed('enqueue', '--conn')).to.deep.equal(['--connect']);
     // So bash takes `--connect a:1,b:2 queue jobs pa` apart.
     expect(completed('--connect', 'a', ':', '1,b', ':', '2', 'queue', 'jobs', 'pa')).to.deep.equal(['pause']);
   });
 
-  it('offers --yes only where something may be destroyed', () => {
+  it('offers --yes only for destructive commands', () => {
     expect(completed('remove', '--y')).to.deep.equal(['--yes']);
     expect(completed('enqueue', '--y')).to.deep.equal(['']);
   });
 
-  it('is there for every shell, each text in its quotes', () => {
+  it('is generated for every supported shell, with descriptions quoted', () => {
     program.addCommand(new Command('odd').description("it's"));
     for (const shell of SHELLS) expect(completionScript(shell, program)).to.include('enqueue');
     expect(completionScript('fish', program)).to.include(`-a odd -d 'it'\\''s'`);

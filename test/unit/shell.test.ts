@@ -50,8 +50,8 @@ async function concord(...words: string[]): Promise<Done> {
   return done[0] as Done;
 }
 
-describe('the command line of concord', () => {
-  it('without a word is the screen or line mode', async () => {
+describe('concord command line', () => {
+  it('starts the TUI or line mode if no command is given', async () => {
     expect(await concord()).to.deep.equal({ action: 'interact', lines: [], options: DEFAULTS });
     const { options } = await concord(
       '--temp',
@@ -72,7 +72,7 @@ describe('the command line of concord', () => {
     });
   });
 
-  it('is told whether local nodes can be broken, and lose at a kill what was not synced', async () => {
+  it('parses the fault injection options --faults and --faults-hold-writes', async () => {
     const faults = async (...words: string[]) => faultsOf((await concord(...words)).options);
     expect(await faults()).to.equal(undefined);
     expect(await faults('--faults')).to.equal('on');
@@ -80,12 +80,12 @@ describe('the command line of concord', () => {
     expect(await faults('--faults-hold-writes')).to.equal('hold-writes');
   });
 
-  it('is told where the local cluster is, which no other cluster is', async () => {
+  it('parses --config and --data for the local cluster', async () => {
     const { options } = await concord('--config', 'a.yaml', 'size', '--data', '/data');
     expect(options).to.deep.equal({ ...DEFAULTS, config: 'a.yaml', data: '/data' });
   });
 
-  it('has every word as a subcommand, with its options on either side', async () => {
+  it('accepts options both before and after a subcommand', async () => {
     const before = await concord('--connect', 'a:1', '--json', 'log', '5', '--from', '3', '@n2');
     const after = await concord('log', '5', '--connect', 'a:1', '--from', '3', '@n2', '--json');
     expect(before).to.deep.equal(after);
@@ -95,13 +95,13 @@ describe('the command line of concord', () => {
     expect((await concord('quit')).lines).to.deep.equal(['exit']);
   });
 
-  it('ends a word in the time that was allowed for it, also one that would wait for as long as it takes', async () => {
+  it('limits a command that otherwise waits indefinitely only if --timeout is given', async () => {
     expect((await concord('remove', 'n4', '--timeout', '20s')).options).to.deep.include({ allowed: 20_000 });
     expect((await concord('--timeout', '20s', 'remove', 'n4')).options).to.deep.include({ allowed: 20_000 });
     expect((await concord('remove', 'n4')).options).not.to.have.property('allowed');
   });
 
-  it('gives values to the grammar as they stand', async () => {
+  it('passes values to the command parser unchanged', async () => {
     const value = async (...words: string[]) => {
       const { lines } = await concord('enqueue', ...words);
       return (parse(lines[0] ?? '').arguments as { x: unknown }).x;
@@ -115,12 +115,12 @@ describe('the command line of concord', () => {
     expect(await value('-hello')).to.equal('-hello');
   });
 
-  it('takes a command written as one word of the shell', async () => {
+  it('accepts a whole command as a single shell argument', async () => {
     expect((await concord('enqueue(5)', '--json')).lines).to.deep.equal(['enqueue(5)']);
     expect((await concord('nonsense')).lines).to.deep.equal(['nonsense']);
   });
 
-  it('exec runs several commands, or one that is spread over several words', () => {
+  it('parses the arguments of `exec` as several commands or as one split command', () => {
     expect(linesIn(['enqueue(5)', 'dequeue --wait 5s'])).to.deep.equal(['enqueue(5)', 'dequeue --wait 5s']);
     expect(linesIn(['status', 'nodes'])).to.deep.equal(['status', 'nodes']);
     expect(linesIn(['enqueue', '5'])).to.deep.equal(['enqueue 5']);
@@ -129,14 +129,14 @@ describe('the command line of concord', () => {
     expect(linesIn(['status', 'nonsense('])).to.deep.equal(['status', 'nonsense(']);
   });
 
-  it('exec, up and down take the options, too', async () => {
+  it('accepts global options for `exec`, `up` and `down`', async () => {
     const exec = await concord('exec', 'dequeue', '--wait', '5s', '--json');
     expect([exec.lines, exec.options.json]).to.deep.equal([['dequeue --wait 5s'], true]);
     expect(await concord('up', '--json')).to.deep.include({ action: 'up', options: { ...DEFAULTS, json: true } });
     expect(await concord('down')).to.deep.include({ action: 'down' });
   });
 
-  it('bench takes its own options besides', async () => {
+  it('accepts benchmark options for `bench` in addition to global options', async () => {
     const queue = [
       'bench',
       'queue',
@@ -163,13 +163,13 @@ describe('the command line of concord', () => {
     });
   });
 
-  it('drill takes files and where JUnit finds the verdicts', async () => {
+  it('accepts files and a JUnit report path for `drill`', async () => {
     const { action, lines, options } = await concord('drill', 'a.yaml', 'b.yaml', '--junit', 'x.xml', '--json');
     expect([action, lines]).to.deep.equal(['drill', ['a.yaml', 'b.yaml']]);
     expect(options).to.deep.equal({ ...DEFAULTS, json: true, junit: 'x.xml', recordings: '.' });
   });
 
-  it('--raw stands in front of a word for the shell, and behind it for the word', async () => {
+  it("treats --raw as a global option before the command, and as the command's flag after it", async () => {
     expect(await concord('--raw', 'read', 'k')).to.deep.include({
       lines: ['read k'],
       options: { ...DEFAULTS, raw: true },
@@ -177,7 +177,7 @@ describe('the command line of concord', () => {
     expect(await concord('read', 'k', '--raw')).to.deep.include({ lines: ['read k --raw'], options: DEFAULTS });
   });
 
-  it('run takes files, values of their variables and --check', async () => {
+  it('accepts files, --set variables and --check for `run`', async () => {
     const { action, lines, options } = await concord(
       'run',
       '--set',
@@ -199,7 +199,7 @@ describe('the command line of concord', () => {
     expect((await concord('--json', 'run', 'b.yaml', '--check')).options).to.deep.include({ json: true, check: true });
   });
 
-  it('with-lock takes a lock, times, and a program with flags of its own', async () => {
+  it('accepts a lock, options, and a program with its own flags for `with-lock`', async () => {
     const words = ['with-lock', 'build', '--wait', '5s', '--mode', 's', '--', 'make', '-j2', '--', '--json'];
     const { action, lines, options } = await concord('--connect', 'a:1', ...words);
     expect([action, lines]).to.deep.equal(['with-lock', ['build', 'make', '-j2', '--', '--json']]);
@@ -212,7 +212,7 @@ describe('the command line of concord', () => {
     });
   });
 
-  it('says what is wrong with an option', async () => {
+  it('fails with exit code 1 and an error message for invalid options or arguments', async () => {
     for (const words of [
       ['--nonsense'],
       ['--connect', 'nowhere'],

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { ECHO_MS } from '../../protocol/signal-echoes.js';
 import { onInterrupt } from '../../tui/plain/line-mode.js';
 
-describe('an interruption', () => {
+describe('interrupt signal handler', () => {
   let heard = 0;
   let stop = () => {};
 
@@ -14,17 +14,17 @@ describe('an interruption', () => {
   });
   afterEach(() => stop());
 
-  it('is one, though npm sends the program once more what the keyboard has sent it', async () => {
+  it('counts one interrupt if npm forwards a signal that the process has already received', async () => {
     process.emit('SIGTERM', 'SIGTERM');
     await sleep(20);
     process.emit('SIGTERM', 'SIGTERM');
     expect(heard).to.equal(1);
     await sleep(ECHO_MS + 50);
     process.emit('SIGTERM', 'SIGTERM');
-    expect(heard, 'that is a second one').to.equal(2);
+    expect(heard, 'a later signal is a second interrupt').to.equal(2);
   });
 
-  it('is one too for a program that computes between the two', async () => {
+  it('counts one interrupt if the event loop is blocked between two duplicate signals', async () => {
     // What a timer starts does not see what has come meanwhile: the event loop has to look for it first.
     const untilHeard = new Promise((resolve) => process.once('SIGTERM', () => setTimeout(resolve, 0)));
     process.kill(process.pid, 'SIGTERM');

@@ -7,7 +7,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
 import { Loopback } from './loopback.js';
 
-describe('a client that says nothing', () => {
+describe('idle timeout of client connections', () => {
   /** Whether such a client is still there after so many minutes, one of which it may speak in. */
   function isLeft(minutes: number, login: boolean, speaks = -1): boolean {
     const world = new Loopback();
@@ -45,13 +45,13 @@ describe('a client that says nothing', () => {
   }
   const most = LIMITS.silence_ms_max / 60_000;
 
-  it('is let go of after ten minutes, and not while it pings now and then', () => {
+  it('disconnects an authenticated client after ten idle minutes, but not one that pings', () => {
     expect(isLeft(most - 1, true)).to.equal(true);
     expect(isLeft(most + 2, true)).to.equal(false);
     expect(isLeft(most + 2, true, 5)).to.equal(true);
   });
 
-  it('may stay where nobody had to log in', () => {
+  it('keeps an idle client connected if authentication is disabled', () => {
     expect(isLeft(2 * most, false)).to.equal(true);
   });
 });

@@ -27,14 +27,14 @@ storeCompliance('simulated', () => {
   };
 });
 
-describe('a simulated state store', () => {
+describe('simulated state store', () => {
   let time: VirtualTime;
   let faults: Faults;
   let stores: SimStores;
   let store: StateStore;
 
   function now<T>(make: (done: Done<T>) => void): T | string | undefined {
-    let outcome: T | string | undefined = 'no answer';
+    let outcome: T | string | undefined = 'no response';
     make((error, value) => {
       outcome = error ? error.code : value;
     });
@@ -68,7 +68,7 @@ describe('a simulated state store', () => {
     store = open();
   });
 
-  it('keeps what was flushed, whatever becomes of the process and of the power', () => {
+  it('keeps flushed data after a process kill and a power failure', () => {
     put('1');
     stores.kill();
     stores.crash({ random: seeded(1), fate: 'lost' });
@@ -76,7 +76,7 @@ describe('a simulated state store', () => {
     expect(shown()).to.deep.equal(['1', '1']);
   });
 
-  it('loses a transaction that was not written when the process dies', () => {
+  it('loses an unwritten transaction when the process dies', () => {
     put('1');
     begin('2')(() => {});
     stores.kill();
@@ -84,7 +84,7 @@ describe('a simulated state store', () => {
     expect(shown()).to.deep.equal(['1', '1']);
   });
 
-  it('may lose a transaction that was written and not flushed when the power goes, or keep it', () => {
+  it('either loses or keeps a written but unflushed transaction after a power failure', () => {
     for (const [fate, left] of [
       ['lost', '1'],
       ['kept', '2'],
@@ -107,7 +107,7 @@ describe('a simulated state store', () => {
     expect([...met].sort()).to.deep.equal(['1', '2']);
   });
 
-  it('shows what a dead process has written only once no power cut can undo it', () => {
+  it("makes a dead process's written transaction durable before exposing it", () => {
     put('1');
     write('2');
     stores.kill();
@@ -118,7 +118,7 @@ describe('a simulated state store', () => {
     expect(shown()).to.deep.equal(['2', '2']);
   });
 
-  it('answers nothing that belongs to a dead process', () => {
+  it('calls no callbacks of a dead process', () => {
     let answered = false;
     begin('1')(() => {
       answered = true;
@@ -126,19 +126,19 @@ describe('a simulated state store', () => {
     stores.kill();
     time.pass(1_000);
     expect(answered).to.equal(false);
-    expect(put('ghost')).to.equal('no answer');
+    expect(put('ghost')).to.equal('no response');
     store = open();
     expect(shown()).to.deep.equal([undefined, undefined]);
   });
 
-  it('takes no more after an error, and has what it had', () => {
+  it('rejects further commits after an I/O error, and keeps its earlier data', () => {
     put('1');
     faults.fail({ operation: 'sync', path: '/base', code: 'EIO' });
     expect([put('2'), put('3')]).to.deep.equal(['EIO', 'EIO']);
     expect(shown()).to.deep.equal(['1', '1']);
   });
 
-  it('waits while the disk is full, and goes on by itself', () => {
+  it('waits while the disk is full, and resumes automatically when space is available', () => {
     put('1');
     faults.leave(100);
     const outcome: unknown[] = [];
@@ -151,7 +151,7 @@ describe('a simulated state store', () => {
     expect(faults.free_bytes).to.be.lessThan(10_000);
   });
 
-  it('gives up what waits for a full disk when it is closed', () => {
+  it('fails a commit that waits for disk space when the store is closed', () => {
     faults.leave(100);
     let outcome: string | undefined = 'none';
     begin(
@@ -170,13 +170,13 @@ describe('a simulated state store', () => {
     expect([outcome, closed]).to.deep.equal(['ENOSPC', true]);
   });
 
-  it('takes buffers away from whoever hands them over', () => {
+  it('detaches the buffers that the caller passes to a write', () => {
     const packed = pack([['a', '1']]);
     store.begin().add(1, packed);
     expect(packed.length).to.equal(0);
   });
 
-  it('leaves some rows of a drop that the power cut off', () => {
+  it('keeps some rows if a power failure interrupts the drop of a key space', () => {
     const write = store.begin();
     write.add(1, pack(Array.from({ length: 100 }, (_, i) => [`${i}`, 'x'] as const)));
     now<void>((done) => write.commit(null, done));
@@ -191,7 +191,7 @@ describe('a simulated state store', () => {
     expect(open().spaces()).to.deep.equal([]);
   });
 
-  it('does the same again for the same random numbers', () => {
+  it('completes commits at identical times for the same random seed', () => {
     const run = () => {
       stores = new SimStores({ scheduler: time, random: seeded(7), faults });
       const times: number[] = [];

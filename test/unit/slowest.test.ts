@@ -14,21 +14,21 @@ function offer(slowest: Slowest<number>, ms: number, now: number): boolean {
   return isWanted;
 }
 
-describe('the slowest of the last hour', () => {
-  it('are the twenty that took longest, the slowest first', () => {
+describe('list of the slowest commands in the last hour', () => {
+  it('keeps the 20 slowest commands, slowest first', () => {
     const slowest = new Slowest<number>();
     for (let ms = 1; ms <= 100; ms++) offer(slowest, ms, 0);
     expect(slowest.list(1)).to.deep.equal(Array.from({ length: SLOWEST_MAX }, (_, i) => 100 - i));
   });
 
-  it('need no description of what is faster than all of them', () => {
+  it('declines a command that is faster than all commands in a full list', () => {
     const slowest = new Slowest<number>();
     for (let i = 0; i < SLOWEST_MAX; i++) offer(slowest, 50 + i, 0);
     expect(offer(slowest, 49, 1)).to.equal(false);
     expect(offer(slowest, 51, 1)).to.equal(true);
   });
 
-  it('are forgotten after an hour, and what was next comes up', () => {
+  it('drops commands after an hour, and lists the next slowest instead', () => {
     const slowest = new Slowest<number>();
     offer(slowest, 900, 0);
     for (let i = 0; i < 30; i++) offer(slowest, 10, 30 * MINUTE + i);
@@ -39,7 +39,7 @@ describe('the slowest of the last hour', () => {
   });
 });
 
-describe('what a slow command waited for', () => {
+describe('latency breakdown of a slow command', () => {
   /** n2 made the majority, 200 ms after the entry had left for it. */
   const times: EntryTimes = {
     appended: 1001,
@@ -54,21 +54,21 @@ describe('what a slow command waited for', () => {
   const waits = (trip: number) =>
     slowWaits('n1', whole, times, () => trip).map(({ what, where, who, ms }) => `${what} ${where} ${who} ${ms}`);
 
-  it('is the disk of the member that made the majority, where a heartbeat to it is quick', () => {
+  it('blames the disk of the member that completed the quorum if its heartbeat round trip is fast', () => {
     expect(waits(1)).to.deep.equal(['disk n2  199', 'work n1  3', 'way n1 n2 1']);
   });
 
-  it('is the link to it where a heartbeat is as slow', () => {
+  it('blames the network link if the heartbeat round trip is as slow as the append', () => {
     expect(waits(198)[0]).to.equal('way n1 n2 198');
-    expect(waits(500)[0], 'never more than there was').to.equal('way n1 n2 200');
+    expect(waits(500)[0], 'capped at the time that the append took').to.equal('way n1 n2 200');
   });
 
-  it('is the leader itself, where the entry is not remembered', () => {
+  it("blames the leader if the entry's timings are no longer known", () => {
     const forgotten = { appended: null, saved: null, committed: null, members: [] };
     expect(slowWaits('n1', whole, forgotten, () => 0)).to.deep.equal([{ what: 'work', where: 'n1', who: '', ms: 203 }]);
   });
 
-  it('is not asked of commands that nobody waits for', () => {
+  it('excludes background commands that no caller waits for', () => {
     const awaited = (name: keyof typeof OPERATIONS) => isAwaited(OPERATIONS[name].number);
     expect(awaited('queue.enqueue') && awaited('lock.acquire') && awaited('line.take')).to.equal(true);
     expect(awaited('lane.confirm') || awaited('session.open') || awaited('line.give')).to.equal(false);

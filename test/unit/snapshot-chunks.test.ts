@@ -40,8 +40,8 @@ function sent(rows: readonly StoredRow[]): { received: StoredRow[]; sizes: numbe
   return { received, sizes, complete: joiner.complete };
 }
 
-describe('rows of a snapshot', () => {
-  it('arrive as they were, however large they are', () => {
+describe('snapshot chunking', () => {
+  it('reassembles rows of any size unchanged', () => {
     const lengths = fc.array(fc.oneof(fc.nat(40), fc.nat(3 * CHUNK_BYTES)), { maxLength: 40 });
     fc.assert(
       fc.property(lengths, (all) => {
@@ -61,12 +61,12 @@ describe('rows of a snapshot', () => {
     );
   });
 
-  it('that are small travel together', () => {
+  it('packs small rows into one chunk', () => {
     const rows = Array.from({ length: 1000 }, (_, i) => ({ key: Buffer.from(`${i}`), value: Buffer.alloc(100) }));
     expect(sent(rows).sizes.length).to.equal(1);
   });
 
-  it('are not complete while the end of one is missing', () => {
+  it('reports incomplete data while the end of a row is missing', () => {
     const chunks = new Chunks(readerOf([{ key: Buffer.from('k'), value: Buffer.alloc(2 * CHUNK_BYTES) }]));
     const joiner = new Joiner();
     expect(joiner.complete).to.equal(true);
@@ -74,7 +74,7 @@ describe('rows of a snapshot', () => {
     expect(joiner.complete).to.equal(false);
   });
 
-  it('end with the reader, which is closed once', () => {
+  it('ends when the reader is exhausted, and closes the reader once', () => {
     const reader = readerOf([]);
     const chunks = new Chunks(reader);
     expect(chunks.take()).to.equal(null);

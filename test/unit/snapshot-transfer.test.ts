@@ -40,7 +40,7 @@ class FakeStore {
   }
 }
 
-describe('a snapshot on its way', () => {
+describe('snapshot transfer', () => {
   let now: number;
   let term: number;
   let outcome: string[];
@@ -108,14 +108,14 @@ describe('a snapshot on its way', () => {
     }
   }
 
-  it('arrives', () => {
+  it('installs the snapshot on the receiver', () => {
     sender.begin('s0', 'n2');
     go();
     expect(outcome).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
   });
 
   for (const kind of ['snapshot_offer', 'snapshot_rows', 'snapshot_ack'])
-    it(`arrives although the first ${kind} is lost: who is silent is asked how far it is`, () => {
+    it(`completes if the first ${kind} is lost, because the sender probes the receiver`, () => {
       let lost = false;
       sender.begin('s0', 'n2');
       go((message) => {
@@ -130,7 +130,7 @@ describe('a snapshot on its way', () => {
       expect(new Set(receiving.written), 'into one space').to.deep.equal(new Set([1]));
     });
 
-  it('ends when nothing is heard of the receiver for long, so that others have their turn', () => {
+  it('fails after a long timeout if the receiver is unresponsive, so that other transfers can start', () => {
     sender.begin('s0', 'n2');
     go(() => true);
     expect(sender.needs('s0')).to.equal(9);
@@ -140,7 +140,7 @@ describe('a snapshot on its way', () => {
     expect(sender.needs('s0')).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('does not end because an acknowledgement was overtaken by a later one', () => {
+  it('completes even if acknowledgements are reordered', () => {
     sender.begin('s0', 'n2');
     for (const message of toReceiver.splice(0)) receiver.onOffer('n1', message as MessageOf<'snapshot_offer'>);
     sender.onAck('n2', toSender.splice(0)[0] as MessageOf<'snapshot_ack'>);
@@ -154,7 +154,7 @@ describe('a snapshot on its way', () => {
     expect(outcome).to.not.include('n2 failed');
   });
 
-  it('is another one, of another term, when its leader has started again and counts from one', () => {
+  it('starts a new transfer if a restarted leader reuses the transfer ID in a later term', () => {
     sender.begin('s0', 'n2');
     go((message) => message.kind === 'snapshot_rows');
     sender = newSender();
@@ -165,7 +165,7 @@ describe('a snapshot on its way', () => {
     expect(receiving.dropped).to.deep.equal([1]);
   });
 
-  it('begins anew where the receiver has forgotten it', () => {
+  it("fails if the receiver has lost the transfer's state, and succeeds when restarted", () => {
     sender.begin('s0', 'n2');
     let rows = 0;
     go((message) => message.kind === 'snapshot_rows' && ++rows > 2);

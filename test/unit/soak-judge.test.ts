@@ -26,19 +26,19 @@ const broken = (...lines: readonly Line[]) => judge(storyOf([lines])).map(({ pro
 /** Holds it alone from 2 to 10 ms. */
 const FIRST = [asked(1, 1, 'a', 'acquire'), told(1, 2, [5]), saw(3, 'a'), saw(10, 'a')];
 
-describe('the judge of the soak', () => {
-  it('finds nothing wrong with one who holds a lock after another', () => {
+describe('lock checker of the soak test', () => {
+  it('accepts two clients that hold a lock one after the other', () => {
     const handedOver = [asked(2, 11, 'a', 'release'), told(2, 13), asked(3, 4, 'b', 'acquire'), told(3, 12, [7])];
     expect(broken(...FIRST, ...handedOver, saw(14, 'b'), saw(20, 'b'))).to.deep.equal([]);
   });
 
-  it('takes a look as good for all the time since the look before, and not for longer', () => {
+  it('treats an observed hold as covering exactly the interval since the previous observation', () => {
     const next = [asked(2, 4, 'b', 'acquire'), told(2, 9, [7])];
     expect(broken(...FIRST, ...next, saw(10.5, 'b'), saw(20, 'b'))).to.deep.equal(['linearizability']);
     expect(broken(...FIRST, ...next, saw(9.5, 'b'), saw(20, 'b'))).to.deep.equal(['exclusion', 'linearizability']);
   });
 
-  it('lets sharers be together, with one of them in mode u', () => {
+  it('accepts concurrent shared holders with at most one in mode u', () => {
     const sharer = (op: number, owner: string, mode: Saw['mode']) => [
       asked(op, op, owner, 'acquire', mode),
       told(op, op + 10, [5]),
@@ -49,13 +49,13 @@ describe('the judge of the soak', () => {
     expect(broken(...sharer(1, 'a', 'u'), ...sharer(2, 'b', 'u'))).to.include('exclusion');
   });
 
-  it('lets nobody rely on a lock that it was given for a time when that is over, by any clock', () => {
+  it('accepts a new holder after a time-limited hold ends, even if the old holder still reports the lock', () => {
     const bounded = [asked(1, 1, 'a', 'acquire', 'x', 100), told(1, 2, [5]), saw(3, 'a'), saw(200, 'a')];
     const next = (at: number) => [asked(2, 4, 'b', 'acquire'), told(2, at, [7]), saw(at, 'b'), saw(300, 'b')];
     expect(broken(...bounded, ...next(120))).to.deep.equal([]);
   });
 
-  it('sees a token that does not rise, and one that two have', () => {
+  it('detects a fencing token that decreases or is granted twice', () => {
     const released = [asked(2, 11, 'a', 'release'), told(2, 12)];
     const next = (token: number) => [asked(3, 13, 'b', 'acquire'), told(3, 14, [token])];
     expect(broken(...FIRST, ...released, ...next(6))).to.deep.equal([]);
@@ -63,7 +63,7 @@ describe('the judge of the soak', () => {
     expect(broken(...FIRST, ...released, ...next(5))).to.include('fencing');
   });
 
-  it('believes that what a killed client held, or what was given up, has ended at some time', () => {
+  it("assumes that a killed client's hold or a cancelled request ends at some point", () => {
     const next = [asked(3, 20, 'b', 'acquire'), told(3, 5000, [9]), saw(5001, 'b'), saw(5002, 'b')];
     expect(broken(...FIRST, ...next)).to.deep.equal([]);
     const givenUp = [asked(1, 1, 'a', 'acquire'), told(1, 2, [], 'CANCELLED')];
@@ -71,13 +71,13 @@ describe('the judge of the soak', () => {
     expect(broken(asked(1, 1, 'a', 'acquire'), ...next)).to.deep.equal([]);
   });
 
-  it('shows the part of the story around what was broken', () => {
+  it('prints only the part of the history around a violation', () => {
     const released = [asked(2, 11, 'a', 'release'), told(2, 12)];
     const late = [asked(3, 9000, 'b', 'acquire'), told(3, 9001, [4])];
     const story = storyOf([[...FIRST, ...released, ...late]]);
     const [first] = judge(story);
     const text = first === undefined ? '' : excerpt(story, first);
-    expect(text).to.match(/^fencing: b was given k with token 4 after a had 5\n/);
+    expect(text).to.match(/^fencing: b was granted k with token 4 after a had token 5\n/);
     expect(text).to.contain('b acquire k:x -> ok 4').and.to.not.contain('a release');
   });
 });

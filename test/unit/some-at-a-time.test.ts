@@ -2,10 +2,10 @@
 import { expect } from 'chai';
 import { someAtATime } from '../../node/world/done.js';
 
-describe('work that is done some at a time', () => {
+describe('iteration with a concurrency limit', () => {
   const items = Array.from({ length: 100_000 }, (_, i) => i);
 
-  it('needs no more stack when each is over at once', () => {
+  it('does not overflow the stack if every task completes synchronously', () => {
     let sum = 0;
     let ended = 0;
     const add = (item: number, over: (error: null) => void) => {
@@ -16,7 +16,7 @@ describe('work that is done some at a time', () => {
     expect([sum, ended]).to.deep.equal([4_999_950_000, 1]);
   });
 
-  it('keeps to its number, and begins nothing after an error', () => {
+  it('respects the limit, and starts no task after an error', () => {
     const under: ((error: string | null) => void)[] = [];
     const told: (string | null)[] = [];
     someAtATime(

@@ -7,18 +7,18 @@ const pieces = (count: number, bytes = 1 << 20) => Array.from({ length: count },
 /** Memory that was freed has no length any more. */
 const alive = (some: readonly ArrayBuffer[]) => some.filter(({ byteLength }) => byteLength > 0).length;
 
-describe('spare memory', () => {
-  it('hands out each piece once', () => {
+describe('pool of reusable checkpoint buffers', () => {
+  it('returns each buffer only once', () => {
     const spare = new SpareMemory();
     const kept = pieces(2);
     spare.keep(kept);
     expect([spare.take()?.buffer, spare.take()?.buffer]).to.have.members(kept);
     expect(spare.take()).to.equal(undefined);
     spare.close();
-    expect(alive(kept), 'what was handed out is not freed').to.equal(2);
+    expect(alive(kept), 'buffers that were taken are not freed').to.equal(2);
   });
 
-  it('keeps that of the last checkpoint only, and no more than 32 MiB of it', () => {
+  it("keeps only the last checkpoint's buffers, up to 32 MiB", () => {
     const spare = new SpareMemory();
     const [older, newer] = [pieces(2), pieces(40)];
     spare.keep(older);
@@ -28,7 +28,7 @@ describe('spare memory', () => {
     expect(alive(newer)).to.equal(0);
   });
 
-  it('is freed when no checkpoint follows', async () => {
+  it('frees its buffers if no checkpoint follows', async () => {
     const kept = pieces(2);
     new SpareMemory(1).keep(kept);
     expect(alive(kept)).to.equal(2);

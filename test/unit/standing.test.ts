@@ -12,8 +12,8 @@ function voters(text: string): Voter[] {
   }));
 }
 
-describe('how a group stands', () => {
-  it('is safe, at the edge or lost by the majority of its voters', () => {
+describe('quorum health of a Raft group', () => {
+  it('is `safe`, `edge` or `lost` depending on how many voters are up', () => {
     const none = { repairing: [], majority: 2 };
     expect(standingOf(voters('n1 n2 n3'), 'n1')).to.deep.equal({ ...none, level: 'safe', alive: 3, critical: [] });
     const two = { ...none, level: 'edge', alive: 2, critical: ['n1', 'n2'] };
@@ -23,22 +23,22 @@ describe('how a group stands', () => {
     expect(standingOf(voters('n1 n2- n3-'), 'n1')).to.deep.equal(one);
   });
 
-  it('counts no vote of one under repair, but what it acknowledges to a leader that there is', () => {
+  it('counts a voter under repair for replication under an existing leader, but not for elections', () => {
     const standing = (text: string, leader: string) => {
       const { level, alive, critical } = standingOf(voters(text), leader);
       return [level, alive, critical.join(' ')];
     };
-    expect(standing('n1 n2 n3*', 'n1'), 'without n1 nobody gets two votes').to.deep.equal(['edge', 2, 'n1']);
-    expect(standing('n1 n2 n3*', ''), 'both are needed for a leader').to.deep.equal(['edge', 2, 'n1 n2']);
-    expect(standing('n1 n2- n3*', 'n1'), 'it goes on, by a hair').to.deep.equal(['edge', 1, 'n1 n3']);
-    expect(standing('n1 n2 n3°', 'n1'), 'it acknowledges nothing').to.deep.equal(['edge', 2, 'n1 n2']);
+    expect(standing('n1 n2 n3*', 'n1'), 'without n1, no candidate gets two votes').to.deep.equal(['edge', 2, 'n1']);
+    expect(standing('n1 n2 n3*', ''), 'an election needs both n1 and n2').to.deep.equal(['edge', 2, 'n1 n2']);
+    expect(standing('n1 n2- n3*', 'n1'), 'the group is just barely available').to.deep.equal(['edge', 1, 'n1 n3']);
+    expect(standing('n1 n2 n3°', 'n1'), 'n3 acknowledges nothing').to.deep.equal(['edge', 2, 'n1 n2']);
     expect(standingOf(voters('n1 n2 n3°'), 'n1').repairing).to.deep.equal(['n3']);
-    expect(standing('n1 n2- n3*', ''), 'no leader, and none to come').to.deep.equal(['lost', 1, '']);
-    expect(standing('n1 n2 n3 n4 n5*', 'n1'), 'three votes are left').to.deep.equal(['safe', 4, '']);
+    expect(standing('n1 n2- n3*', ''), 'no leader, and none can be elected').to.deep.equal(['lost', 1, '']);
+    expect(standing('n1 n2 n3 n4 n5*', 'n1'), 'three votes remain after any failure').to.deep.equal(['safe', 4, '']);
     expect(standing('n1 n2 n3 n4* n5*', 'n1')).to.deep.equal(['edge', 3, 'n1']);
   });
 
-  it('names as critical exactly those without whom it is lost', () => {
+  it('lists as critical exactly the voters whose failure would lose the quorum', () => {
     const voter = fc.record({ alive: fc.boolean(), repairing: fc.boolean() });
     fc.assert(
       fc.property(fc.array(voter, { minLength: 1, maxLength: 7 }), fc.nat(6), (drawn, nth) => {

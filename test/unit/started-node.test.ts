@@ -7,7 +7,7 @@ import type { MessageOf } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { GroupsWorld, Listener } from './groups-world.js';
 
-describe('a node that has just been started', () => {
+describe('a node that has just started', () => {
   const READ: MessageOf<'chunk_read'> = {
     kind: 'chunk_read',
     correlation: 1,
@@ -31,14 +31,14 @@ describe('a node that has just been started', () => {
     return client.said[1];
   }
 
-  it('sends requests for files elsewhere until it has caught up', () => {
+  it('rejects chunk requests until it has caught up, so that clients try another node', () => {
     const late = new ConcordError('NO_LEADER', 'n1 is catching up');
     expect([asked(READ, late), asked(READ, null)]).to.deep.equal(['NO_LEADER', 'served']);
     // After NO_LEADER a client would bring the chunk to the same node again.
     expect([asked(WRITE, late), asked(WRITE, null)]).to.deep.equal(['TOO_FEW_COPIES', 'served']);
   });
 
-  it('does not say that a queue is elsewhere before it knows what it holds', () => {
+  it('does not redirect a queue to another shard until its own state is loaded', () => {
     const world = new GroupsWorld(['n1'], {}, 2);
     const operation = OPERATIONS['queue.dequeue'].number;
     const refusals = () =>
@@ -46,7 +46,7 @@ describe('a node that has just been started', () => {
         world.node('n1').elsewhere({ group: 's0', operation, name, body: Buffer.alloc(0) }),
       );
     const others = refusals();
-    expect(others, 'some are in s1').to.not.deep.equal([]);
+    expect(others, 'some queues belong to s1').to.not.deep.equal([]);
     const replica = world.replica('n1', 's0');
     replica.suspend(replica.machine);
     expect(refusals()).to.deep.equal([]);

@@ -69,7 +69,7 @@ if (process.platform === 'linux')
       expect(fs.readFileSync('/proc/self/maps', 'utf8')).not.to.include(join(folder, 'lock.mdb'));
     });
 
-    it('reports a commit only once its rows are readable, if the next commit has no space for the root page', async () => {
+    it('reports a commit only once its rows are readable, even if the next commit has no space for the root page', async () => {
       // The writer runs both commits while this thread is blocked.
       const second = commit('second').then(read);
       block(200);
@@ -81,7 +81,7 @@ if (process.platform === 'linux')
       expect(read()).to.equal('third');
     });
 
-    it('completes a commit by itself each time that there was no space for the root page', async () => {
+    it('retries a commit automatically each time there is no space for the root page', async () => {
       for (const value of ['second', 'third']) {
         failRootWrites(folder);
         await commit(value);
@@ -102,7 +102,7 @@ if (process.platform === 'linux')
       expect([...seen]).to.deep.equal(['first']);
     });
 
-    it('keeps an open reader working if there was no space for the root page, and commits once it is closed', async () => {
+    it('keeps an open reader working if there is no space for the root page, and commits once the reader is closed', async () => {
       const reader = store.read(SPACE, null);
       failRootWrites(folder);
       const committed = commit('second');

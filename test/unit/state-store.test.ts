@@ -97,14 +97,14 @@ describe('a state store on a real disk', () => {
     await close(store);
   });
 
-  it('says which format it is in, and refuses one that it does not know', async () => {
+  it('rejects an unknown format version, and reports the found and the supported version', async () => {
     await tamper(folder, (_, put) => put(FORMAT_KEY, seal(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))));
     const error = await open().then(close, (failed) => failed);
     expect(error).to.include({ code: 'FORMAT', path: `${folder}/data.mdb` });
     expect(error.message).to.match(/format 9, but this version reads format 1\. Run the version of Concord/);
   });
 
-  it('refuses a head that is not what was written', async () => {
+  it('rejects corrupt checkpoint metadata', async () => {
     await tamper(folder, (get, put) => {
       const sealed = get(headKey('g'));
       put(headKey('g'), Buffer.concat([sealed, Buffer.from('!')]));
@@ -112,14 +112,14 @@ describe('a state store on a real disk', () => {
     expect(await codeOf(open())).to.equal('ROT');
   });
 
-  it('refuses a row that stands in the place of another', async () => {
+  it('rejects a row that was copied to a different key', async () => {
     await tamper(folder, (get, put) => put(rowKey(2, Buffer.from('a')), get(rowKey(1, Buffer.from('a')))));
     const store = await open();
     expect(() => store?.get(2, Buffer.from('a'))).to.throw(/fails its checksum/);
     await close(store);
   });
 
-  it('refuses a file that is none of its own', async () => {
+  it('rejects a file that is not a valid database', async () => {
     const path = join(folder, 'data.mdb');
     const sound = readFileSync(path);
     const changed = (change: (bytes: Buffer) => unknown) => {
@@ -145,7 +145,7 @@ describe('a state store on a real disk', () => {
     await close(await open());
   });
 
-  it('says what keeps it from being opened: no room, for example', async () => {
+  it('reports the cause, such as a full disk, if it cannot be opened', async () => {
     const full: Files = {
       ...realFiles,
       open: (path, options, done) =>
@@ -160,7 +160,7 @@ describe('a state store on a real disk', () => {
     await close(await open());
   });
 
-  it('can be opened again after an opening that was refused', async () => {
+  it('can be opened again after a failed attempt', async () => {
     await tamper(folder, (_, put) => put(FORMAT_KEY, Buffer.from('nonsense')));
     expect(await codeOf(open())).to.equal('ROT');
     await tamper(folder, (_, put) => put(FORMAT_KEY, seal(FORMAT_KEY, Buffer.from([0, 0, 0, 1]))));
@@ -169,7 +169,7 @@ describe('a state store on a real disk', () => {
     await close(store);
   });
 
-  it('gives large values in memory of their own, whatever is written over them', async () => {
+  it('returns copies of large values, which later writes do not change', async () => {
     const store = (await open()) as StateStore;
     const commit = (value: Buffer | null) => {
       const write = store.begin();
@@ -194,7 +194,7 @@ describe('a state store on a real disk', () => {
     ]);
   });
 
-  it('gives the memory of rows back when they are written', async () => {
+  it('frees the memory of rows after writing them', async () => {
     const store = (await open()) as StateStore;
     // One for all: what this test itself left behind would count, too.
     const value = Buffer.alloc(128 << 10, 1);
@@ -217,10 +217,10 @@ describe('a state store on a real disk', () => {
       more.push(anonymousBytes() - before);
     }
     await close(store);
-    expect(more.sort((a, b) => a - b)[7], 'of 16 MB each').to.be.at.most(24 << 20);
+    expect(more.sort((a, b) => a - b)[7], 'median growth, with 16 MB per commit').to.be.at.most(24 << 20);
   });
 
-  it('has the memory of rows that are written ready for the next ones, which come out right', async () => {
+  it('reuses the memory of written rows for the next write without corrupting the new rows', async () => {
     const store = (await open()) as StateStore;
     const first = store.begin();
     expect(first.spare?.()).to.equal(undefined);
@@ -239,7 +239,7 @@ describe('a state store on a real disk', () => {
     await close(store);
   });
 
-  it('says which folder cannot be used', async () => {
+  it('fails with ENOTDIR if its directory cannot be created', async () => {
     writeFileSync(join(folder, '..', 'file'), '');
     const failed = call<StateStore | null>((done) => real.open(join(folder, '..', 'file', 'base'), done));
     expect(await codeOf(failed)).to.equal('ENOTDIR');
@@ -251,7 +251,7 @@ describe('a state store on a real disk', () => {
     ['throw', 1],
     ['kill', 'SIGKILL'],
   ])
-    it(`lets a process end in the middle of a transaction, and keeps nothing of it (${way})`, async () => {
+    it(`lets a process exit in the middle of a transaction, and discards the transaction (${way})`, async () => {
       const script = fileURLToPath(new URL('./store-exiting.js', import.meta.url));
       const child = spawn(process.execPath, [script, folder, `${way}`], { stdio: ['ignore', 'pipe', 'ignore'] });
       let said = '';

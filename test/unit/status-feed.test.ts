@@ -58,7 +58,7 @@ class Screen implements Watcher {
   }
 }
 
-describe('the status feed', () => {
+describe('status feed', () => {
   let state: NodeState;
   let snapshots: number;
   let feed: StatusFeed;
@@ -86,11 +86,11 @@ describe('the status feed', () => {
     feed.turn(now);
   }
 
-  it('sends everything first', () => {
+  it('sends the full state first', () => {
     expect(screen.received).to.deep.equal([{ kind: 'status', sequence: 1, whole: true, state: FIRST }]);
   });
 
-  it('sends what changed after that: keys, and groups as a whole', () => {
+  it('sends only changed fields and changed Raft groups after the first push', () => {
     const s0 = group({ commit: 6, since_ms: 300 });
     change({ sessions: 2, groups: { c: group({ since_ms: 300 }), s0 } });
     expect(screen.last).to.deep.equal({
@@ -103,7 +103,7 @@ describe('the status feed', () => {
     expect(screen.last).to.deep.equal({ kind: 'status', sequence: 3, whole: false, state: { sessions: 3 } });
   });
 
-  it('says once when the node takes part in a group no more, and sends it whole when it does again', () => {
+  it('reports a removed replica once as null, and sends its full state when it returns', () => {
     const { c = group() } = FIRST.groups;
     change({ groups: { c } });
     expect(screen.last?.state).to.deep.equal({ groups: { s0: null } });
@@ -113,18 +113,18 @@ describe('the status feed', () => {
     expect(screen.last?.state).to.deep.equal({ groups: { s0: FIRST.groups['s0'] } });
   });
 
-  it('sends nothing when nothing changed but clocks', () => {
+  it('sends nothing if only elapsed times have changed', () => {
     change({ started_ms: 5000, groups: { c: group({ since_ms: 5000 }), s0: group({ since_ms: 5000 }) } });
     expect(screen.received).to.have.length(1);
     expect(feed.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('does not even look while nothing happened', () => {
+  it("does not read the node's state while nothing has changed", () => {
     for (let later = 1000; later < 10_000; later += 1000) feed.turn(later);
     expect(snapshots).to.equal(1);
   });
 
-  it('waits for the interval, and then sends what it is by then', () => {
+  it('waits for the push interval, and then sends the latest state', () => {
     change({ sessions: 2 }, 10);
     change({ sessions: 3 }, 10);
     expect(screen.received).to.have.length(1);
@@ -134,13 +134,13 @@ describe('the status feed', () => {
     expect(feed.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('sends nothing when it is again as it was by then', () => {
+  it('sends nothing if a change is reverted within the push interval', () => {
     change({ sessions: 2 }, 10);
     change({ sessions: 1 }, 200);
     expect(screen.received).to.have.length(1);
   });
 
-  it('is never faster than its limit, however fast it is asked to be', () => {
+  it('raises a requested interval to the minimum push interval', () => {
     feed.subscribe(screen, 1);
     feed.turn(now);
     change({ sessions: 7 }, 1);
@@ -148,7 +148,7 @@ describe('the status feed', () => {
     expect(feed.deadline()).to.equal(now - 1 + PUSH_MS_MIN);
   });
 
-  it('serves each at its own pace, with what that one has not seen', () => {
+  it('sends each subscriber its own unseen changes at its own interval', () => {
     const slow = new Screen();
     feed.subscribe(slow, 1000);
     feed.turn(now);
@@ -160,7 +160,7 @@ describe('the status feed', () => {
     expect(slow.last?.state).to.deep.equal({ sessions: 2, clients: 5 });
   });
 
-  it('does no work for one who has seen everything while another one waits', () => {
+  it('does no work for an up-to-date subscriber while another subscriber waits for its interval', () => {
     feed.subscribe(new Screen(), 1000);
     feed.turn(now);
     change({ sessions: 2 });
@@ -171,7 +171,7 @@ describe('the status feed', () => {
     expect(snapshots).to.equal(before);
   });
 
-  it('begins anew, with everything, when it is asked for again', () => {
+  it('restarts with the full state if a client subscribes again', () => {
     change({ sessions: 2 });
     feed.subscribe(screen, PUSH_MS_MIN);
     feed.turn(now);
@@ -199,7 +199,7 @@ describe('the status feed', () => {
     expect(screen.last?.state).to.include({ sessions: 9 });
   });
 
-  it('ends with an interval of 0, and with its connection', () => {
+  it('stops pushing after a subscription with interval 0 or an unsubscribe', () => {
     const other = new Screen();
     feed.subscribe(other, PUSH_MS_MIN);
     feed.turn(now);

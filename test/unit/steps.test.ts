@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { Steps } from '../../node/raft/steps.js';
 
-describe('steps', () => {
-  it('tell when a value was reached first, whatever came later', () => {
+describe('timestamps of an increasing log index', () => {
+  it('returns the time at which a value was first reached', () => {
     const steps = new Steps();
     steps.note(3, 10);
     steps.note(3, 11);
@@ -12,11 +12,11 @@ describe('steps', () => {
     expect(steps.at(8)).to.equal(null);
   });
 
-  it('know nothing before there was anything', () => {
+  it('returns null before anything is recorded', () => {
     expect(new Steps().at(1)).to.equal(null);
   });
 
-  it('forget what was cut off, so that the same value may come again', () => {
+  it('discards truncated values, so that they can be recorded again', () => {
     const steps = new Steps();
     for (const value of [1, 2, 3]) steps.note(value, value * 10);
     steps.cut(2);
@@ -25,7 +25,7 @@ describe('steps', () => {
     expect([steps.at(1), steps.at(2)]).to.deep.equal([10, 99]);
   });
 
-  it('remember a whole second of a busy log, and only the last rows of a quiet one', () => {
+  it('keeps a full second of a busy log, and only the last rows of a quiet log', () => {
     const busy = new Steps();
     const quiet = new Steps();
     for (let value = 1; value <= 1500; value++) {
@@ -37,10 +37,10 @@ describe('steps', () => {
     expect(quiet.at(1400), 'dropped long ago').to.equal(null);
   });
 
-  it('say that they do not know, where an earlier row may have had the value', () => {
+  it('returns null if the value may have been reached in a discarded row', () => {
     const steps = new Steps();
     for (let value = 1; value <= 33; value++) steps.note(value * 10, value * 2000);
-    expect(steps.at(15), 'behind the row that was dropped').to.equal(null);
+    expect(steps.at(15), 'directly after the discarded row').to.equal(null);
     expect(steps.at(25)).to.equal(6000);
   });
 });

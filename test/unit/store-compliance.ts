@@ -32,7 +32,7 @@ export function pack(entries: Iterable<Entry>): Buffer {
 
 /** Declares the suite. `make` gives state stores of which nobody has heard. */
 export function storeCompliance(name: string, make: () => StoresUnderTest): void {
-  describe(`a state store, ${name}`, () => {
+  describe(`state store contract (${name})`, () => {
     let under: StoresUnderTest;
     let store: StateStore;
 
@@ -75,7 +75,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
     });
     afterEach(() => close());
 
-    it('is empty at first', () => {
+    it('is initially empty', () => {
       expect([...store.heads()]).to.deep.equal([]);
       expect(store.spaces()).to.deep.equal([]);
       expect(get(1, 'a')).to.equal(undefined);
@@ -83,7 +83,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(store.full).to.equal(false);
     });
 
-    it('shows rows and head of a transaction together, and not before it is over', async () => {
+    it("makes a transaction's rows and metadata visible together, and only once it has committed", async () => {
       let over = false;
       const write = writing(1, [['a', '1']]);
       const committed = under.call<void>((done) =>
@@ -98,7 +98,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(over).to.equal(true);
     });
 
-    it('never calls back inside the call', async () => {
+    it('never calls a callback synchronously', async () => {
       const later = (make: (done: Done) => void) =>
         under.call<boolean>((done) => {
           let inside = true;
@@ -114,14 +114,14 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       store = await open();
     });
 
-    it('puts, replaces and deletes', async () => {
+    it('inserts, replaces and deletes rows', async () => {
       await put(1, ['a', '1'], ['b', '2'], ['c', '']);
       await put(1, ['b', null], ['a', '3'], ['missing', null]);
       expect(all(1)).to.deep.equal(['a=3', 'c=']);
       expect([get(1, 'a'), get(1, 'b'), get(1, 'c')]).to.deep.equal(['3', undefined, '']);
     });
 
-    it('takes a transaction in many pieces, of which the later ones win', async () => {
+    it('accepts a transaction in several parts, of which later parts take precedence', async () => {
       const write = writing(1, [
         ['a', '1'],
         ['b', '1'],
@@ -148,14 +148,14 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(rowsOf(1).map(({ key }) => key.toString('hex'))).to.deep.equal(expected.map((key) => key.toString('hex')));
     });
 
-    it('resumes behind a key, whether there is such a row or not', async () => {
+    it('resumes reading after a given key, even if no row has that key', async () => {
       await put(1, ['a', '1'], ['aa', '2'], ['b', '3']);
       expect(all(1, 'a')).to.deep.equal(['aa=2', 'b=3']);
       expect(all(1, 'ab')).to.deep.equal(['b=3']);
       expect(all(1, 'b')).to.deep.equal([]);
     });
 
-    it('reads up to the row that fills the bytes asked for', async () => {
+    it('reads rows until they reach the requested number of bytes', async () => {
       await put(1, ['a', '12345'], ['b', '12345'], ['c', '12345']);
       const reader = store.read(1, null);
       const sizes = [7, 1, 1000, 1000].map((bytes) => reader.next(bytes).length);
@@ -163,7 +163,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(sizes).to.deep.equal([2, 1, 0, 0]);
     });
 
-    it('keeps the view of a reader while writes go on', async () => {
+    it('gives a reader a consistent snapshot during concurrent writes', async () => {
       const rows = Array.from({ length: 50 }, (_, i) => [`${100 + i}`, 'old'] as const);
       await put(1, ...rows);
       const reader = store.read(1, null);
@@ -177,7 +177,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(all(1)).to.deep.equal([]);
     });
 
-    it('serves several readers and reads at once', async () => {
+    it('serves several readers and point reads concurrently', async () => {
       await put(1, ['a', '1'], ['b', '1'], ['c', '1']);
       const first = store.read(1, null);
       expect(first.next(1)).to.have.length(1);
@@ -189,7 +189,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       first.close();
     });
 
-    it('keeps spaces apart, and drops one of them', async () => {
+    it('isolates key spaces, and drops only the requested space', async () => {
       const spaces = [0, 1, 2, 255, 256, 2 ** 32, 2 ** 48 - 1];
       const many = Array.from({ length: 100 }, (_, i) => [`${i}`, 'x'] as const);
       const write = store.begin();
@@ -207,7 +207,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(store.spaces()).to.deep.equal([0, 2, 255, 256, 2 ** 32]);
     });
 
-    it('keeps the newest head of each group', async () => {
+    it('keeps the latest checkpoint metadata of each Raft group', async () => {
       await commit(store.begin(), ['g', '1']);
       await commit(writing(1, [['a', '1']]), ['h', '1']);
       await commit(store.begin(), ['g', '2']);
@@ -217,7 +217,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(heads()).to.deep.equal(['g=2', 'h=1']);
     });
 
-    it('has everything again when it is opened again', async () => {
+    it('keeps all committed data when it is reopened', async () => {
       await put(7, ['a', '1'], ['b', '2']);
       await put(7, ['a', null]);
       const bytes = store.bytes();
@@ -227,14 +227,14 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(store.bytes()).to.equal(bytes);
     });
 
-    it('forgets a transaction that was abandoned', async () => {
+    it('discards an abandoned transaction', async () => {
       const write = writing(1, [['a', '1']]);
       write.abandon();
       await put(1, ['b', '1']);
       expect(all(1)).to.deep.equal(['b=1']);
     });
 
-    it('forgets none that is on its way already', async () => {
+    it('ignores an attempt to abandon a transaction that is already committing', async () => {
       const write = writing(1, [['a', '1']]);
       await under.call<void>((done) => {
         write.commit({ group: 'g', bytes: Buffer.from('head') }, done);
@@ -243,7 +243,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(all(1)).to.deep.equal(['a=1']);
     });
 
-    it('commits in the order of the commits', async () => {
+    it('applies transactions in the order of their commit calls', async () => {
       const first = writing(1, [['a', 'begun first']]);
       const second = writing(1, [['a', 'begun second']]);
       const order: string[] = [];
@@ -258,7 +258,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect([get(1, 'a'), ...heads()]).to.deep.equal(['begun first', 'g=first']);
     });
 
-    it('waits for what is under way before it closes, and takes nothing afterwards', async () => {
+    it('completes pending operations before it closes, and rejects commits afterwards', async () => {
       const order: string[] = [];
       await put(2, ...Array.from({ length: 60 }, (_, i) => [`${i}`, 'x'] as const));
       const reader = store.read(2, null);
@@ -279,7 +279,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect([...all(1), ...heads(), ...all(2)]).to.deep.equal(['a=1', 'g=1']);
     });
 
-    it('keeps nothing of a transaction that fails, and takes none after it', async () => {
+    it('discards a failed transaction, and rejects further writes until it is reopened', async () => {
       await commit(writing(1, [['a', '1']]), ['g', '1']);
       const write = writing(1, [
         ['a', '2'],
@@ -298,7 +298,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(all(1)).to.deep.equal(['a=1', 'c=3']);
     });
 
-    it('refuses a row that is not what was written, and no other', async () => {
+    it('rejects reads of a corrupt row, but not of other rows', async () => {
       await put(1, ['rotten', 'value']);
       await close();
       await under.rot();
@@ -317,7 +317,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(get(1, 'rotten')).to.equal('written again');
     });
 
-    it('is inspected while it is closed: every row of it, whoever would die of that', async () => {
+    it('detects a corrupt row when it is inspected while closed', async () => {
       const inspect = () => under.call<boolean>((done) => under.stores.inspect(under.folder, done));
       await put(1, ['sound', 'value']);
       await close();
@@ -330,7 +330,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       store = await open();
     });
 
-    it('is set aside, closed, and the next one begins anew', async () => {
+    it('can be quarantined while closed, after which a new store starts empty', async () => {
       const aside = () => under.call<string | null>((done) => under.stores.setAside(under.folder, done));
       await put(1, ['a', '1']);
       await close();
@@ -353,7 +353,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(found).to.deep.equal(['a=1', 'a=2']);
     });
 
-    it('takes keys and values of any size it promises', async () => {
+    it('accepts keys of the maximum size and large values', async () => {
       const key = Buffer.alloc(ROW_KEY_BYTES_MAX, 0xff);
       const value = Buffer.alloc(3 << 20, 'concord!');
       await put(2 ** 48 - 1, [key, value], [key.subarray(1), 'next']);
@@ -366,7 +366,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect(rows[1]?.value.equals(value)).to.equal(true);
     });
 
-    it('gives values that stay as they are', async () => {
+    it('returns values that later reads and writes do not change', async () => {
       await put(1, ['a', 'first'], ['b', 'second']);
       const a = store.get(1, Buffer.from('a'));
       const rows = rowsOf(1);
@@ -375,7 +375,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       expect([a, rows[0]?.value].join()).to.equal('first,first');
     });
 
-    it('holds what a map would, whatever is written in whatever order', async () => {
+    it('behaves like a sorted map under random writes and drops', async () => {
       const key = fc.uint8Array({ maxLength: 3 }).map((bytes) => Buffer.from(bytes).toString('latin1'));
       const entry = fc.tuple(key, fc.option(fc.string({ maxLength: 20 }), { nil: null }));
       const entries = fc.array(fc.tuple(fc.nat(2), fc.array(entry, { maxLength: 30 })), { maxLength: 3 });

@@ -26,7 +26,7 @@ lmdbStores(realFiles).open(folder, (error, store) => {
     write.commit({ group: 'g', bytes: Buffer.from('new') }, () => process.stdout.write('committed\n'));
     setTimeout(() => {
       process.stdout.write('writing\n');
-      if (way === 'throw') throw new Error('a node that fails');
+      if (way === 'throw') throw new Error('simulated node failure');
       if (way === 'kill') process.kill(process.pid, 'SIGKILL');
       process.exit(3);
     }, BEGUN_MS);

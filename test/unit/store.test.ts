@@ -8,7 +8,7 @@ import { FakeClock } from '../terminal/fake-clock.js';
 import { down, leading, reply, status, up } from '../terminal/screen-world.js';
 import { type Watched, watched } from './watched-screen.js';
 
-describe('the store', () => {
+describe('screen store', () => {
   const counting = (clock: FakeClock) => {
     const store = new Store(0, (sum: number, change: number) => sum + change, clock);
     const seen: number[] = [];
@@ -16,14 +16,14 @@ describe('the store', () => {
     return { store, seen };
   };
 
-  it('tells of keys and replies at once', () => {
+  it('notifies subscribers immediately of key presses and replies', () => {
     const { store, seen } = counting(new FakeClock());
     store.dispatch(1);
     store.dispatch(1, 'now');
     expect(seen).to.deep.equal([1, 2]);
   });
 
-  it('tells of data at most every 100 ms, all of it together', () => {
+  it('coalesces data updates into at most one notification per 100 ms', () => {
     const clock = new FakeClock();
     const { store, seen } = counting(clock);
     for (let nth = 0; nth < 50; nth++) {
@@ -35,7 +35,7 @@ describe('the store', () => {
     expect(seen.length).to.be.at.most(7);
   });
 
-  it('keeps what is told soon for whoever is told now', () => {
+  it('includes pending deferred updates in an immediate notification', () => {
     const clock = new FakeClock();
     const { store, seen } = counting(clock);
     store.dispatch(1);
@@ -45,7 +45,7 @@ describe('the store', () => {
     expect(seen).to.deep.equal([1, 3]);
   });
 
-  it('tells nothing when nothing changed, and leaves no timer when it is closed', () => {
+  it('does not notify if nothing changed, and leaves no timer after it is closed', () => {
     const clock = new FakeClock();
     const { store, seen } = counting(clock);
     store.dispatch(0);
@@ -56,11 +56,11 @@ describe('the store', () => {
   });
 });
 
-describe('the limits of the screen', () => {
+describe('limits of the screen state', () => {
   const output = (screen: Watched, change: Extract<ScreenAction, { kind: 'output' }>['change']) =>
     screen.store.dispatch({ kind: 'output', change });
 
-  it('keeps a bounded number of events, entries and nodes, the newest', () => {
+  it('keeps a bounded number of events, output entries and nodes', () => {
     const screen = watched();
     for (let nth = 0; nth < SCREEN_LIMITS.feed_events_max; nth++)
       for (const space of ['low', 'ok'] as const)
@@ -75,7 +75,7 @@ describe('the limits of the screen', () => {
     expect(Object.keys(nodes)).to.have.lengthOf(SCREEN_LIMITS.nodes_max);
   });
 
-  it('keeps results up to a limit of memory, the newest whatever its size', () => {
+  it('keeps results up to a memory limit, and always keeps the newest result', () => {
     const screen = watched();
     const body = 'x'.repeat(SCREEN_LIMITS.output_bytes_max / 8);
     for (let nth = 0; nth < 20; nth++) {
@@ -93,7 +93,7 @@ describe('the limits of the screen', () => {
     expect(screen.state.output).to.have.lengthOf(1);
   });
 
-  it('keeps a bounded number of samples of what a node does', () => {
+  it('keeps a bounded number of request rate samples per node', () => {
     const screen = watched();
     for (let nth = 1; nth < 50; nth++)
       screen.tell(status('n1', { s0: leading('n1') }, { served: nth * 20 })).pass(1000);
@@ -101,7 +101,7 @@ describe('the limits of the screen', () => {
     expect(totalRates(screen.state).at(-1)).to.equal(20);
   });
 
-  it('gives every event and entry a number of its own', () => {
+  it('assigns a unique ID to every event and output entry', () => {
     const screen = watched();
     output(screen, { do: 'queued', id: screen.state.nextId, line: 'log' });
     screen.tell(down('n3', 'gone'));
@@ -111,8 +111,8 @@ describe('the limits of the screen', () => {
   });
 });
 
-describe('the output', () => {
-  it('follows a command from its line to its reply', () => {
+describe('command output on the screen', () => {
+  it('tracks a command from queued through running to done', () => {
     const screen = watched();
     const id = screen.state.nextId;
     const forms: string[] = [];

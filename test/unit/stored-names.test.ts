@@ -29,17 +29,17 @@ async function nameIn(line: string, ...there: readonly string[]): Promise<unknow
   return removed[0] ?? cluster.locks.held.at(-1)?.name ?? options?.queue ?? key ?? first;
 }
 
-describe('a name in another spelling', () => {
+describe('Unicode normalization of typed names', () => {
   for (const line of ['size NAME', 'acquire NAME', 'sem NAME set 2', 'rm NAME', 'evict NAME', 'ack s0.NAME.1.1'])
-    it(`is that of what there is: ${line}`, async () => {
+    it(`uses the form of the existing name: ${line}`, async () => {
       for (const typed of [composed, taken]) {
         expect(await nameIn(line.replace('NAME', typed), taken), typed).to.equal(taken);
         expect(await nameIn(line.replace('NAME', typed), composed), typed).to.equal(composed);
-        expect(await nameIn(line.replace('NAME', typed)), 'where there is nothing yet').to.equal(composed);
+        expect(await nameIn(line.replace('NAME', typed)), 'if the name does not exist yet').to.equal(composed);
       }
     });
 
-  it('costs no question where there is no other', async () => {
+  it('sends no extra query if the name has only one form', async () => {
     const cluster = new FakeCluster({ 'queue.size': 0 });
     await reply(contextOf(cluster), 'size jobs');
     expect(cluster.asked).to.have.lengthOf(1);

@@ -48,8 +48,8 @@ function boxes(tables: Tables = new StrictTables()) {
   };
 }
 
-describe('a table that is cut', () => {
-  it('tells what is new, and nothing twice', () => {
+describe('checkpoint view of a table', () => {
+  it('includes each new row only once', () => {
     const { table, cut } = boxes();
     for (const key of [3, 1, 2]) table.put(key, { n: key });
     expect(cut()).to.deep.equal(['+1', '+2', '+3']);
@@ -58,7 +58,7 @@ describe('a table that is cut', () => {
     expect(cut()).to.deep.equal(['+4']);
   });
 
-  it('tells what was put in place of something, or changed in place', () => {
+  it('includes rows that were replaced or modified in place', () => {
     const { table, cut, change } = boxes();
     for (const key of [1, 2, 3]) table.put(key, { n: key });
     cut();
@@ -67,7 +67,7 @@ describe('a table that is cut', () => {
     expect(cut()).to.deep.equal(['+1', '+3']);
   });
 
-  it('tells that a row is gone only if the state store has it', () => {
+  it('includes a deletion only if the state store has the row', () => {
     const { table, cut } = boxes();
     table.put(1, { n: 1 });
     table.put(2, { n: 2 });
@@ -80,7 +80,7 @@ describe('a table that is cut', () => {
     expect(cut()).to.deep.equal([]);
   });
 
-  it('tells of a row that went and came back what it is now', () => {
+  it('includes only the final state of a row that was deleted and inserted again', () => {
     const { table, cut } = boxes();
     table.put(1, { n: 1 });
     cut();
@@ -93,7 +93,7 @@ describe('a table that is cut', () => {
     expect(cut()).to.deep.equal(['-1']);
   });
 
-  it('tells a row as it was at the cut, whatever becomes of it before its turn', () => {
+  it("returns each row as of the view's creation, even if the row changes before it is read", () => {
     const { tables, table, told, cut, change } = boxes();
     for (const key of [1, 2, 3, 4]) table.put(key, { n: key });
     cut();
@@ -110,7 +110,7 @@ describe('a table that is cut', () => {
     expect(cut()).to.deep.equal(['+1', '-2', '+3', '+4', '+5']);
   });
 
-  it('knows that what comes and goes during a cut stands in the state store by then', () => {
+  it('treats a row of the current view as stored if the row is deleted while the view is read', () => {
     const { tables, table, told, cut } = boxes();
     table.put(1, { n: 1 });
     const under = tables.cut();
@@ -122,7 +122,7 @@ describe('a table that is cut', () => {
     expect(cut()).to.deep.equal(['-1']);
   });
 
-  it('has one cut at a time, told to its end before it is flushed', () => {
+  it('allows one view at a time, which must be read completely before it is flushed', () => {
     const { tables, table, told } = boxes();
     table.put(1, { n: 1 });
     const cut = tables.cut();
@@ -133,7 +133,7 @@ describe('a table that is cut', () => {
     tables.cut();
   });
 
-  it('keeps all of that, whatever is done to it and however the cut is sliced', () => {
+  it('keeps the state store consistent under random operations and slice sizes', () => {
     const key = fc.nat(40);
     const step = fc.oneof(
       { weight: 5, arbitrary: fc.tuple(fc.constant('put'), key) },
@@ -175,14 +175,14 @@ describe('a table that is cut', () => {
     );
   });
 
-  it('gives slices of about the bytes that are asked for, and one row at least', () => {
+  it('returns slices of about the requested size, with at least one row', () => {
     const tables = new Tables();
     const table = tables.open('rows', numberKey, { pack: (v: Buffer) => v, unpack: (v) => v as Buffer });
     for (let key = 0; key < 1000; key++) table.put(key, Buffer.alloc(key === 500 ? 100_000 : 100));
     const sizes: number[] = [];
     const cut = tables.cut();
     for (let slice = cut.next(4096); slice !== null; slice = cut.next(4096)) {
-      expect(slice.byteOffset, 'memory of its own').to.equal(0);
+      expect(slice.byteOffset, 'each slice has its own buffer').to.equal(0);
       sizes.push(slice.length);
     }
     expect(sizes.filter((size) => size > 4096 + 130)).to.have.length(1);
@@ -190,7 +190,7 @@ describe('a table that is cut', () => {
   });
 
   for (const during of [0, 300])
-    it(`keeps all of that when blocks are split and joined, and ${during} rows come during the cut`, () => {
+    it(`stays correct when blocks are split and merged, with ${during} rows inserted while the view is read`, () => {
       const { table, tables, cut, change, told } = boxes();
       for (let key = 0; key < 1000; key++) table.put(10 * key, { n: key });
       cut();
@@ -209,12 +209,12 @@ describe('a table that is cut', () => {
       expect(cut()).to.have.length(during);
     });
 
-  it('does not look at all rows of a large table at once, nor at blocks in which nothing has changed', () => {
+  it('scans a large table incrementally, and skips unchanged blocks', () => {
     const { tables, table, told, cut, change } = boxes(new Tables());
     for (let key = 0; key < 100_000; key++) table.put(key, { n: 0 });
     cut();
     change(99_999, 1);
-    expect(told(tables.cut()), 'clean blocks are passed over in one call').to.deep.equal(['+99999']);
+    expect(told(tables.cut()), 'clean blocks are skipped in one call').to.deep.equal(['+99999']);
     const other = boxes(new Tables());
     for (let key = 0; key < 100_000; key++) other.table.put(key, { n: 0 });
     other.cut();
@@ -227,7 +227,7 @@ describe('a table that is cut', () => {
     expect(empty).to.be.within(2, 20);
   });
 
-  it('knows how many rows it has, and roughly how many bytes have changed', () => {
+  it('tracks the row count and the approximate size of changed rows', () => {
     const { tables, table, cut, change } = boxes();
     expect([table.size, tables.dirty]).to.deep.equal([0, 0]);
     for (let key = 0; key < 100; key++) table.put(key, { n: 1_000_000 });
@@ -247,15 +247,15 @@ describe('a table that is cut', () => {
     table.delete(200);
     expect(tables.dirty, 'left no trace').to.equal(2 * one);
     table.put(1, { n: 1 });
-    expect(tables.dirty, 'deleted and put again, it is still one row').to.equal(2 * one);
+    expect(tables.dirty, 'a row that is deleted and inserted again counts once').to.equal(2 * one);
   });
 });
 
-describe('the tables of a group', () => {
+describe('tables of a Raft group', () => {
   const open = (tables: Tables, ...names: string[]): Table<string, number>[] =>
     names.map((name) => tables.open(name, stringKey, numberRow));
 
-  it('are told by name, then by key, whatever the order in which they were opened', () => {
+  it('are checkpointed in order of table name and key, regardless of the order in which they were opened', () => {
     const tables = new StrictTables();
     for (const table of open(tables, 'b.c', 'a', 'b')) {
       table.put('y', 1);
@@ -266,7 +266,7 @@ describe('the tables of a group', () => {
     expect(keys).to.deep.equal(['a\0x\0', 'a\0y\0', 'b\0x\0', 'b\0y\0', 'b.c\0x\0', 'b.c\0y\0']);
   });
 
-  it('have the same fingerprint when they have the same rows, and another when any differs', () => {
+  it('have equal fingerprints exactly if they have equal rows', () => {
     const tables = [new Tables(), new Tables()] as const;
     const [a, b] = tables.map((one) => open(one, 'a', 'b')) as [Table<string, number>[], Table<string, number>[]];
     const same = (): boolean => tables[0].fingerprint() === tables[1].fingerprint();
@@ -281,7 +281,7 @@ describe('the tables of a group', () => {
     expect(same()).to.equal(true);
   });
 
-  it('go on from what they are fed, as clean', () => {
+  it('load stored rows without marking them as changed', () => {
     const before = new StrictTables();
     const form = tupleKey('string', 'number');
     before.open('t', form, numberRow).put(['a', 1], 7);
@@ -297,7 +297,7 @@ describe('the tables of a group', () => {
     expect(after.cut().next(1000)).to.equal(null);
   });
 
-  it('refuse rows that are no table’s, or not of its form, and say what to do', () => {
+  it('reject a malformed row or a row of an unknown table with an explanatory error', () => {
     const tables = new Tables();
     open(tables, 't');
     const row = (key: string, value: number[]) => () => tables.feed(Buffer.from(key, 'latin1'), Buffer.from(value));

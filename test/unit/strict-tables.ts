@@ -98,22 +98,22 @@ class StrictCut extends Cut {
   }
 
   #told(key: string, value: string | null): void {
-    if (key <= this.#last) throw new Error(`${named(key)} is told behind ${named(this.#last)}`);
+    if (key <= this.#last) throw new Error(`${named(key)} is out of order after ${named(this.#last)}`);
     this.#last = key;
     if (!isMessage(key) && (this.#rows.get(key) ?? null) !== value)
-      throw new Error(`${named(key)} is not told as it was at the cut`);
+      throw new Error(`${named(key)} differs from its value when the checkpoint view was created`);
     if (value !== null) this.#store.set(key, value);
-    else if (!this.#before.has(key))
-      throw new Error(`${named(key)} is told to be gone, and never was in the state store`);
+    else if (!this.#before.has(key)) throw new Error(`${named(key)} has a tombstone, but was never in the state store`);
     else this.#store.delete(key);
   }
 
   #compare(): void {
     const store = withMessagesAlike(this.#store);
     for (const [key, value] of this.#rows)
-      if (store.get(key) !== value) throw new Error(`${named(key)} should have been told: it had changed`);
+      if (store.get(key) !== value) throw new Error(`${named(key)} changed, but is missing from the checkpoint view`);
     for (const key of store.keys())
-      if (!this.#rows.has(key)) throw new Error(`${named(key)} should have been told: it was gone`);
+      if (!this.#rows.has(key))
+        throw new Error(`${named(key)} was deleted, but has no tombstone in the checkpoint view`);
   }
 }
 

@@ -2,10 +2,10 @@
 import { expect } from 'chai';
 import { patienceWith } from '../../tui/session/survey.js';
 
-describe('a node that says nothing', () => {
-  it('is waited for as long as any other while the terminal may only not be connected yet', () => {
+describe('timeout for an unresponsive node in a status query', () => {
+  it('uses the full timeout for an unconnected node only shortly after the CLI has started', () => {
     const connected = patienceWith(true, 60_000);
-    expect(patienceWith(false, 300), 'a word of the shell').to.equal(connected);
-    expect(patienceWith(false, 60_000), 'a terminal that has tried for a minute').to.be.below(connected);
+    expect(patienceWith(false, 300), 'a one-shot command that has just started').to.equal(connected);
+    expect(patienceWith(false, 60_000), 'a CLI that has been trying to connect for a minute').to.be.below(connected);
   });
 });

@@ -8,7 +8,7 @@ import { envelopeOf } from './replica.js';
 const TTL_MS = 2000;
 const LONG_MS = 100_000;
 
-describe('the sweeper', () => {
+describe('sweep of ended sessions from a shard', () => {
   let world: GroupsWorld;
 
   function begin(ids: readonly string[]): void {
@@ -32,7 +32,7 @@ describe('the sweeper', () => {
     world.turn();
   }
 
-  it('removes the lanes of sessions that have ended, on every node, and no others', () => {
+  it('removes only the lanes of ended sessions, on every replica', () => {
     const [short, long] = [world.open('n2', TTL_MS), world.open('n2', LONG_MS)];
     use([short, long]);
     expect(lanes()).to.deep.equal([short, long]);
@@ -40,7 +40,7 @@ describe('the sweeper', () => {
     for (const id of ['n1', 'n2', 'n3']) expect(lanes(id), id).to.deep.equal([long]);
   });
 
-  it('raises the horizon to where it has read of the end', () => {
+  it("raises the shard's horizon to the coordination log index at which it saw the session end", () => {
     const session = world.open('n2', TTL_MS);
     use([session]);
     for (let i = 0; i < 10; i++) world.open('n2', LONG_MS);
@@ -53,7 +53,7 @@ describe('the sweeper', () => {
     expect(shard('n3').horizon).to.equal(shard().horizon);
   });
 
-  it('proposes nothing while nothing has ended', () => {
+  it('proposes nothing while no session has ended', () => {
     use([world.open('n2', LONG_MS)]);
     const { last } = world.replica('n1', 's0').raft.log;
     world.pass(10_000);
@@ -61,7 +61,7 @@ describe('the sweeper', () => {
     expect(shard().horizon).to.equal(0);
   });
 
-  it('knows no more than its own replica of c, and catches up with it', () => {
+  it("waits until its own replica of the coordination group has applied the session's end", () => {
     const session = world.open('n2', TTL_MS);
     world.pass(100);
     use([session]);
@@ -73,7 +73,7 @@ describe('the sweeper', () => {
     world.until(() => lanes().length === 0);
   });
 
-  it('does not take a session for over of which it has not read yet', () => {
+  it("does not treat a session as ended if it has not yet applied the session's opening", () => {
     world.unreached.add('n3/c');
     const session = world.open('n2', LONG_MS);
     world.pass(100);
@@ -81,13 +81,13 @@ describe('the sweeper', () => {
     world.lead('n3', 's0');
     const { last } = world.replica('n3', 's0').raft.log;
     world.pass(3000);
-    expect(world.node('n3').sessions.alive(session), 'n3 has not read of it').to.equal(false);
+    expect(world.node('n3').sessions.alive(session), "n3 has not applied the session's opening").to.equal(false);
     expect(world.replica('n3', 's0').raft.log.last, 'nothing to propose').to.equal(last);
     expect(lanes('n3')).to.deep.equal([session]);
     expect(shard('n3').horizon).to.equal(0);
   });
 
-  it('looks at everything anew when it begins to lead', () => {
+  it("checks all sessions again when a node becomes the shard's leader", () => {
     const session = world.open('n2', TTL_MS);
     use([session]);
     // As leader n1 would sweep, but nothing of it becomes durable.
@@ -99,7 +99,7 @@ describe('the sweeper', () => {
     expect(lanes('n3')).to.deep.equal([]);
   });
 
-  it('applies what earlier leaders committed before it looks', () => {
+  it('applies the entries that earlier leaders committed before it checks the lanes', () => {
     const session = world.open('n2', TTL_MS);
     world.pass(TTL_MS + 1100);
     // A late command that another leader took; n3 has it in its log and does not know yet that it is committed.
@@ -111,7 +111,7 @@ describe('the sweeper', () => {
     expect(shard('n3').horizon).to.be.above(session);
   });
 
-  it('finds what another leader let in, who did not know of the end yet', () => {
+  it("removes a lane that was created under another leader that did not know of the session's end", () => {
     const session = world.open('n2', TTL_MS);
     world.pass(100);
     world.unreached.add('n3/c');
@@ -126,7 +126,7 @@ describe('the sweeper', () => {
     expect(lanes()).to.deep.equal([]);
   });
 
-  it('proposes again what was not taken', () => {
+  it('retries a sweep proposal that was rejected', () => {
     const session = world.open('n2', TTL_MS);
     use([session]);
     world.pass(TTL_MS - 200);
@@ -135,12 +135,12 @@ describe('the sweeper', () => {
     expect(world.replica('n1', 's0').raft.transfer('n3', world.now)).to.equal(true);
     world.until(() => !world.node('n1').sessions.alive(session));
     world.pass(1000);
-    expect(lanes(), 'refused').to.deep.equal([session]);
+    expect(lanes(), 'the sweep was rejected').to.deep.equal([session]);
     world.unreached.clear();
     world.until(() => lanes().length === 0, 4000);
   });
 
-  it('sweeps more sessions than fit one entry', () => {
+  it('sweeps more sessions than fit in one entry', () => {
     begin(['n1']);
     const sessions = world.openMany('n1', 10_001, TTL_MS);
     use(sessions);

@@ -29,26 +29,26 @@ function keepsItsOrder<K>(form: KeyForm<K>, key: fc.Arbitrary<K>): void {
   );
 }
 
-describe('keys of rows', () => {
-  it('have their order as bytes too, and can be read back: numbers', () => {
+describe('row key encoding', () => {
+  it('preserves order and round-trips for numbers', () => {
     keepsItsOrder(numberKey, number);
   });
 
-  it('strings, by code units, with halves of surrogate pairs and zeros in them', () => {
+  it('preserves order and round-trips for strings, including lone surrogates and NUL characters', () => {
     keepsItsOrder(stringKey, string);
   });
 
-  it('pairs of numbers', () => {
+  it('preserves order and round-trips for pairs of numbers', () => {
     keepsItsOrder(pairKey, fc.tuple(number, number));
   });
 
-  it('sequences in which a string stands in front of others', () => {
+  it('preserves order and round-trips for tuples that contain strings', () => {
     keepsItsOrder(tupleKey('string', 'number'), fc.tuple(string, number));
     keepsItsOrder(tupleKey('string', 'string', 'number'), fc.tuple(string, string, number));
     keepsItsOrder(tupleKey('number', 'number', 'string'), fc.tuple(number, number, string));
   });
 
-  it('none begins another one', () => {
+  it("never encodes a string as a prefix of another string's encoding", () => {
     fc.assert(
       fc.property(string, string, (a, b) => {
         const [bytesA, bytesB] = [stringKey.encode(a), stringKey.encode(b)];
@@ -57,17 +57,17 @@ describe('keys of rows', () => {
     );
   });
 
-  it('a name of the greatest length fits beside numbers into what a state store takes', () => {
+  it("fits two numbers and a name of the maximum length within the state store's key limit", () => {
     const key = tupleKey('number', 'number', 'string').encode([1, 2, '\uffff'.repeat(255)]);
     expect(key.length).to.be.below(1000);
   });
 
-  it('refuse what is no number of a key', () => {
+  it('rejects a number that is not a non-negative safe integer', () => {
     for (const wrong of [-1, 0.5, 2 ** 53, Number.NaN, Number.POSITIVE_INFINITY])
       expect(() => numberKey.encode(wrong)).to.throw(RangeError);
   });
 
-  it('are read from their own bytes only: what is read is written in the same way', () => {
+  it('decodes only canonical encodings', () => {
     const form = tupleKey('number', 'string');
     fc.assert(
       fc.property(

@@ -82,26 +82,26 @@ const keysOf = (table: Index<number, string>, from?: number, to?: number): numbe
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
 
-describe('a table in memory', () => {
-  it('behaves as a sorted list of rows, with numbers for keys', () => {
+describe('in-memory table', () => {
+  it('behaves like a sorted list of rows with number keys', () => {
     behavesAsItsModel(compareNumbers, fc.integer({ min: -60, max: 60 }));
   });
 
-  it('behaves as a sorted list of rows, with strings for keys', () => {
+  it('behaves like a sorted list of rows with string keys', () => {
     behavesAsItsModel(compareStrings, fc.string({ maxLength: 2, unit: 'binary' }));
   });
 
-  it('behaves as a sorted list of rows, with pairs for keys', () => {
+  it('behaves like a sorted list of rows with pairs as keys', () => {
     behavesAsItsModel<readonly [number, number]>(comparePairs, fc.tuple(fc.nat(8), fc.nat(8)));
   });
 
-  it('orders strings by code units, not by the language of the machine', () => {
+  it('orders strings by code units, regardless of the locale', () => {
     const table = makeIndex<string, number>(compareStrings);
     for (const key of ['ä', 'b', 'Z', 'a', '\u{1F600}', '\uFFFF', '']) table.put(key, 0);
     expect([...table.scan()].map(([key]) => key)).to.deep.equal(['', 'Z', 'a', 'b', 'ä', '\u{1F600}', '\uFFFF']);
   });
 
-  it('keeps its order over many blocks, however the rows came', () => {
+  it('keeps rows sorted across many blocks for any insertion order', () => {
     for (const keys of [range(0, 20_000), range(0, 20_000).reverse(), [...scattered(20_000, 7919)]]) {
       const table = filled(keys);
       expect(table.size).to.equal(20_000);
@@ -111,7 +111,7 @@ describe('a table in memory', () => {
     }
   });
 
-  it('forgets rows in any order and leaves the others where they were', () => {
+  it('deletes rows in any order without affecting other rows', () => {
     const table = filled(range(0, 20_000));
     for (const key of scattered(20_000, 7919)) if (key % 100 !== 0) expect(table.delete(key)).to.equal(true);
     expect(keysOf(table)).to.deep.equal(range(0, 200).map((i) => i * 100));
@@ -123,7 +123,7 @@ describe('a table in memory', () => {
     expect(keysOf(table)).to.deep.equal([]);
   });
 
-  it('lets a scan delete what it was given, and what comes next', () => {
+  it('allows deleting the current and the next row during a scan', () => {
     const table = filled(range(0, 3000));
     const seen: number[] = [];
     for (const [key] of table.scan()) {
@@ -135,7 +135,7 @@ describe('a table in memory', () => {
     expect(table.size).to.equal(0);
   });
 
-  it('shows a scan the rows that were added behind its place, not those before it', () => {
+  it('includes in a scan the rows inserted after its position, but not those inserted before it', () => {
     const table = filled([10, 20, 30]);
     const seen: number[] = [];
     for (const [key] of table.scan(undefined, 100)) {

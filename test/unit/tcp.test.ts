@@ -22,15 +22,15 @@ envCompliance('simulated', () => {
     address: '127.0.0.1:0',
     async until(condition) {
       for (let turns = 0; !condition(); turns++) {
-        if (turns > 1000) throw new Error('it never came to pass');
+        if (turns > 1000) throw new Error('condition not met within 1,000 ms');
         env.pass(1);
       }
     },
   };
 });
 
-describe('addresses', () => {
-  it('are read and written with names, IPv4 and IPv6', () => {
+describe('address parsing', () => {
+  it('parses and formats host names, IPv4 and IPv6 addresses', () => {
     expect(parseAddress('localhost:7101')).to.deep.equal({ host: 'localhost', port: 7101 });
     expect(parseAddress('127.0.0.1:0')).to.deep.equal({ host: '127.0.0.1', port: 0 });
     expect(parseAddress('[::1]:65535')).to.deep.equal({ host: '::1', port: 65_535 });
@@ -40,14 +40,14 @@ describe('addresses', () => {
     }
   });
 
-  it('are refused when they are none', () => {
+  it('rejects malformed addresses', () => {
     for (const bad of ['', 'n1', 'n1:', ':7101', 'n1:x', 'n1:65536', '::1:7101', '[::1]', 'n1:7101 ', 'n1:-1', '[]:1'])
       expect(() => parseAddress(bad), bad).to.throw(/invalid address/);
   });
 });
 
-describe('the real scheduler', () => {
-  it('goes on while a program has put false timers in place of the true ones', async () => {
+describe('real scheduler with mocked timers', () => {
+  it('keeps running while the application has mocked the global timers', async () => {
     const { scheduler } = realEnv();
     mock.timers.enable();
     try {
@@ -60,8 +60,8 @@ describe('the real scheduler', () => {
   });
 });
 
-describe('the real network', () => {
-  it('tells close with the reason when an address is none, for connect and for listen', async () => {
+describe('real network', () => {
+  it('reports an invalid address as an error for both connect and listen', async () => {
     const { network } = realEnv();
     const closed = await new Promise<Error | null>((resolve) => {
       network.connect('nowhere', { open() {}, data() {}, drain() {}, close: resolve });
@@ -73,7 +73,7 @@ describe('the real network', () => {
     expect(refused?.message).to.match(/invalid address/);
   });
 
-  it('reaches an IPv6 address', async () => {
+  it('connects to an IPv6 address', async () => {
     const { network } = realEnv();
     const listener = await new Promise<Listener | null>((resolve) => {
       const echo = (socket: Socket) => ({
@@ -102,8 +102,8 @@ describe('the real network', () => {
   });
 });
 
-describe('the real scheduler', () => {
-  it('takes delays that are longer than its timers hold', async () => {
+describe('real scheduler', () => {
+  it('accepts a delay above the maximum of `setTimeout`', async () => {
     const { scheduler } = realEnv();
     let ran = false;
     const timer = scheduler.after(2 ** 40, () => {

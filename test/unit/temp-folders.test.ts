@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { makeTempFolder } from '../../tui/cluster/temp-folders.js';
 
-describe('the folder of a temporary cluster', () => {
-  it('is refused with advice where there is no folder for temporary files', () => {
+describe('directory of a temporary cluster', () => {
+  it('fails with START_FAILED and names the path if TMPDIR does not exist', () => {
     const named = process.env['TMPDIR'];
     Object.assign(process.env, { TMPDIR: '/nowhere' });
     try {

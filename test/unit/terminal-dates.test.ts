@@ -15,25 +15,25 @@ const body = encodeValue({ at: new Date(ISO) });
 const replyOf = (result: unknown) => ({ command: 'dequeue', ok: true, result, error: null }) as Reply;
 const reply = replyOf(plainBodyValue(body));
 
-describe('a Date in the terminal', () => {
-  it('is {"$date"} in plain output, in --json and in log entries', () => {
+describe('a Date value in the CLI and TUI', () => {
+  it('is printed as {"$date"} in plain output, in --json output and in log entries', () => {
     const text = `{"at":{"$date":"${ISO}"}}`;
     expect([renderText(reply, 'dequeue'), logText(body)]).to.deep.equal([text, text]);
     expect(renderJson(reply)).to.contain(`"result":${text}`);
   });
 
-  it('is an unquoted ISO 8601 time on the screen', () => {
+  it('is shown as an unquoted ISO 8601 time in the TUI', () => {
     expect(valueText(reply.result)).to.equal(`{at: ${ISO}}`);
     expect(isTable([new Date(ISO)])).to.equal(false);
   });
 
-  it('is a Date again when a recording is replayed, unlike an object that only has the key $date', () => {
+  it('is restored as a Date when a recording is replayed, unlike an object that merely has the key $date', () => {
     const result = [new Date(ISO), { $date: 'tomorrow' }];
     const recorded = JSON.stringify(plainEntry({ form: 'done', reply: replyOf(result) } as OutputEntry));
     expect(readEntry(JSON.parse(recorded))).to.have.deep.nested.property('reply.result', result);
   });
 
-  it('is compared by its time in the expectations of a batch', () => {
+  it('is compared by its time in the expectations of a batch file', () => {
     expect(differenceOf({ equals: { at: { $date: ISO } } }, reply)).to.equal(null);
     expect(differenceOf({ equals: { at: {} } }, reply)).not.to.equal(null);
   });

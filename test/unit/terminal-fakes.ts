@@ -77,7 +77,7 @@ export class FakeCluster implements Cluster {
   }
 
   /** What a trace tells of any command. */
-  traced: TraceReport = { text: 'nothing was asked of any node', spans: [] };
+  traced: TraceReport = { text: 'no request was sent to any node', spans: [] };
 
   trace(): Trace {
     return { report: async () => this.traced };
@@ -123,7 +123,7 @@ export class FakeCluster implements Cluster {
     return {
       acquire: async (options) => {
         const [lock] = await this.locks.acquire([[name, options?.mode ?? 'x']], options);
-        if (lock === undefined) throw new Error('nothing was granted');
+        if (lock === undefined) throw new Error('no lock was granted');
         return lock;
       },
     };
@@ -134,19 +134,19 @@ export class FakeCluster implements Cluster {
   }
 
   withLock(): never {
-    throw new Error('the words do without it');
+    throw new Error('not used by CLI commands');
   }
 
   semaphore(): never {
-    throw new Error('the words do without it: they need receipts');
+    throw new Error('not used by CLI commands, which need response metadata');
   }
 
   cache(): never {
-    throw new Error('the words do without it: they need receipts');
+    throw new Error('not used by CLI commands, which need response metadata');
   }
 
   nearCache(): never {
-    throw new Error('the words do without it: they need receipts');
+    throw new Error('not used by CLI commands, which need response metadata');
   }
 
   onLockNews(listener: (news: LockNews) => void): () => void {

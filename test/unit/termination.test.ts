@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { type Ending, Termination } from '../../protocol/client/queues/termination.js';
 import { ECHO_MS } from '../../protocol/signal-echoes.js';
 
-describe('the end of a process with workers', () => {
+describe('graceful shutdown of a process with workers', () => {
   class FakeProcess extends EventEmitter implements Ending {
     readonly pid: number;
     constructor(pid = 7) {
@@ -22,7 +22,7 @@ describe('the end of a process with workers', () => {
   /** Goes on until all that repeats a signal would have come. */
   const echoesEnd = () => new Promise((resolve) => setTimeout(resolve, ECHO_MS + 50));
 
-  it('waits for workers that were told, and a second signal does not', async () => {
+  it('notifies all workers on the first signal, and restores the default handling for a second signal', async () => {
     const process = new FakeProcess();
     const told: string[] = [];
     const termination = new Termination(process);
@@ -34,20 +34,20 @@ describe('the end of a process with workers', () => {
     expect([process.listenerCount('SIGTERM'), process.listenerCount('SIGINT')]).to.deep.equal([0, 0]);
   });
 
-  it('is asked for once by Ctrl-C under npm, which passes on what the worker has heard already', async () => {
+  it('treats Ctrl-C and the copy that npm forwards as one signal', async () => {
     const process = new FakeProcess();
     let told = 0;
     new Termination(process).listen(() => told++);
     for (const _ of ['keyboard', 'npm']) {
-      expect(process.listenerCount('SIGINT'), 'else the job would end in the middle').to.equal(1);
+      expect(process.listenerCount('SIGINT'), 'otherwise the signal would interrupt the job').to.equal(1);
       process.emit('SIGINT', 'SIGINT');
     }
     await echoesEnd();
     expect(told).to.equal(1);
-    expect(process.listenerCount('SIGINT'), 'the next one is another wish').to.equal(0);
+    expect(process.listenerCount('SIGINT'), 'a later signal terminates the process').to.equal(0);
   });
 
-  it('comes when all of them have finished and the program does not end by itself', async () => {
+  it('re-raises the signal if all workers have finished and the process is still running', async () => {
     const process = new FakeProcess();
     const finished = new Termination(process, 1).listen(() => finished());
     const ended = once(process, 'ended');
@@ -58,7 +58,7 @@ describe('the end of a process with workers', () => {
     clearInterval(awake);
   });
 
-  it('comes to process 1 of a container too, which no signal of its own ends', async () => {
+  it('exits explicitly as PID 1 of a container, which ignores its own signals', async () => {
     const process = new FakeProcess(1);
     const finished = new Termination(process, 1).listen(() => finished());
     const ended = once(process, 'ended');
@@ -73,20 +73,20 @@ describe('the end of a process with workers', () => {
     await echoesEnd();
     const atOnce = once(busy, 'ended');
     busy.emit('SIGINT', 'SIGINT');
-    expect(await atOnce, 'at the second one').to.deep.equal(['exit', 130]);
+    expect(await atOnce, 'exits on the second signal').to.deep.equal(['exit', 130]);
   });
 
-  it('is told to workers too that begin when it has been asked for', async () => {
+  it('notifies workers that start after the signal', async () => {
     const process = new FakeProcess();
     const termination = new Termination(process);
     termination.listen(() => {});
     process.emit('SIGTERM', 'SIGTERM');
     await new Promise<void>((told) => termination.listen(told));
     await echoesEnd();
-    expect(process.listenerCount('SIGTERM'), 'a second signal ends the process at once').to.equal(0);
+    expect(process.listenerCount('SIGTERM'), 'a second signal ends the process immediately').to.equal(0);
   });
 
-  it('does not come where the program listens for itself, and its next workers go on', async () => {
+  it('does not end a process that has its own signal handler, and lets later workers run', async () => {
     const process = new FakeProcess();
     process.on('SIGINT', () => {});
     const termination = new Termination(process, 1);
@@ -101,7 +101,7 @@ describe('the end of a process with workers', () => {
     expect(told).to.equal(1);
   });
 
-  it('is as before once no worker is left', () => {
+  it('removes its signal handlers when no worker is left', () => {
     const process = new FakeProcess();
     new Termination(process).listen(() => {})();
     expect(process.listenerCount('SIGTERM')).to.equal(0);

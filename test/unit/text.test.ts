@@ -16,33 +16,33 @@ function wrong(bytes: Buffer): number[] {
   return [];
 }
 
-describe('text', () => {
-  it('is UTF-8, or UTF-16 with its mark; no mark becomes part of it', () => {
+describe('text decoding', () => {
+  it('accepts UTF-8, or UTF-16 with a byte order mark, and strips the mark', () => {
     const text = 'é€😀\uFFFD\r\nb';
     for (const bytes of [Buffer.from(text), Buffer.from(`\uFEFF${text}`), utf16le(text), utf16be(text)])
       expect(textOf(bytes)).to.equal(text);
     expect([Buffer.alloc(0), utf16le(''), Buffer.from('\uFEFF')].map(textOf)).to.deep.equal(['', '', '']);
   });
 
-  it('has lines that end in CR alone, too', () => {
+  it('treats a lone CR as a line ending', () => {
     expect(textOf(Buffer.from('a\rb\r\nc\r'))).to.equal('a\nb\r\nc\n');
     expect(wrong(Buffer.concat([Buffer.from('a\rb\rcd'), Buffer.from([0xe9])]))).to.deep.equal([3, 3]);
   });
 
-  it('is refused at the first byte that belongs to no character', () => {
+  it('reports the position of the first invalid UTF-8 byte', () => {
     expect(wrong(Buffer.from('é\uFFFD\nab\u00e9"', 'latin1'))).to.deep.equal([1, 1]);
     expect(wrong(Buffer.concat([Buffer.from('é\uFFFD\nab'), Buffer.from([0xe9, 0x22])]))).to.deep.equal([2, 3]);
     expect(wrong(Buffer.from('ab€').subarray(0, 4))).to.deep.equal([1, 3]);
   });
 
-  it('is refused in UTF-16 without its mark, and where a character of UTF-16 is cut in half', () => {
+  it('rejects UTF-16 that has no byte order mark or an incomplete character', () => {
     expect(wrong(Buffer.from('ab', 'utf16le'))).to.deep.equal([1, 2]);
     expect(wrong(utf16le('a\nb\uD83Dc'))).to.deep.equal([2, 2]);
     expect(wrong(utf16le('a\uD83D'))).to.deep.equal([1, 2]);
     expect(wrong(utf16be('ab').subarray(0, 5))).to.deep.equal([1, 2]);
   });
 
-  it('is the same however it comes in pieces', () => {
+  it('produces the same text if the input arrives one byte at a time', () => {
     for (const bytes of [utf16le('é😀\n€'), utf16be('é😀\n€'), Buffer.from('\uFEFFé😀\n€')]) {
       const toUtf8 = new ToUtf8();
       const pieces = [...bytes].map((byte) => toUtf8.write(Buffer.from([byte])));

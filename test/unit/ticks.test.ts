@@ -8,7 +8,7 @@ import { envelopeOf } from './replica.js';
 
 const WAIT_MS = 500;
 
-describe('a wait in a queue', () => {
+describe('a waiting dequeue in an idle shard', () => {
   let world: GroupsWorld;
   let client: Listener;
   /** Sends the command, or repeats it. */
@@ -33,7 +33,7 @@ describe('a wait in a queue', () => {
   const outcomes = (of = client) =>
     of.pushes.flatMap((message) => (message.kind === 'outcome' ? [[message.lane, decode(message.result)]] : []));
 
-  it('runs out by itself, and by one entry', () => {
+  it('times out automatically with a single log entry', () => {
     const { last } = world.replica('n1', 's0').raft.log;
     world.pass(WAIT_MS - 200);
     expect(outcomes()).to.deep.equal([]);
@@ -43,7 +43,7 @@ describe('a wait in a queue', () => {
     expect(world.replica('n1', 's0').raft.log.last).to.equal(last + 1);
   });
 
-  it('is due at a time that the node can wait for', () => {
+  it("gives the replica a deadline for the node's timer", () => {
     const { replica, deadline } = {
       replica: world.replica('n1', 's0'),
       deadline: world.replica('n1', 's0').deadline(),
@@ -51,21 +51,21 @@ describe('a wait in a queue', () => {
     expect(deadline - world.now).to.be.within(WAIT_MS - 100, WAIT_MS);
     world.stalled.add('n2/s0').add('n3/s0');
     world.pass(WAIT_MS + 200);
-    expect(replica.deadline(), 'nothing more to do: it is proposed').to.equal(Number.POSITIVE_INFINITY);
+    expect(replica.deadline(), 'no deadline remains after the tick is proposed').to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('runs out although its leader was handing over when it was due, and took nothing', () => {
+  it('times out even if a leadership transfer blocked proposals when it was due', () => {
     const { raft } = world.replica('n1', 's0');
     world.pass(WAIT_MS - 200);
     world.unreached.add('n2/s0');
     expect(raft.transfer('n2', world.now)).to.equal(true);
     world.pass(600);
-    expect(outcomes(), 'nothing is taken while it hands over').to.deep.equal([]);
+    expect(outcomes(), 'the leader proposes nothing during the transfer').to.deep.equal([]);
     world.until(() => outcomes().length > 0, 2000);
     expect([outcomes(), raft.leads]).to.deep.equal([[[1, null]], true]);
   });
 
-  it('tells its outcome over the newest connection, though something of the one before is read after it, and its end', () => {
+  it('sends its outcome on the newest connection, even if a request and the close of an older connection arrive later', () => {
     const next = new Listener();
     ask(next);
     ask(client);

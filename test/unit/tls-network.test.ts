@@ -26,7 +26,7 @@ const SILENT: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 async function port(network: Network): Promise<Listener> {
   const greet = (socket: Socket) => ({
     ...SILENT,
-    data: () => void socket.write(Buffer.from(socket.certified === true ? 'a node' : 'somebody')),
+    data: () => void socket.write(Buffer.from(socket.certified === true ? 'a node' : 'not a node')),
   });
   return new Promise((resolve, reject) =>
     network.listen('127.0.0.1:0', greet, (error, listener) => (listener === null ? reject(error) : resolve(listener))),
@@ -52,7 +52,7 @@ function told(network: Network, address: string, asNobody = false): Promise<stri
   });
 }
 
-describe('a port with certificates', () => {
+describe('TLS listener', () => {
   let authority: Authority;
   const listeners: Listener[] = [];
   const open = async (network: Network) => {
@@ -67,15 +67,15 @@ describe('a port with certificates', () => {
     for (const listener of listeners) listener.close(() => {});
   });
 
-  it('takes those for nodes who show the certificate of the cluster, unless they want to be nobody', async () => {
+  it("authenticates a peer with the cluster's certificate as a node, unless the peer connects anonymously", async () => {
     const node = new TlsNetwork(own);
     const address = await open(node);
     expect(await told(node, address)).to.equal('a node');
-    expect(await told(node, address, true)).to.equal('somebody');
-    expect(await told(networkKnowing(own), address)).to.equal('somebody');
+    expect(await told(node, address, true)).to.equal('not a node');
+    expect(await told(networkKnowing(own), address)).to.equal('not a node');
   });
 
-  it('takes nobody for a node whose certificate is for another name, though of the same authority', async () => {
+  it('does not authenticate a certificate from the same CA for a different name as a node', async () => {
     const node = new TlsNetwork(credentialsOf(authority.certify('concord.example')));
     const address = await open(node);
     const known = credentialsOf(authority.certify('wiki.example'));
@@ -83,19 +83,19 @@ describe('a port with certificates', () => {
       const { cert, key: own_key } = authority.certify(name);
       // It knows whom it calls, and shows what it has.
       const stranger = new TlsNetwork({ ...known, name: 'concord.example', chain: cert, own_key });
-      expect(await told(stranger, address)).to.equal('somebody');
+      expect(await told(stranger, address)).to.equal('not a node');
     }
   });
 
-  it('takes nobody for a node whose certificate has the right name, but is of another authority', async () => {
+  it('does not authenticate a certificate with the right name from a different CA as a node', async () => {
     const node = new TlsNetwork(own);
     const { chain, own_key } = credentialsOf(selfSigned(own.name));
     // It trusts the cluster, whose certificate everybody can see.
     const stranger = new TlsNetwork({ ...own, chain, own_key });
-    expect(await told(stranger, await open(node))).to.equal('somebody');
+    expect(await told(stranger, await open(node))).to.equal('not a node');
   });
 
-  it('is left at once by whoever looks for another cluster', async () => {
+  it('is rejected by a client that expects a different cluster', async () => {
     const address = await open(new TlsNetwork(own));
     const other = new TlsNetwork(credentialsOf(selfSigned('concord')));
     expect(await told(other, address)).to.match(/self-signed|certificate/);
@@ -106,7 +106,7 @@ describe('a port with certificates', () => {
     );
   });
 
-  it('answers plain text in plain text, and is told of a plain port in words', async () => {
+  it('responds to a plaintext client with TLS_NEEDED, and a TLS client gets a clear error from a plaintext port', async () => {
     const address = await open(new TlsNetwork(own));
     const { network } = realEnv();
     expect(await told({ ...network, connect: shouting(network, [0, 0, 0, 1]) }, address)).to.contain('TLS_NEEDED');
@@ -118,7 +118,7 @@ describe('a port with certificates', () => {
     plain.close();
   });
 
-  it('shows another certificate from one moment to the next, and keeps the connections that it has', async () => {
+  it('rotates its certificate without closing existing connections', async () => {
     const [first, second] = [own, credentialsOf(selfSigned('concord'))];
     const node = new TlsNetwork(first);
     const address = await open(node);

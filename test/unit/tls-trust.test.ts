@@ -92,7 +92,7 @@ describe('trust in certificate authorities', () => {
       expect(await meet(network, address)).to.equal('refused');
   });
 
-  it('serves the secrets of both roots of a cross-signed chain, in any order of ca', async () => {
+  it('accepts secrets for both roots of a cross-signed chain, in any order of the CA file', async () => {
     const files = newRoot.certify(NAME);
     const cert = files.cert + newRoot.copy({ issuer: root });
     for (const ca of [root.ca + newRoot.ca, newRoot.ca + root.ca]) {
@@ -109,7 +109,7 @@ describe('trust in certificate authorities', () => {
     expect(await meet(node, await listen(node))).to.equal('node');
   });
 
-  it('sends each node the secret of its own authority at the first attempt, also after a reload', async () => {
+  it("sends each node the secret for that node's CA at the first attempt, even after a certificate reload", async () => {
     const [older, newer] = [secretFor(root), secretFor(newRoot)];
     const changing = peer(root.certify(NAME));
     const [first, second] = [await listen(changing), await listen(peer(newRoot.certify(NAME)))];
@@ -120,7 +120,7 @@ describe('trust in certificate authorities', () => {
     for (const client of clients) expect(await meet(client, first)).to.equal(newer);
   });
 
-  it('stops trusting an authority when its secret is removed from the source', async () => {
+  it('stops trusting a CA when its secret is removed from the secret source', async () => {
     const address = await listen(peer(root.certify(NAME)));
     let secret = secretFor(root);
     const client = new SecretNetwork(() => secret);
@@ -130,7 +130,7 @@ describe('trust in certificate authorities', () => {
     expect(await meet(client, address)).to.equal('refused');
   });
 
-  it('lets the deputy thread find the authority and the secret by itself', async () => {
+  it('lets the keepalive thread select the CA and the matching secret on its own', async () => {
     const address = await listen(peer(issuing.certify(NAME)));
     const [older, newer] = [secretFor(newRoot), secretFor(issuing)];
     const kept: Kept = {
@@ -144,7 +144,7 @@ describe('trust in certificate authorities', () => {
     const thread = new Worker(new URL(`data:text/javascript,${encodeURIComponent(programOfThread())}`));
     try {
       thread.postMessage([1, kept]);
-      await until('the deputy has sent its hello', () => received.includes(`hello ${newer}.`));
+      await until('the keepalive thread has sent its hello', () => received.includes(`hello ${newer}.`));
     } finally {
       await thread.terminate();
     }

@@ -6,10 +6,10 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import { openEntry } from './entries.js';
 import { answer, bodyOf, envelopeOf } from './replica.js';
 
-describe('an argument that is too long', () => {
+describe('a file path that is too long', () => {
   const PATH = 'a/'.repeat(1000);
 
-  it('is named as what it is by a command, once all members know that', () => {
+  it('fails a command with BAD_PATH once all members support that, and with INVALID before', () => {
     const { machine } = coordinationMachine();
     const session = 1;
     const place = (index: number) => ({ index, term: 1, time: 0 });
@@ -20,7 +20,7 @@ describe('an argument that is too long', () => {
     expect(answer(machine.applyEntry(remove(2), place(4)).outcome)).to.equal('BAD_PATH');
   });
 
-  it('is named so by a read, and one of another kind is not', () => {
+  it('fails a read with BAD_PATH, while a malformed argument fails with INVALID', () => {
     const { machine } = coordinationMachine();
     const read = (body: Buffer) => answer(machine.read(OPERATIONS['file.find'].number, body));
     expect(read(bodyOf('file.find', [PATH, 0]))).to.equal('BAD_PATH');

@@ -42,10 +42,10 @@ function path(hops: readonly Hop[], ended: number, entries: Record<string, Entry
   return pathOf(hops, { began: 0, ended, leaderless }, (group, index) => entries[`${group} ${index}`]);
 }
 
-describe('the way of a call', () => {
+describe('critical path of a traced call', () => {
   const HOURS = 3_600_000;
 
-  it('goes over the leader to the disk that made the majority, whatever clocks say', () => {
+  it('leads through the leader to the disk that completed the quorum, regardless of clock skew', () => {
     const asked = hop({ sent: 1, answered: 21, index: 5, told: told(HOURS, HOURS + 18) });
     const at = (ms: number) => HOURS + ms;
     const members = [['n2', at(2), at(16)] as const, ['n3', at(2), at(17)] as const];
@@ -70,13 +70,13 @@ describe('the way of a call', () => {
     ]);
   });
 
-  it('names the disk of the leader where that was the last of the majority', () => {
+  it("names the leader's disk if the leader's own sync completed the quorum", () => {
     const known = entry({ appended: 1, saved: 9, committed: 9, members: [['n2', 1, 3]] }, { n2: 1 });
     const parts = path([hop({ sent: 0, answered: 10, index: 5, told: told(0, 10) })], 10, { 's0 5': known });
     expect(waitsOf(parts)).to.deep.equal(['work n1 0-1', 'disk n1 1-9', 'work n1 9-10']);
   });
 
-  it('tells of nodes that sent the client elsewhere, and of the wait for a leader', () => {
+  it('includes rejected attempts and the wait for a leader', () => {
     const parts = path(
       [
         hop({ node: 'n2', sent: 0, answered: 4, refused: 'NO_LEADER' }),
@@ -89,7 +89,7 @@ describe('the way of a call', () => {
     expect(waitsOf(late)[0], 'the client knew no leader').to.equal('leader s0 0-30');
   });
 
-  it('names who had a lock, and when that one gave it back', () => {
+  it("names the lock holder, and includes the commit of the holder's release", () => {
     const asked = hop({ group: 'c', sent: 0, answered: 2, index: 5, ended: 310, endedBy: 9, told: told(100, 102) });
     const gave = entry({ appended: 400, saved: 404, committed: 408, members: [['n2', 400, 408]] }, { n2: 8 }, 'ada');
     const parts = path([asked], 310, { 'c 9': gave, 'c 5': entry({}) });
@@ -101,17 +101,17 @@ describe('the way of a call', () => {
     ]);
   });
 
-  it('names who kept it to the end, where the command got nothing', () => {
+  it('names the lock holder if the command timed out without the lock', () => {
     const asked = hop({ group: 'c', sent: 0, answered: 2, index: 5, ended: 100, endedBy: 9, heldBy: 'ada' });
     expect(waitsOf(path([asked], 100))).to.deep.equal(['member n1 0-2', 'line c-ada 2-100']);
   });
 
-  it('goes on to the end where nobody gave anything', () => {
+  it('extends the wait in the queue to the end of the call if the command is still waiting', () => {
     const asked = hop({ group: 'c', sent: 0, answered: 2, index: 5, isWaiting: true, told: told(100, 102) });
     expect(waitsOf(path([asked], 200))).to.deep.equal(['work n1 0-2', 'line c 2-200']);
   });
 
-  it('follows the cache of a node, which asks for itself', () => {
+  it("includes the requests that a node's cache sends on the call's behalf", () => {
     const take = hop({ node: 'n1', group: 's3', sent: 1004, answered: 1014, index: 7 });
     const asked = hop({ node: 'n2', group: '', sent: 0, answered: 20, told: told(1000, 1020, { hops: [take] }) });
     const known = entry({ appended: 51, saved: 57, committed: 57, members: [['n2', 51, 59]] }, { n2: 2 });
@@ -126,7 +126,7 @@ describe('the way of a call', () => {
     const beside = parts.filter((part) => part.beside);
     expect(
       beside.every(({ from, to }) => from >= 0 && to <= 20),
-      'in the time of the client too',
+      "parallel spans are converted to the client's clock too",
     ).to.equal(true);
   });
 
@@ -135,12 +135,12 @@ describe('the way of a call', () => {
     expect(waitsOf(path([asked], 12))).to.deep.equal(['way client-n1 0-1', 'way n1-n3 1-11', 'way client-n1 11-12']);
   });
 
-  it('names the member that had to store a part of a file, which may be its disk or the link', () => {
+  it('names the member that had to store a file chunk, without separating disk and network time', () => {
     const asked = hop({ group: '', sent: 0, answered: 10, told: told(0, 10, { by: 'n3', stored: true }) });
     expect(waitsOf(path([asked], 10))).to.deep.equal(['member n3 0-10']);
   });
 
-  it('is one piece at a node of an earlier release', () => {
+  it('shows a single span for a node of an earlier release', () => {
     expect(waitsOf(path([hop({ sent: 1, answered: 9, index: 5 })], 10))).to.deep.equal([
       'work client 0-1',
       'member n1 1-9',
@@ -148,7 +148,7 @@ describe('the way of a call', () => {
     ]);
   });
 
-  it('takes of requests that were under way together those that held the call up', () => {
+  it('includes only those concurrent requests that delayed the call', () => {
     const parts = path(
       [
         hop({ node: 'n1', sent: 0, answered: 3 }),
@@ -160,7 +160,7 @@ describe('the way of a call', () => {
     expect(waitsOf(parts)).to.deep.equal(['member n2 0-8', 'member n3 8-10']);
   });
 
-  it('has no gaps and adds up to the whole time, whatever nodes tell', () => {
+  it('has no gaps and sums to the total time for any reported timings', () => {
     const numbers = [0, 3, 7, 12, 13, 40, 200];
     for (const arrived of numbers)
       for (const stay of numbers)

@@ -14,8 +14,8 @@ import { failureOf } from './failure.js';
 import { type Asked, contextOf, FakeCluster, nodeState, reply } from './terminal-fakes.js';
 import { TRACED } from './traced.js';
 
-describe('trace', () => {
-  it('stands before any command, with flags of its own wherever they are typed', () => {
+describe('`trace` command', () => {
+  it('can precede any command, and accepts its own flags at any position', () => {
     for (const line of ['trace produce jobs {a: 1} @n2 --otlp t.json', 'trace --otlp=t.json produce jobs {a: 1} @n2']) {
       const { word, arguments: args, node, ahead } = parse(line);
       expect({ word, args, node, ahead }, line).to.deep.equal({
@@ -29,27 +29,27 @@ describe('trace', () => {
     expect(parse('trace enqueue -- --otlp').arguments, 'a value').to.deep.equal({ x: '--otlp' });
   });
 
-  it('says what is wrong at the character where it is', () => {
+  it('reports a syntax error at the correct character position', () => {
     const positions = ['trace', 'trace enqeue 5', 'trace enqueue 5 --fast', 'trace trace size'].map(
       (line) => failureOf(() => parse(line)).details['position'],
     );
     expect(positions).to.deep.equal([5, 6, 16, 0]);
   });
 
-  it('destroys what the command behind it destroys, and is told yes like it', () => {
+  it('needs --yes if the traced command is destructive', () => {
     const { effect } = parse('trace purge jobs');
     expect(effect).to.equal('destroys');
     expect(parse(withYes(parse('trace purge jobs'))).flags).to.deep.equal({ yes: true });
   });
 
-  it('completes and explains the command behind it', () => {
+  it('provides completion and signature help for the traced command', () => {
     const { from, candidates } = complete('trace enq', 9, NO_NAMES);
     expect([from, candidates[0]?.text]).to.deep.equal([6, 'enqueue']);
     expect(signature('trace dequeue ')).to.equal(signature('dequeue'));
     expect(signature('trace ')).to.include('trace command...');
   });
 
-  it('answers as the command does, with its spans beside', async () => {
+  it("returns the traced command's result together with its spans", async () => {
     const cluster = new FakeCluster({ 'queue.size': 3 });
     cluster.traced = TRACED;
     const answer = await reply(contextOf(cluster), 'trace size');
@@ -57,14 +57,14 @@ describe('trace', () => {
     expect(JSON.parse(renderJson(answer)).result).to.deep.equal({ reply: 3, spans: TRACED.spans });
   });
 
-  it('does nothing where its file cannot be written', async () => {
+  it('does not run the command if the --otlp file cannot be written', async () => {
     const cluster = new FakeCluster({ 'queue.dequeue': [1, null] });
     const { error } = await reply(contextOf(cluster), 'trace --otlp /nowhere/trace.json dequeue');
     expect([error?.code, error?.definite]).to.deep.equal(['LOCAL_FILE', true]);
     expect(cluster.asked).to.deep.equal([]);
   });
 
-  it('writes one document of OpenTelemetry', async () => {
+  it('writes one OpenTelemetry document to the --otlp file', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'trace-'));
     try {
       const cluster = new FakeCluster({ 'queue.size': 3 });
@@ -79,7 +79,7 @@ describe('trace', () => {
     }
   });
 
-  it('is drawn as a bar for each node', () => {
+  it('renders one timeline bar per node', () => {
     expect(traceLines(TRACED)).to.deep.equal([
       '11 ms, 7 of them waiting for the disk of n2',
       'n1 |-=#######################=--| 0.5 received, 1.0 sent to followers, 10 synced, 11 responded',
@@ -88,7 +88,7 @@ describe('trace', () => {
   });
 });
 
-describe('slowest', () => {
+describe('`slowest` command', () => {
   const slow = (ms: number) => {
     const waits = [{ what: 'disk', where: 'n2', who: '', ms }] as const;
     return { command: 'enqueue(5)', client: 'web', group: 's0', index: ms, ms, since_ms: 1000, waits };
@@ -102,7 +102,7 @@ describe('slowest', () => {
       },
     });
 
-  it('lists those of all nodes, the slowest first, and says who tells of none', async () => {
+  it('lists the commands of all nodes, slowest first, and names the nodes without data', async () => {
     const { result, notes } = await reply(contextOf(cluster()), 'slowest');
     const rows = result as { ms: number; node: string; waits: string }[];
     expect(rows.map(({ ms, node }) => [ms, node])).to.deep.equal([
@@ -114,13 +114,13 @@ describe('slowest', () => {
     expect(notes).to.deep.equal(['no data from n3: unreachable, or running an earlier release']);
   });
 
-  it('asks one node where it is told to', async () => {
+  it('queries only the node that is specified with @', async () => {
     expect(((await reply(contextOf(cluster()), 'slowest @n1')).result as object[]).length).to.equal(2);
   });
 });
 
 /** What opentelemetry-proto says of a span in JSON: ids in hex, 64-bit numbers as texts, enumerations as numbers. */
-describe('a trace for OpenTelemetry', () => {
+describe('OpenTelemetry export of a trace', () => {
   let last = 0;
   const id = (bytes: number) => (++last).toString(16).padStart(2 * bytes, '0');
   const document = otlpOf('trace enqueue 5', TRACED, { ended_at: 1_800_000_000_000, id }) as {
@@ -138,7 +138,7 @@ describe('a trace for OpenTelemetry', () => {
     );
   });
 
-  it('has the command as parent of all spans, which have names, ids and times as they have to be', () => {
+  it('makes the command the parent of all spans, with valid names, IDs and times', () => {
     const [root, ...parts] = spans;
     expect(root).to.deep.include({ name: 'trace enqueue 5', kind: 1, endTimeUnixNano: '1800000000000000000' });
     expect(root).to.not.have.property('parentSpanId');

@@ -33,7 +33,7 @@ class Loop implements Scheduler {
   }
 }
 
-describe('a turn', () => {
+describe('main loop iteration', () => {
   let time: VirtualTime;
   let turn: Turn;
   let events: string[];
@@ -62,14 +62,14 @@ describe('a turn', () => {
     });
   });
 
-  it('ends once for everything that arrived before, and not from within the call', () => {
+  it('ends once, asynchronously, for all input that has arrived', () => {
     for (let i = 0; i < 5; i++) turn.wake();
     expect(events).to.deep.equal([]);
     time.settle();
     expect(events).to.deep.equal(['end 0']);
   });
 
-  it('tells when there are only answers to let out', () => {
+  it('reports whether only responses are pending', () => {
     turn.answer();
     time.settle();
     turn.answer();
@@ -81,7 +81,7 @@ describe('a turn', () => {
     expect(events).to.deep.equal(['answers 0', 'end 0', 'answers 0']);
   });
 
-  it('ends again for what happens at its end', () => {
+  it('runs again if it is woken while ending', () => {
     onEnd = () => {
       onEnd = () => {};
       turn.wake();
@@ -91,7 +91,7 @@ describe('a turn', () => {
     expect(events).to.deep.equal(['end 0', 'end 0']);
   });
 
-  it('ticks at the deadline and ends, then waits for the next one', () => {
+  it('ticks at the deadline, and then waits for the next deadline', () => {
     deadline = 100;
     turn.wake();
     time.settle();
@@ -104,7 +104,7 @@ describe('a turn', () => {
     expect(events.slice(3)).to.deep.equal(['tick 250', 'end 250']);
   });
 
-  it('comes earlier when a turn ends with an earlier deadline', () => {
+  it('reschedules its timer if an iteration returns an earlier deadline', () => {
     deadline = 1000;
     turn.wake();
     time.settle();
@@ -114,7 +114,7 @@ describe('a turn', () => {
     expect(events).to.include('tick 200');
   });
 
-  it('does not hurry for a deadline that has moved later', () => {
+  it('does not tick early if the deadline has moved later', () => {
     deadline = 100;
     turn.wake();
     time.settle();
@@ -131,7 +131,7 @@ describe('a turn', () => {
     expect(events).to.deep.equal(['tick 190', 'end 190']);
   });
 
-  it('takes a deadline that has passed for now', () => {
+  it('ticks immediately if the deadline has already passed', () => {
     time.pass(50);
     deadline = 20;
     turn.wake();
@@ -140,7 +140,7 @@ describe('a turn', () => {
     expect(events).to.deep.equal(['end 50', 'tick 50', 'end 50']);
   });
 
-  describe('after a stall of the loop', () => {
+  describe('after an event loop stall', () => {
     let loop: Loop;
 
     beforeEach(() => {
@@ -158,7 +158,7 @@ describe('a turn', () => {
       loop.timers();
     });
 
-    it('reads its input before it believes that time is up', () => {
+    it('reads pending input before it handles the timeout', () => {
       expect(events).to.deep.equal([]);
       events.push('heartbeat');
       loop.defers();
@@ -166,7 +166,7 @@ describe('a turn', () => {
       expect(events.slice(0, 2)).to.deep.equal(['heartbeat', 'tick']);
     });
 
-    it('looks twice: input that is read one deferral later still comes first', () => {
+    it('yields twice, so that input that is read one phase later still precedes the tick', () => {
       loop.defers();
       events.push('heartbeat');
       loop.defers();
@@ -174,7 +174,7 @@ describe('a turn', () => {
       expect(events).to.deep.equal(['heartbeat', 'tick', 'end']);
     });
 
-    it('does nothing when it is stopped between the timer and the second look', () => {
+    it('does nothing if it is stopped between the timer and the deadline check', () => {
       turn.stop();
       loop.defers();
       loop.defers();
@@ -182,7 +182,7 @@ describe('a turn', () => {
     });
   });
 
-  it('does nothing more once it is stopped', () => {
+  it('does nothing after it is stopped', () => {
     deadline = 100;
     turn.wake();
     time.settle();

@@ -7,7 +7,7 @@ import { envelopeOf } from './replica.js';
 
 const MEMORY_BUDGET = 16 << 10;
 
-describe('a group of which no checkpoint is written', () => {
+describe('a Raft group whose checkpoints are stalled', () => {
   it('stops applying entries when its changed rows take half of the memory budget', () => {
     const world = new GroupsWorld(['n1'], {}, 1, MEMORY_BUDGET);
     world.lead('n1', 'c');
@@ -21,8 +21,8 @@ describe('a group of which no checkpoint is written', () => {
   });
 });
 
-describe('several groups of which no checkpoint is written', () => {
-  it('share that limit, but do not stop a group that has few changed rows', () => {
+describe('several Raft groups whose checkpoints are stalled', () => {
+  it('share one memory limit for changed rows, which does not stop a group with few changed rows', () => {
     const MIB = 1 << 20;
     const shards = ['s0', 's1', 's2'];
     const world = new GroupsWorld(['n1'], {}, shards.length, 128 * MIB);

@@ -31,36 +31,36 @@ async function refusal(word: typeof up, options: Partial<ShellOptions>): Promise
 }
 
 describe('concord up and down', () => {
-  it('leave the local cluster alone when another one is named', async () => {
+  it('fail with a usage error if --connect or --temp selects another cluster', async () => {
     for (const word of [up, down]) {
       expect(await refusal(word, { connect: ['127.0.0.1:1'] })).to.deep.equal(['USAGE', 2]);
       expect(await refusal(word, { temp: true })).to.deep.equal(['USAGE', 2]);
     }
   });
 
-  it('change something, which --readonly refuses', async () => {
+  it('are rejected with --readonly', async () => {
     for (const word of [up, down]) expect(await refusal(word, { readonly: true })).to.deep.equal(['NOT_ALLOWED', 1]);
   });
 
-  it('send nobody to a line of a file that is not there', async () => {
+  it('report a missing configuration file without referring to a line in it', async () => {
     const [error] = await answer(up, {});
     expect(error.message).to.equal('cannot read /nonexistent/local.yaml: no such file or directory');
     expect(error.hint).to.not.contain('line');
   });
 
-  describe('a node that has failed', () => {
+  describe('with a failed node', () => {
     const node = (id: string, state: LocalNode['state'], reason = ''): LocalNode => ({
       ...{ id, state, reason, address: `127.0.0.1:${id.slice(1)}`, data: `/data/${id}`, pid: null },
     });
 
-    it('is started again by the next `up`: what was wrong may be mended', async () => {
+    it('restarts the node on the next `up`, because the cause may have been fixed', async () => {
       const keeper = new FakeKeeper();
       keeper.nodes = [node('n1', 'running'), node('n2', 'killed'), node('n3', 'failed', 'no space left')];
       await settled(keeper);
       expect(keeper.orders).to.deep.equal([['start', 'n3']]);
     });
 
-    it('is told with those that run nevertheless', () => {
+    it('reports the failure together with the nodes that are still running', () => {
       const [n1, n2, n3] = [node('n1', 'running'), node('n2', 'running'), node('n3', 'failed', 'no space left')];
       expect(() => refuseFailed([n1, n2])).to.not.throw();
       expect(() => refuseFailed([n1, n2, n3])).to.throw(

@@ -7,23 +7,23 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { moveData } from '../../tui/cluster/locate.js';
 import { keptFolder } from '../../tui/cluster/user-folder.js';
 
-describe('the data folder of an installed Concord', () => {
+describe('data directory of an installed Concord', () => {
   const kept = (told: string, environment = {}, platform: NodeJS.Platform = 'linux') =>
     keptFolder(told, { platform, home: '/home/ann', environment });
   const PACKAGED = '/srv/app/node_modules/concord/data/local';
 
-  it('is in the data folder of its user, by the customs of the system', () => {
+  it("is in the user's data directory, following the platform's convention", () => {
     expect(kept(PACKAGED)).to.equal('/home/ann/.local/share/concord/local');
     expect(kept(PACKAGED, { XDG_DATA_HOME: '/data' })).to.equal('/data/concord/local');
     expect(kept(PACKAGED, { XDG_DATA_HOME: 'relative' })).to.equal('/home/ann/.local/share/concord/local');
     expect(kept(PACKAGED, {}, 'darwin')).to.equal('/home/ann/Library/Application Support/concord/local');
   });
 
-  it('is the one of the configuration, where npm has no hand in it', () => {
+  it('is the configured directory if that is outside node_modules', () => {
     expect(kept('/home/ann/concord/data/local', { XDG_DATA_HOME: '/data' })).to.equal('/home/ann/concord/data/local');
   });
 
-  describe('when there are data in the package', () => {
+  describe('with existing data in the package directory', () => {
     let home = '';
     let old = '';
     let folder = '';
@@ -36,7 +36,7 @@ describe('the data folder of an installed Concord', () => {
     });
     afterEach(() => rmSync(home, { recursive: true }));
 
-    it('takes them along, once', async () => {
+    it('moves the data once', async () => {
       await moveData(old, folder);
       await moveData(old, folder);
       expect(readFileSync(join(folder, 'cluster.json'), 'utf8')).to.equal('old');
@@ -44,7 +44,7 @@ describe('the data folder of an installed Concord', () => {
       expect(existsSync(old)).to.equal(false);
     });
 
-    it('says where they are when it holds others already, and touches neither', async () => {
+    it('fails with the old location and changes nothing if the destination already has data', async () => {
       mkdirSync(folder, { recursive: true });
       writeFileSync(join(folder, 'cluster.json'), 'new');
       let refused: ConcordError | undefined;

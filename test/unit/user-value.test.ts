@@ -25,8 +25,8 @@ class Order {
   readonly callback = () => this.#secret;
 }
 
-describe('user values', () => {
-  it('have the bytes of the strict codec wherever that accepts them', () => {
+describe('encoding of user values', () => {
+  it('produces the same bytes as the strict codec for values that the codec accepts', () => {
     const hasBytesOfCodec = (value: unknown) => {
       let expected: Buffer;
       try {
@@ -71,9 +71,10 @@ describe('user values', () => {
     'keys that are special to msgpack-lite': { _isUint64BE: true, constructor: { name: 'Date' } },
   };
   for (const [name, value] of Object.entries(likeJson))
-    it(`follow JSON for ${name}`, () => expect(roundTrip(value)).to.deep.equal(JSON.parse(JSON.stringify(value))));
+    it(`behaves like JSON for ${name}`, () =>
+      expect(roundTrip(value)).to.deep.equal(JSON.parse(JSON.stringify(value))));
 
-  it('keep every valid Date, at any depth', () => {
+  it('preserves every valid Date at any depth', () => {
     const edges = [0, 1, -1, -999, -1000, 2 ** 32 * 1000, 2 ** 34 * 1000 - 1, 2 ** 34 * 1000, 8.64e15, -8.64e15 + 1];
     const check = (date: Date) => {
       for (const value of [date, { a: [{ date }] }]) expect(roundTrip(value)).to.deep.equal(value);
@@ -82,12 +83,12 @@ describe('user values', () => {
     fc.assert(fc.property(fc.date({ noInvalidDate: true }), check));
   });
 
-  it('write a Date as the shortest standard timestamp', () => {
+  it('writes a Date as the shortest standard MessagePack timestamp', () => {
     const hex = [1000, 1002, -1000].map((ms) => encodeValue(new Date(ms)).toString('hex'));
     expect(hex).to.deep.equal(['d6ff00000001', 'd7ff007a120000000001', 'c70cff00000000ffffffffffffffff']);
   });
 
-  it('can come from another realm', () => {
+  it('accepts values from another JavaScript realm', () => {
     const value = runInNewContext(
       '({ at: new Date(5), bytes: new Uint8Array([1]), list: [new Number(2)], row: new (class { id = 3 })() })',
     );
@@ -110,19 +111,19 @@ describe('user values', () => {
     'a string with an unpaired surrogate': '"\\ud800"',
   };
   for (const [name, source] of Object.entries(lossy))
-    it(`are rejected with the path of ${name}`, () => {
+    it(`rejects ${name} and reports its path`, () => {
       const { code, message, details } = errorOf({ ok: {}, rows: [0, { bad: runInNewContext(source) }] });
       expect([code, details]).to.deep.equal(['INVALID', { path: 'rows.1.bad' }]);
       expect(message).to.contain(`cannot store ${name} at rows.1.bad: `);
     });
 
-  it('are rejected with the path at which a cycle closes', () => {
+  it('rejects a circular reference and reports the path at which the cycle closes', () => {
     const parent = { children: [] as unknown[] };
     parent.children.push({ parent });
     expect(errorOf(parent).message).to.contain('a circular reference at children.0.parent:');
   });
 
-  it('are rejected with the path and the cause if toJSON throws', () => {
+  it('reports the path and the cause if toJSON throws', () => {
     const cause = new Error('not loaded');
     const toJSON = () => {
       throw cause;
@@ -132,12 +133,12 @@ describe('user values', () => {
     expect(roundTrip({ next: 1 })).to.deep.equal({ next: 1 });
   });
 
-  it('are rejected if JSON has no text for them, or if they have the key __proto__', () => {
+  it('rejects values that JSON cannot represent, and the key __proto__', () => {
     for (const value of [undefined, () => {}, Symbol('a'), { toJSON() {} }, JSON.parse('{"__proto__":1}')])
       expect(errorOf(value).code).to.equal('INVALID');
   });
 
-  it('have the same limits on nesting and items as messages', () => {
+  it('enforces the same nesting and item limits as protocol messages', () => {
     const nested = (depth: number): unknown => (depth === 0 ? 1 : { a: nested(depth - 1) });
     expect(roundTrip(nested(LIMITS.depth_max))).to.deep.equal(nested(LIMITS.depth_max));
     expect(errorOf(nested(LIMITS.depth_max + 1)).code).to.equal('INVALID');

@@ -12,15 +12,15 @@ const ROOT = Buffer.alloc(16, 7);
 const CLUSTER = { tls_name: 'concord', root: ROOT };
 const JOBS = [['write', 'queue', 'jobs']] as const;
 
-describe('secrets', () => {
-  it('say whose they are, of which cluster, and by which key its nodes are known', () => {
+describe('secret format', () => {
+  it("encodes the user, the cluster name and the fingerprint of the cluster's CA", () => {
     const { text } = drawSecret('resizer', CLUSTER);
     expect(text).to.match(/^resizer@concord\/[\w-]{43}$/);
     expect(readSecret(text)).to.deep.equal({ user: 'resizer', ...CLUSTER, text });
     expect(drawSecret('resizer', CLUSTER).text).to.not.equal(text);
   });
 
-  it('are none when anything is missing', () => {
+  it('rejects a secret with missing or extra characters', () => {
     const { text } = drawSecret('resizer', CLUSTER);
     for (const wrong of [
       '',
@@ -35,7 +35,7 @@ describe('secrets', () => {
   });
 });
 
-describe('users', () => {
+describe('user service', () => {
   const tables = new Tables();
   let { machine, users } = coordinationMachine(tables);
   let index = 0;
@@ -53,7 +53,7 @@ describe('users', () => {
   const [first, second, third] = ['1', '2', '3'].map((text) => hashOf(text)) as [Buffer, Buffer, Buffer];
   before(() => run('session.open', ['operator', 10_000]));
 
-  it('are made with rights and a secret, which may be followed by another one before it ends', () => {
+  it('creates a user with permissions and a secret, and keeps the old secret valid during a rotation', () => {
     expect(run('user.set', ['resizer', JOBS as never, 0, first, 0])).to.deep.equal([JOBS, 1]);
     expect(run('user.set', ['resizer', null, 1, second, 0])).to.deep.equal([JOBS, 2]);
     expect([first, second, third].map((hash) => users.knows('resizer', hash))).to.deep.equal([true, true, false]);
@@ -62,7 +62,7 @@ describe('users', () => {
     expect(users.knows('nobody', first)).to.equal(false);
   });
 
-  it('can have the backup permission only after the switch to the rules of 0.3.0', () => {
+  it('accepts the backup permission only after the switch to the rules of 0.3.0', () => {
     const { machine: fresh } = coordinationMachine();
     const apply = (at: number, version: number, session: number, name: OperationName, argument: unknown) => {
       const place = { group: 'c', session, lane: at - 1, confirmed: 0, deadline_ms: 0, name: '', fence: '' };
@@ -75,13 +75,13 @@ describe('users', () => {
     expect(apply(4, 4, 1, 'user.set', nightly)?.form).to.equal('result');
   });
 
-  it('are refused without rights, with a bad name, and with what is no hash', () => {
+  it('rejects a new user without permissions, with an invalid name or with an invalid hash', () => {
     expect(run('user.set', ['new', null, 0, first, 0])).to.equal('NO_SUCH_USER');
     expect(run('user.set', ['a@b', [], 0, first, 0])).to.equal('INVALID');
     expect(run('user.set', ['new', [], 0, Buffer.alloc(4), 0])).to.equal('INVALID');
   });
 
-  it('are gone after their time, however often they are looked at', () => {
+  it('removes a temporary user exactly when its TTL expires', () => {
     run('user.set', ['join-1', [['join', '', '']], 0, third, 60_000], 1000);
     expect(machine.deadline()).to.be.at.most(61_000);
     run('user.set', ['other', [], 0, null, 0], 60_999);
@@ -90,7 +90,7 @@ describe('users', () => {
     expect(users.knows('join-1', third)).to.equal(false);
   });
 
-  it('record the authority of each secret, and keep the secret of the other authority on request', () => {
+  it('records the CA of each secret, and keeps the secret for the other CA on request', () => {
     const next = Buffer.alloc(16, 8);
     const listed = () => {
       const outcome = machine.read(OPERATIONS['user.authorities'].number, encode(['cat', 1]));
@@ -107,7 +107,7 @@ describe('users', () => {
     expect(run('user.secret', ['nobody', second, next, false], 61_000)).to.equal('NO_SUCH_USER');
   });
 
-  it('are the same after a restart', () => {
+  it('restores users after a restart', () => {
     const again = new Tables();
     const restarted = coordinationMachine(again);
     for (const [key, value] of tables.rows()) again.feed(key, value);
@@ -118,7 +118,7 @@ describe('users', () => {
     expect(again.fingerprint()).to.equal(tables.fingerprint());
   });
 
-  it('are removed with all that they could', () => {
+  it('removes a user, and returns null for a repeated removal', () => {
     expect(run('user.remove', ['resizer'])).to.equal('resizer');
     expect(run('user.remove', ['resizer'])).to.equal(null);
     expect(users.find('resizer')).to.equal(undefined);

@@ -63,7 +63,7 @@ function heldBy(field: Field<unknown>): fc.Arbitrary<unknown> {
   if (tuple) return fc.tuple(...(tuple[1] ?? '').split(', ').map((inner) => heldBy({ ...field, holds: inner })));
   const list = /^list of (.*), up to (\d+)$/.exec(holds);
   if (list) return fc.array(heldBy({ ...field, holds: list[1] ?? '' }), { maxLength: 4 });
-  throw new Error(`no values for a field that holds ${holds}`);
+  throw new Error(`no generator for a field of type ${holds}`);
 }
 
 /** A message of that kind with random fields. */

@@ -13,8 +13,8 @@ function told(screen: Watched): string {
 
 const local = () => watched().processes(['n1'], ['n2'], ['n3']);
 
-describe('the verdict on the cluster', () => {
-  it('follows a failure from second to second', () => {
+describe('cluster health summary', () => {
+  it('tracks each stage of a node failure', () => {
     const screen = local();
     expect(told(screen)).to.equal('AVAILABLE, any one node can fail');
     screen.processes(['n1', 'killed'], ['n2'], ['n3']);
@@ -25,7 +25,7 @@ describe('the verdict on the cluster', () => {
     expect(told(screen)).to.equal('UNAVAILABLE without n1 and n3: start n1');
   });
 
-  it('is calm while one leader hands over to the next, but not for long', () => {
+  it('tolerates a brief leadership transfer, but reports an election after a second without a leader', () => {
     const alone = group({ term: 8, leader: '' });
     const screen = local().tell(...['n1', 'n2', 'n3'].map((id) => status(id, { c: group({ term: 3 }), s0: alone })));
     screen.tell(status('n1', { c: leading('n1', { term: 3 }), s0: alone }));
@@ -33,7 +33,7 @@ describe('the verdict on the cluster', () => {
     expect(told(screen.pass(1000))).to.equal('ELECTING new leaders for 1 of 2 groups');
   });
 
-  it('says how it begins', () => {
+  it('reports the stages of cluster startup', () => {
     const screen = new Watched();
     expect(told(screen)).to.equal('CONNECTING');
     expect(told(screen.processes(['n1', 'starting'], ['n2', 'starting']))).to.equal('STARTING');
@@ -43,7 +43,7 @@ describe('the verdict on the cluster', () => {
     expect(told(screen)).to.equal('STARTING: electing leaders');
   });
 
-  it('knows a node that hears no other, though this terminal hears it', () => {
+  it('reports a node that is isolated from its peers, even though the TUI can reach it', () => {
     const screen = local().tell(
       status('n3', { c: group({ term: 3, leader: '', commit: 17 }), s0: group({ leader: '' }) }),
     );
@@ -51,20 +51,20 @@ describe('the verdict on the cluster', () => {
     expect(told(screen)).to.equal('AVAILABLE, but one more failure stops it while n3 is missing');
   });
 
-  it('never forgets a fault that somebody put there', () => {
+  it('reports an injected fault', () => {
     const fault: Fault = { fault: 'fill', peer: null, way: null, ms: null, percent: null };
     const screen = local().tell({ kind: 'status', node: 'n2', whole: false, state: { faults: [fault] } });
     expect(told(screen)).to.equal('AVAILABLE, but faults are injected on n2: heal');
   });
 
-  it('tells whose certificate ends next', () => {
+  it('reports the certificate that expires first', () => {
     const ends = (node: string, day: number) =>
       ({ kind: 'status', node, whole: false, state: { certificate_ends: Date.UTC(2027, 0, day) } }) as const;
     const screen = local().tell(ends('n1', 3), ends('n2', 2));
     expect(told(screen)).to.equal('AVAILABLE, but the certificate of n2 expires on 2027-01-02');
   });
 
-  it('raises no alarm about a node that only this terminal cannot reach', () => {
+  it('does not warn about a node that only the TUI cannot reach', () => {
     const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: true, leaving: false }));
     const screen = watched().tell({
       kind: 'status',
@@ -75,7 +75,7 @@ describe('the verdict on the cluster', () => {
     expect(told(screen.tell(down('n3', 'ETIMEDOUT')))).to.equal('AVAILABLE, any one node can fail');
   });
 
-  it('says why no node answers', () => {
+  it('reports the connection error if no node responds', () => {
     const screen = watched();
     for (const id of ['n1', 'n2', 'n3']) screen.tell(down(id, 'ECONNREFUSED'));
     expect(told(screen)).to.equal('NO RESPONSE from any node: ECONNREFUSED');

@@ -14,12 +14,12 @@ function edge(text: string): Edge {
 
 const drawn = (...edges: string[]) => chainLines(edges.map(edge));
 
-describe('waits as text', () => {
-  it('says when nobody waits', () => {
+describe('rendering of lock wait chains', () => {
+  it('reports that no lock has waiters', () => {
     expect(drawn()).to.deep.equal(['no lock has waiters']);
   });
 
-  it('has a chain for each owner that holds and does not wait, those who wait for it below it', () => {
+  it('prints a tree for each holder that is not waiting, with its waiters indented below it', () => {
     expect(drawn('14/1 build(x) 17/1(s)', '15/1 build(x) 17/1(s)', '17/1 deploy(s) 20/1(x)', '9/1 a(x) 8/2(x)'))
       .to.deep //
       .equal([
@@ -32,7 +32,7 @@ describe('waits as text', () => {
       ]);
   });
 
-  it('calls owners by the names of their clients, and tells several of one client apart', () => {
+  it('labels owners by client name, and adds IDs to distinguish owners of the same client', () => {
     const party = (client: string, session: number, owner: number, mode: string) => ({ session, client, owner, mode });
     const [ann, ben] = [party('ann', 20, 1, 'x'), party('ben', 17, 1, 's')];
     expect(chainLines([{ waiter: ben, holder: ann, lock: 'a' }])).to.deep.equal([
@@ -45,7 +45,7 @@ describe('waits as text', () => {
     ]);
   });
 
-  it('follows an owner that waits for several others only once', () => {
+  it('expands an owner that waits for several holders only once', () => {
     expect(drawn('3/1 a(x) 1/1(s)', '3/1 a(x) 2/1(s)', '4/1 b(x) 3/1(x)')).to.deep.equal([
       '1/1 holds a (s)',
       '  3/1 waits for a (x), held by 1/1 (s)',
@@ -55,11 +55,11 @@ describe('waits as text', () => {
     ]);
   });
 
-  it('tells who only stands in front from who holds', () => {
+  it('distinguishes a waiter that is ahead in the queue from a holder', () => {
     expect(drawn('2/1 a(s) 1/1(-)')).to.deep.equal(['1/1', '  2/1 waits for a (s), queued behind 1/1']);
   });
 
-  it('ends also with a circle, and draws each edge of it', () => {
+  it('terminates on a cycle and prints each of its edges', () => {
     expect(drawn('1/1 a(x) 2/1(x)', '2/1 b(x) 1/1(x)')).to.deep.equal([
       '2/1',
       '  1/1 waits for a (x), held by 2/1 (x)',
@@ -67,7 +67,7 @@ describe('waits as text', () => {
     ]);
   });
 
-  it('takes a line for each edge and end, however they are tangled', () => {
+  it('prints one line per edge and per root, even for a densely connected graph', () => {
     const layers = Array.from({ length: 10 }, (_, i) => [`${2 * i + 1}/1`, `${2 * i + 2}/1`]);
     const edges = layers
       .slice(1)

@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import { openQueueLines } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 
-describe('the line of waiting commands', () => {
-  it('leaves no row behind, however they leave it', () => {
+describe('wait queues of blocked commands', () => {
+  it('leaves no rows after waiters are served, cancelled, timed out or ended with their session', () => {
     const tables = new Tables();
     const lines = openQueueLines(tables);
     const empty = tables.fingerprint();
@@ -26,7 +26,7 @@ describe('the line of waiting commands', () => {
     expect(tables.fingerprint()).to.equal(empty);
   });
 
-  it('is one of its own for each queue, but for deadlines and sessions', () => {
+  it('orders waiters per queue, but expires them in deadline order across all queues', () => {
     const lines = openQueueLines(new Tables());
     lines.add({ name: 'b', place: 1, session: 1, lane: 1, deadline: 30 });
     lines.add({ name: 'a', place: 2, session: 1, lane: 2, deadline: 20 });
@@ -38,10 +38,10 @@ describe('the line of waiting commands', () => {
     expect([...lines.in('b')].map(({ place }) => place)).to.deep.equal([1, 3, 4]);
     expect([1, 2, 3, 4].map(() => lines.shiftExpired(30)?.deadline)).to.deep.equal([10, 20, 30, undefined]);
     expect(['a', 'b', 'c'].map((queue) => lines.lengthOf(queue))).to.deep.equal([0, 1, 0]);
-    expect(lines.first('a'), 'the line behind is that of b').to.equal(undefined);
+    expect(lines.first('a'), 'the next rows in the table belong to queue b').to.equal(undefined);
   });
 
-  it('is told from its rows', () => {
+  it('restores its waiters from stored rows', () => {
     const tables = new Tables();
     const lines = openQueueLines(tables);
     for (let place = 1; place <= 4; place++)

@@ -15,15 +15,15 @@ function why(name: string, replicas: string, leader: string, hashed = name): str
   return whyInWords(name, explanation);
 }
 
-describe('why a queue lives where it does', () => {
-  it('is its hash and the ring, where nobody was passed over', () => {
+describe("text that explains a queue's placement", () => {
+  it('names only the hash and the hash ring if no node was skipped', () => {
     expect(why('jobs', 'n3 n1 n2', 'n3')).to.equal('its hash selects shard s7, which the hash ring places on n3 n1 n2');
     expect(why('jobs{a}', 'n3', 'n3', 'a')).to.equal(
       'the hash of a selects shard s7, which the hash ring places on n3',
     );
   });
 
-  it('names who was passed over, and why', () => {
+  it('names each skipped node and the reason', () => {
     expect(why('jobs', 'n3 n1/full n4 n5/room n2', 'n3/full n4')).to.equal(
       'its hash selects shard s7, which the hash ring places on n3 n4 n2, skipping n1 (enough replicas already), skipping n5 (to avoid moving a replica); ' +
         'n4 is the preferred leader, because n3 leads enough shards',

@@ -72,7 +72,7 @@ export function readNotation(notation: string): unknown {
 
 function split(page: string, name: string): [string, string, string] {
   const match = new RegExp(`^([^]*<!-- generated: ${name} -->)([^]*?)(<!-- end -->[^]*)$`).exec(page);
-  if (!match) throw new Error(`the page has no part ${name}`);
+  if (!match) throw new Error(`the page has no generated section ${name}`);
   return [match[1] ?? '', match[2] ?? '', match[3] ?? ''];
 }
 

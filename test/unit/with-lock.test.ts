@@ -11,7 +11,7 @@ import { GrantedLock, GrantedLocks } from './granted-locks.js';
 /** Goes on for much longer than a test takes, but not for ever. */
 const STAY = 'i=0; while [ $i -lt 1500 ]; do sleep 0.01; i=$((i+1)); done';
 
-describe('a program under a lock', () => {
+describe('program run by `with-lock`', () => {
   let folder = '';
   let lock: GrantedLock;
 
@@ -43,21 +43,21 @@ describe('a program under a lock', () => {
     while (!said().includes(text)) await sleep(5);
   }
 
-  it('has the fence in its environment, beside what was there', async () => {
+  it('receives the fence in its environment, in addition to the existing variables', async () => {
     await run('echo "$CONCORD_FENCE $CONCORD_LOCK $CONCORD_TOKEN $HERE" > "$OUT"', {
       environment: { ...process.env, OUT: out(), HERE: 'too' },
     });
     expect(said()).to.equal('build:118 build 118 too\n');
   });
 
-  it('passes its exit code on, 128 and the number of a signal', async () => {
+  it('has its exit code returned, or 128 plus the signal number if it is killed', async () => {
     expect(await run('exit 0')).to.deep.equal({ code: 0, failure: null });
     expect(await run('exit 42')).to.deep.equal({ code: 42, failure: null });
     expect(await run('kill -KILL $$')).to.deep.equal({ code: 137, failure: null });
     expect(await run('kill -TERM $$')).to.deep.equal({ code: 143, failure: null });
   });
 
-  it('that is not there, or cannot be run, is told apart as shells do', async () => {
+  it('yields exit code 127 if it is not found and 126 if it is not executable', async () => {
     const options = { environment: process.env, killAfter_ms: 1000, outlivesTerminal: false, onSignal: () => () => {} };
     expect(await runGuarded(lock, [join(folder, 'none')], options)).to.deep.equal({
       code: 127,
@@ -66,7 +66,7 @@ describe('a program under a lock', () => {
     expect((await runGuarded(lock, [folder], options)).code).to.equal(126);
   });
 
-  it('gets the signals that are passed on, up to its end', async () => {
+  it('receives forwarded signals until it exits', async () => {
     let pass = (_signal: NodeJS.Signals) => {};
     let listening = false;
     const running = run(`trap "echo int > \\"$OUT\\"; exit 5" INT; echo ready > "$OUT"; ${STAY}`, {
@@ -85,14 +85,14 @@ describe('a program under a lock', () => {
     expect(listening).to.equal(false);
   });
 
-  it('gets SIGTERM when the lock is lost', async () => {
+  it('receives SIGTERM when the lock is lost', async () => {
     const running = run(`trap "exit 7" TERM; echo ready > "$OUT"; ${STAY}`);
     await untilSaid('ready');
     lock.lose();
     expect(await running).to.deep.equal({ code: 7, failure: null });
   });
 
-  it('gets SIGKILL when it does not heed that, after its grace and not before', async () => {
+  it('receives SIGKILL after the grace period if it ignores SIGTERM', async () => {
     const running = run(`trap "echo term >> \\"$OUT\\"" TERM; echo ready > "$OUT"; ${STAY}`, {
       killAfter_ms: 700,
     });
@@ -102,12 +102,12 @@ describe('a program under a lock', () => {
     expect(said()).to.equal('ready\nterm\n');
   });
 
-  it('does not outlive a lock that was lost before it began', async () => {
+  it('is terminated if the lock was lost before it started', async () => {
     lock.lose();
     expect((await run(STAY)).code).to.equal(143);
   });
 
-  it('is ended with all that it has started, also in the background, when the lock is lost', async () => {
+  it('is terminated with all its descendants, including background processes, when the lock is lost', async () => {
     const script = `(${STAY}) & (echo $$ >> "$OUT"; ${STAY} &); echo ready >> "$OUT"; ${STAY}`;
     const running = run(script);
     await untilSaid('ready');
@@ -118,7 +118,7 @@ describe('a program under a lock', () => {
     expect(found()).to.deep.equal([]);
   });
 
-  it('leaves running what it has left running by itself', async () => {
+  it('keeps its background processes running after a normal exit', async () => {
     expect(await run('sleep 60 & echo $! > "$OUT"')).to.deep.equal({ code: 0, failure: null });
     expect(process.kill(Number(said()), 'SIGKILL')).to.equal(true);
   });
@@ -136,11 +136,11 @@ function processesWith(file: string): number[] {
   });
 }
 
-describe('what a program has started', () => {
+describe("detection of a program's descendant processes", () => {
   const row = (pid: number, parent: number, marked = false) => ({ pid, parent, marked, start: '7' });
   const pidsOf = (...given: Parameters<typeof startedBy>) => startedBy(...given).map(({ pid }) => pid);
 
-  it('is what descends from it, parents first, and what carries its mark', () => {
+  it("includes descendants, parents first, and processes with the program's environment marker", () => {
     const listed = [row(1, 0), row(9, 30, true), row(30, 20), row(20, 1), row(21, 1), row(50, 1, true), row(51, 50)];
     expect(pidsOf([row(20, 1)], listed)).to.deep.equal([20, 50, 30, 51, 9]);
     expect(pidsOf([], listed)).to.deep.equal([9, 50, 51]);
@@ -150,7 +150,7 @@ describe('what a program has started', () => {
     expect(pidsOf([{ pid: 20, start: '6' }], [row(20, 1), row(30, 20)])).to.deep.equal([]);
   });
 
-  it('is read from the output of ps on macOS', () => {
+  it('parses the output of ps on macOS', () => {
     const text =
       '  20     1 Ss   Sat Dec  5 09:01:02 2026     make A=mark\n  21    20 Z+   Sat Dec  5 09:01:03 2026     (cc)\n';
     expect(parsePs(text, 'mark')).to.deep.equal([

@@ -6,8 +6,8 @@ import { contextOf, FakeCluster, reply, result } from './terminal-fakes.js';
 
 const ENTRY = { value: 11 as never, version: 3, state: 'E', source: 'hit', node: 'n1' } as const;
 
-describe('the words of the cache', () => {
-  it('write and del change a key only if it has the version that they name', async () => {
+describe('CLI cache commands', () => {
+  it('passes --if-version of `write` and `del` to the library', async () => {
     const asked: [string, number | undefined][] = [];
     const written = { version: 4, state: 'M', durability: 'memory' } as const;
     const cache: Partial<Cache> = {
@@ -31,7 +31,7 @@ describe('the words of the cache', () => {
     ]);
   });
 
-  it('keys explains that it takes a prefix if a pattern matches nothing', async () => {
+  it('explains that `keys` takes a prefix if a pattern matches nothing', async () => {
     const cache = { async *keys() {} } as unknown as Cache;
     const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
     expect((await reply(context, 'keys user:*')).notes).to.deep.equal([
@@ -40,7 +40,7 @@ describe('the words of the cache', () => {
     expect((await reply(context, 'keys user:')).notes).to.equal(undefined);
   });
 
-  it('del says when there was no such key: it may have been mistyped', async () => {
+  it('reports that `del` found no such key, because the key may be mistyped', async () => {
     const deleted: string[] = [];
     const cache: Partial<Cache> = {
       entry: async (key) => (key === 'seat' ? (ENTRY as never) : undefined),
@@ -56,7 +56,7 @@ describe('the words of the cache', () => {
     expect(deleted).to.deep.equal(['seat']);
   });
 
-  it('keys tells the first of those with a prefix, and how to go on', async () => {
+  it('lists the first page of `keys` with a prefix, and suggests the command for the next page', async () => {
     const all = ['user:1', 'user:2', 'user:30'];
     const cache: Partial<Cache> = {
       async *keys(prefix = '', { after = '' } = {}) {
@@ -71,7 +71,7 @@ describe('the words of the cache', () => {
     expect([rest.result, rest.notes]).to.deep.equal([[{ key: 'user:30' }], undefined]);
   });
 
-  it('line names the nodes that have a key, and a program by what its cache is called', async () => {
+  it('shows the holders of a key in `line` by node name, or by near cache name for an application', async () => {
     const sessions = [
       { id: 3, client: 'cache:n2' },
       { id: 6, client: 'cache:n1' },

@@ -16,7 +16,7 @@ const FILL: Fault = { ...NONE, fault: 'fill' };
 /** What a node has in force; null: it takes none; 'down': it does not answer. */
 type InForce = readonly Fault[] | null | 'down';
 
-describe('the words about faults', () => {
+describe('CLI fault injection commands', () => {
   let cluster: FakeCluster;
   let inForce: Record<string, InForce>;
 
@@ -56,7 +56,7 @@ describe('the words about faults', () => {
     return `${error?.code}: ${error?.message}`;
   }
 
-  it('partition tells both sides whom they are cut off from', async () => {
+  it('sends `partition` to both sides, each with the peers of the other side', async () => {
     expect(await orders('partition n1 | n2 n3')).to.deep.equal([
       ['n1', 'partition', { peers: ['n2', 'n3'], way: 'both' }],
       ['n2', 'partition', { peers: ['n1'], way: 'both' }],
@@ -68,14 +68,14 @@ describe('the words about faults', () => {
     ]);
   });
 
-  it('slow, lose and fill tell the node that is meant', async () => {
+  it('sends `slow`, `lose` and `fill` only to the named node', async () => {
     expect(await orders('slow n2 200ms')).to.deep.equal([['n2', 'slow', { ms: 200, disk: false, peers: null }]]);
     expect(await orders('slow n2 10ms --disk')).to.deep.equal([['n2', 'slow', { ms: 10, disk: true, peers: null }]]);
     expect(await orders('lose n2 2.5%')).to.deep.equal([['n2', 'lose', { percent: 2.5, peers: null }]]);
     expect(await orders('fill n3')).to.deep.equal([['n3', 'fill', {}]]);
   });
 
-  it('heal ends everything, or what one node and the links to it have', async () => {
+  it('clears all faults with `heal`, or only those of one node and of the links to it', async () => {
     expect(await orders('heal')).to.deep.equal(['n1', 'n2', 'n3'].map((id) => [id, 'heal', { peers: null }]));
     expect(await orders('heal n2')).to.deep.equal([
       ['n1', 'heal', { peers: ['n2'] }],
@@ -84,7 +84,7 @@ describe('the words about faults', () => {
     ]);
   });
 
-  it('answer with what is in force everywhere then', async () => {
+  it('returns the active faults of all nodes after a change', async () => {
     inForce = { n1: [FILL], n2: [], n3: null };
     const none = { peer: null, way: null, ms: null, percent: null };
     expect((await run('fill n2')).result).to.deep.equal({
@@ -97,7 +97,7 @@ describe('the words about faults', () => {
     expect((await run('faults n2')).result).to.deep.equal({ faults: [] });
   });
 
-  it('do nothing unless every node that is concerned is there and takes it', async () => {
+  it('changes nothing unless every affected node is up and has fault injection enabled', async () => {
     inForce = { n1: [], n2: null, n3: 'down' };
     expect(await refusal('fill n2')).to.equal('FAULTS_OFF: n2 was started without --faults');
     expect(await refusal('partition n1 | n2')).to.equal('FAULTS_OFF: n2 was started without --faults');
@@ -112,7 +112,7 @@ describe('the words about faults', () => {
       expect(await refusal(line), line).to.match(/^FAULTS_OFF/);
   });
 
-  it('heal what can be: a node that is down has no faults, one that does not answer keeps them', async () => {
+  it('heals the reachable nodes, and fails only if an unresponsive node may still have faults', async () => {
     inForce = { n1: [], n2: [], n3: 'down' };
     cluster.members = cluster.members.map((member) => ({ ...member, connected: member.id !== 'n3' }));
     expect(await orders('heal')).to.deep.equal(['n1', 'n2'].map((id) => [id, 'heal', { peers: null }]));
@@ -127,14 +127,14 @@ describe('the words about faults', () => {
     expect((await run('heal')).error).to.include({ code: 'UNREACHABLE', message });
   });
 
-  it('change nothing in a terminal that only reads', async () => {
+  it('rejects injecting or healing faults in read-only mode', async () => {
     const readonly = contextOf(cluster, null, true);
     for (const line of ['partition n1 | n2', 'slow n1 1s', 'lose n1 1%', 'fill n1', 'heal'])
       expect((await execute(line, readonly, new AbortController().signal)).error?.code, line).to.equal('NOT_ALLOWED');
     expect((await execute('faults', readonly, new AbortController().signal)).ok).to.equal(true);
   });
 
-  it('are shown as a table, or in two words', async () => {
+  it('prints the active faults as a table, or "no faults"', async () => {
     inForce['n1'] = [cut('n2', 'out'), FILL];
     expect(renderText(await run('faults'), 'faults')).to.equal(
       [
@@ -146,7 +146,7 @@ describe('the words about faults', () => {
     expect(renderText(await run('faults n2'), 'faults')).to.equal('no faults');
   });
 
-  it('leave nothing unseen: health and status name what is on', async () => {
+  it('shows active faults in `health` and `status`', async () => {
     expect((await run('health')).result).to.deep.equal({ healthy: true, problems: [] });
     inForce['n1'] = [cut('n2'), cut('n3')];
     const problems = ['injected fault: n1 partitioned from n2 n3'];
@@ -155,8 +155,8 @@ describe('the words about faults', () => {
   });
 });
 
-describe('faults in words', () => {
-  it('are one phrase for each kind, with all peers', () => {
+describe('text description of faults', () => {
+  it('uses one phrase per kind of fault, listing all affected peers', () => {
     const slow = (peer: string | null, ms: number): Fault => ({ ...NONE, fault: 'slow', peer, ms });
     const lose: Fault = { ...NONE, fault: 'lose', peer: 'n3', percent: 2.5 };
     expect(

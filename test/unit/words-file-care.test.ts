@@ -4,8 +4,8 @@ import { ConcordError } from '../../protocol/errors.js';
 import { exitCodeOf } from '../../tui/plain/exit-code.js';
 import { code, contextOf, FakeCluster, FakeKeeper, reply, result } from './terminal-fakes.js';
 
-describe('the words that look after files', () => {
-  it('ask every node until it is through, connected or not, and know nothing of one that is stopped', async () => {
+describe('CLI file integrity commands', () => {
+  it('polls every running node until `verify` is done, and reports nulls for a stopped node', async () => {
     const asked: string[] = [];
     const cluster = new FakeCluster({
       verify: ({ options }: { options: { node: string } }) => {
@@ -24,7 +24,7 @@ describe('the words that look after files', () => {
     ]);
   });
 
-  it('tell what the others have found when a node goes away meanwhile; and of a node that was named, why it says nothing', async () => {
+  it("reports the other nodes' results if a node disconnects, and fails if that node was the named target", async () => {
     const cluster = new FakeCluster({
       verify: ({ options }: { options: { node: string } }) =>
         options.node === 'n2'
@@ -39,7 +39,7 @@ describe('the words that look after files', () => {
     expect(await code(contextOf(cluster), 'verify @n2')).to.equal('UNREACHABLE');
   });
 
-  it('tell by the exit code whether anything is damaged still, or may be', async () => {
+  it('exits with code 1 if corruption remains or a node could not be checked', async () => {
     const found = async (line: string, bad: number, repaired: number) => {
       const told = { checked: 4, bad, repaired, bytes: 10, done: true };
       return exitCodeOf(await reply(contextOf(new FakeCluster({ verify: told, repair: told, scrub: told })), line));
@@ -59,7 +59,7 @@ describe('the words that look after files', () => {
     });
   });
 
-  it('turn over a bit of the chunk that a file begins with', async () => {
+  it("flips a bit in a file's first chunk with `rot`", async () => {
     const cluster = new FakeCluster({
       locate: { file: 'files/3', offset: 100, bytes: 20 },
       flip: { file: '', offset: 110, before: 1, after: 0 },

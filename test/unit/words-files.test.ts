@@ -41,7 +41,7 @@ const STATE: Omit<FileState, 'path' | 'size'> = {
   age_ms: 0,
 };
 
-describe('the words about files', () => {
+describe('CLI file commands', () => {
   let folder = '';
   const at = (name: string) => join(folder, name);
 
@@ -90,10 +90,10 @@ describe('the words about files', () => {
   const hello = () => ['hel', 'lo'];
   function* torn(): Generator<string> {
     yield 'hel';
-    throw new Error('the line is dead');
+    throw new Error('connection lost');
   }
 
-  it('put a file of this machine, or what comes from standard input, once', async () => {
+  it('uploads a local file with `put`, or standard input at most once', async () => {
     writeFileSync(at('a'), 'from a file');
     let input: Readable | null = Readable.from([Buffer.from('from a pipe')]);
     const take = () => {
@@ -113,7 +113,7 @@ describe('the words about files', () => {
     expect((await run('put a /b')).error?.message).to.include('begins with /');
   });
 
-  it('get suggests `read` if the file does not exist and no destination or version is given', async () => {
+  it('suggests `read` if `get` finds no file and has no destination or version', async () => {
     const { run } = terminal(() => {
       throw new ConcordError('NO_SUCH_FILE', 'no such file');
     });
@@ -130,7 +130,7 @@ describe('the words about files', () => {
     }
   });
 
-  it('put suggests `write` if the local file does not exist and has no extension', async () => {
+  it('suggests `write` if the local file of `put` does not exist and has no extension', async () => {
     const put = () => Promise.reject(new ConcordError('LOCAL_FILE', 'unreadable'));
     const context = contextOf(Object.assign(new FakeCluster(), { files: { put } as unknown as Files }));
     const errorOf = async (line: string) => (await execute(line, context, NEVER)).error;
@@ -141,7 +141,7 @@ describe('the words about files', () => {
       expect((await errorOf(line))?.message, line).to.equal('unreadable');
   });
 
-  it('put says what a file is, and stat tells it', async () => {
+  it('stores the content type and metadata with `put`, and shows them with `stat`', async () => {
     writeFileSync(at('a'), 'png');
     const { said, run } = terminal(hello);
     await run(`put ${at('a')} img/a --content-type image/png --metadata {owner: "ada"}`);
@@ -149,14 +149,14 @@ describe('the words about files', () => {
     expect((await run('stat img/a')).result).to.deep.include({ contentType: 'image/png', metadata: { owner: 'ada' } });
   });
 
-  it('put passes an empty content type and empty metadata on, which clears them', async () => {
+  it('passes an empty content type and empty metadata of `put` on, which clears them', async () => {
     writeFileSync(at('a'), 'png');
     const { said, run } = terminal(hello);
     await run(`put ${at('a')} img/a --content-type "" --metadata {}`);
     expect(said.get('img/a')).to.deep.equal({ contentType: '', metadata: {} });
   });
 
-  it('get a file as a whole, in place of the one that was there', async () => {
+  it('downloads a whole file with `get`, and replaces an existing file while keeping its mode', async () => {
     writeFileSync(at('old'), 'old');
     chmodSync(at('old'), 0o600);
     symlinkSync('old', at('link'));
@@ -169,7 +169,7 @@ describe('the words about files', () => {
     expect(statSync(at('old')).mode & 0o777).to.equal(0o600);
   });
 
-  it('put says what an empty file took the place of, and how it comes back', async () => {
+  it('warns if `put` replaces a file with an empty file, and suggests the `revert` command', async () => {
     writeFileSync(at('empty'), '');
     const version = (version: number, size: number, sha256: string | null = 'ab') => ({
       version,
@@ -182,12 +182,14 @@ describe('the words about files', () => {
     expect(await notes(version(2, 1200))).to.deep.equal([
       'version 2 of "shop backup", 1.2 kB, was replaced by an empty file: `revert "shop backup" 2` restores it',
     ]);
-    expect((await notes(version(2, 0), version(1, 5)))?.[0], 'the next night').to.include('revert "shop backup" 1');
+    expect((await notes(version(2, 0), version(1, 5)))?.[0], 'a second empty upload').to.include(
+      'revert "shop backup" 1',
+    );
     expect(await notes()).to.equal(undefined);
-    expect(await notes(version(2, 0, null), version(1, 5)), 'it had been removed').to.equal(undefined);
+    expect(await notes(version(2, 0, null), version(1, 5)), 'the file had been deleted').to.equal(undefined);
   });
 
-  it('get follows a link whose target is not there yet', async () => {
+  it('follows a dangling symlink as the destination of `get`', async () => {
     symlinkSync('later', at('link'));
     const { run } = terminal(hello);
     expect(await run(`get docs/a ${at('link')}`)).to.include({ ok: true });
@@ -195,7 +197,7 @@ describe('the words about files', () => {
     expect(readFileSync(at('later'), 'utf8')).to.equal('hello');
   });
 
-  it('get gives a file the rights of the one that it replaces before there is anything in it', async () => {
+  it("gives the temporary file of `get` the replaced file's mode before writing any data", async () => {
     writeFileSync(at('secret'), 'old');
     chmodSync(at('secret'), 0o640);
     const rights: number[] = [];
@@ -208,7 +210,7 @@ describe('the words about files', () => {
     expect(rights).to.deep.equal([0o640, 0o640]);
   });
 
-  it('get writes into a pipe once somebody reads from it, and can be given up until then', async function () {
+  it('writes `get` output to a FIFO once it has a reader, and can be cancelled until then', async function () {
     if (process.platform === 'win32') this.skip();
     execFileSync('mkfifo', [at('pipe')]);
     const { run } = terminal(hello);
@@ -221,24 +223,24 @@ describe('the words about files', () => {
     expect(readdirSync(folder)).to.deep.equal(['pipe']);
   });
 
-  it('get leaves nothing behind, and the old file as it was, when it breaks off', async () => {
+  it('leaves no temporary file and keeps the old file if `get` fails midway', async () => {
     writeFileSync(at('old'), 'old');
     const { run } = terminal(torn);
     for (const name of ['old', 'new']) {
       const { error } = await run(`get docs/a ${at(name)}`);
       expect(error).to.include({ code: 'LOCAL_FILE' });
-      expect(error?.message).to.include('the line is dead');
+      expect(error?.message).to.include('connection lost');
     }
     expect(readdirSync(folder)).to.deep.equal(['old']);
     expect(readFileSync(at('old'), 'utf8')).to.equal('old');
   });
 
-  it('get replaces nothing in the working folder that nobody has named', async () => {
+  it('does not let `get` overwrite a file in the working directory without an explicit destination', async () => {
     const { run } = terminal(hello);
     expect((await run('get docs/package.json')).error?.message).to.include('name the destination');
   });
 
-  it('cat gives the bytes as they are where bytes can go, else the text in the answer', async () => {
+  it('writes raw bytes with `cat` to an output stream, and otherwise returns the text in the reply', async () => {
     const out: Uint8Array[] = [];
     const output = { closed: false, raw: async (bytes: Uint8Array) => void out.push(bytes) };
     const piped = terminal(hello, { input: () => null, output });
@@ -250,12 +252,12 @@ describe('the words about files', () => {
     expect((await terminal(hello).run('cat large')).error).to.include({ code: 'TOO_BIG' });
   });
 
-  it('cat lets no text do anything to a terminal', async () => {
+  it('escapes terminal control sequences in the output of `cat`', async () => {
     const reply = await terminal(() => ['a\tb\r\n\u001b[2Jc\n']).run('cat docs/a');
     expect(renderText(reply, 'cat')).to.equal('a\tb\r\n\\u001b[2Jc');
   });
 
-  it('tell how far they are', () => {
+  it('formats transfer progress with size, rate and remaining time', () => {
     const meter = new Meter(0);
     const total = 100e6;
     expect(meter.at(500, { bytes: 5e6, total })).to.equal('5.0 MB of 100 MB  10.0 MB/s');

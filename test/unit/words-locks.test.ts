@@ -16,8 +16,8 @@ import { type Asked, code, contextOf, FakeCluster, reply, result } from './termi
 /** What a reply says of where it was served. */
 const SERVED = { node: 'n1', group: 'c', term: 3, index: 118, ms: 2 };
 
-describe('acquire', () => {
-  it('holds a lock of the one owner of the terminal, and says which token', async () => {
+describe('`acquire` command', () => {
+  it("acquires a lock for the CLI's single owner, and returns the fencing token", async () => {
     const cluster = new FakeCluster();
     const context = contextOf(cluster);
     expect(await reply(context, 'acquire build --hold 1m --delay 2s --note night --timeout 1s')).to.deep.include({
@@ -32,7 +32,7 @@ describe('acquire', () => {
     expect(context.locks.names).to.deep.equal(['build']);
   });
 
-  it('of several locks answers with an array; one mode is for all, or one for each', async () => {
+  it('returns an array for several locks, with either one mode for all or one mode per lock', async () => {
     const cluster = new FakeCluster();
     const context = contextOf(cluster);
     const rows = (await result(context, 'acquire(a, b) --mode s,x')) as { lock: string; mode: string }[];
@@ -48,14 +48,14 @@ describe('acquire', () => {
     expect(await code(context, 'acquire(a, b, c) --mode s,x')).to.equal('USAGE');
   });
 
-  it('waits as long as it is told, try not at all', async () => {
+  it('waits for the --wait duration, whereas `try` does not wait', async () => {
     const cluster = new FakeCluster();
     for (const line of ['acquire a --wait 5s', 'acquire a --wait 0', 'try a']) await result(contextOf(cluster), line);
     const waits = cluster.locks.asked.map(({ options }) => (options as { wait_ms: number }).wait_ms);
     expect(waits).to.deep.equal([5000, 0, 0]);
   });
 
-  it('tells while it waits who holds the lock, and its place in line', async () => {
+  it('reports the holder and its own queue position while it waits', async () => {
     const queue = [
       [9, 'web', 1, 3, 5000, 0, false],
       [7, 'test', 1, 3, 200, 0, false],
@@ -71,7 +71,7 @@ describe('acquire', () => {
     expect(told).to.equal('ci-7 holds build, and you are waiter 2 of 2');
   });
 
-  it('ends in the refusal of the cluster', async () => {
+  it("fails with the cluster's error, with lock modes as letters in the details", async () => {
     const cluster = new FakeCluster();
     const holders = [{ session: 14, client: 'ci', owner: 1, lock: 'a', mode: 3 }];
     cluster.locks.refusal = new ConcordError('LOCK_TIMEOUT', 'a is held', { details: { holders, position: 1 } });
@@ -93,7 +93,7 @@ describe('acquire', () => {
     });
   });
 
-  it('carries the fence that it was given', async () => {
+  it('passes --fence only with the command that has the flag', async () => {
     const cluster = new FakeCluster({ 'queue.size': 0 });
     const context = contextOf(cluster);
     await result(context, 'size --fence build:118');
@@ -102,13 +102,13 @@ describe('acquire', () => {
   });
 });
 
-describe('release and convert', () => {
-  it('tell where they were served, as every reply does', async () => {
+describe('`release` and `convert` commands', () => {
+  it('include the response metadata in their replies', async () => {
     const context = contextOf(new FakeCluster());
     for (const line of ['acquire a', 'convert a s', 'release a']) expect(await reply(context, line)).to.include(SERVED);
   });
 
-  it('act on what the terminal holds; what was acquired twice is released twice', async () => {
+  it("act on the CLI's own locks, and need two releases for a lock that was acquired twice", async () => {
     const cluster = new FakeCluster();
     const context = contextOf(cluster);
     await result(context, 'acquire a');
@@ -125,7 +125,7 @@ describe('release and convert', () => {
     expect(context.locks.names).to.deep.equal([]);
   });
 
-  it('let the cluster say what is wrong where the terminal does not hold it, or not by that token', async () => {
+  it("return the cluster's error if the CLI does not hold the lock with that token", async () => {
     const cluster = new FakeCluster({
       'lock.release': new ConcordError('NOT_HOLDER'),
       'lock.convert': new ConcordError('NOT_HOLDER'),
@@ -163,8 +163,8 @@ const FOUND = [
   0,
 ];
 
-describe('the words that look', () => {
-  it('locks has a row for each that is held, holds those of this session', async () => {
+describe('lock inspection commands', () => {
+  it("lists every held lock with `locks`, and only this session's locks with `holds`", async () => {
     const cluster = new FakeCluster({ 'lock.list': LIST, sessions: SESSIONS });
     const context = contextOf(cluster);
     expect(await result(context, 'locks')).to.deep.equal([
@@ -174,7 +174,7 @@ describe('the words that look', () => {
     ]);
     await result(context, 'locks b* @n2');
     const nodes = cluster.asked.map(({ name, options }) => [name, options?.node]);
-    expect(nodes.slice(-2), 'sessions are known elsewhere').to.deep.equal([
+    expect(nodes.slice(-2), 'the session query is not sent to the named node').to.deep.equal([
       ['lock.list', 'n2'],
       ['sessions', undefined],
     ]);
@@ -187,7 +187,7 @@ describe('the words that look', () => {
     ]);
   });
 
-  it('locks are all of them, however many answers that takes', async () => {
+  it('fetches all pages for `locks`', async () => {
     const all = Array.from({ length: 1200 }, (_, i) => [`k${1000 + i}`, 1, 3, 1, 0, [14]]);
     const cluster = new FakeCluster({
       'lock.list': ({ argument }: Asked) => {
@@ -200,7 +200,7 @@ describe('the words that look', () => {
     expect(rows.map(({ lock }) => lock)).to.deep.equal(all.map(([name]) => name));
   });
 
-  it('lock and waits tell of everybody, too; of a node that knows no pages what it tells first', async () => {
+  it('fetches all pages for `lock` and `waits`, or only the first page from a node without pagination', async () => {
     const holder = [14, 'ci', 1, 1, 1, 0, 0, ''];
     const edge = [17, 1, 3, 14, 1, 'k', 1];
     const pages = {
@@ -227,14 +227,14 @@ describe('the words that look', () => {
     expect(await lengths(old)).to.deep.equal([500, 500]);
   });
 
-  it('holds never asks for the locks of all where there is no session yet', async () => {
+  it('sends no query for `holds` if there is no session yet', async () => {
     const cluster = new FakeCluster({ 'lock.list': LIST });
     Object.assign(cluster, { session: { id: 0, state: 'none' } });
     expect(await result(contextOf(cluster), 'holds')).to.deep.equal([]);
     expect(cluster.asked).to.deep.equal([]);
   });
 
-  it('lock tells its holders and its queue, and that nobody wants it', async () => {
+  it('shows the holders and waiters with `lock`, or empty lists for an unused lock', async () => {
     const context = contextOf(new FakeCluster({ 'lock.find': FOUND }));
     expect(await result(context, 'lock build')).to.deep.equal({
       lock: 'build',
@@ -254,7 +254,7 @@ describe('the words that look', () => {
     });
   });
 
-  it('waits has an edge for each who waits, and is drawn as text', async () => {
+  it('returns one edge per waiter for `waits`, and renders the edges as text', async () => {
     const context = contextOf(new FakeCluster({ 'lock.waits': [[15, 1, 1, 14, 2, 'build', 3]], sessions: SESSIONS }));
     const answered = await reply(context, 'waits');
     expect(answered.result).to.deep.equal({
@@ -274,7 +274,7 @@ describe('the words that look', () => {
     expect(JSON.parse(renderJson(none)).result).to.deep.equal({ edges: [] });
   });
 
-  it('fence tells whether a token is that of a holder', async () => {
+  it('reports with `fence` whether a token belongs to a current holder', async () => {
     const fenced = (value: unknown) => result(contextOf(new FakeCluster({ 'lock.fence': value })), 'fence build:118');
     expect(await fenced([true, 118])).to.deep.equal({ lock: 'build', token: 118, valid: true, current: 118 });
     expect(await fenced([false, 0])).to.deep.equal({ lock: 'build', token: 118, valid: false, current: null });
@@ -284,8 +284,8 @@ describe('the words that look', () => {
   });
 });
 
-describe('revoke', () => {
-  it('wants a yes, takes the lock away at once or after a while, and tells what was burnt', async () => {
+describe('`revoke` command', () => {
+  it('needs --yes, revokes immediately or after a delay, and reports the revoked token', async () => {
     const cluster = new FakeCluster({ 'lock.revoke': [118, 1] });
     const context = contextOf(cluster);
     expect(await code(context, 'revoke build')).to.equal('CONFIRM');
@@ -301,8 +301,8 @@ describe('revoke', () => {
   });
 });
 
-describe('sem', () => {
-  it('is made, acquired, released and looked at by the owner of the terminal', async () => {
+describe('`sem` command', () => {
+  it("creates, acquires, releases and inspects a semaphore as the CLI's owner", async () => {
     const cluster = new FakeCluster({
       'sem.set': [3, 3, 0],
       'sem.acquire': [3, 1, 2],
@@ -323,7 +323,7 @@ describe('sem', () => {
     expect(cluster.asked[1]?.options).to.include({ timeout_ms: 3000 });
   });
 
-  it('says what is missing', async () => {
+  it('rejects an unknown semaphore and invalid arguments', async () => {
     const context = contextOf(new FakeCluster({ 'sem.find': null }));
     expect(await code(context, 'sem pool')).to.equal('NO_SUCH_SEMAPHORE');
     expect(await code(context, 'sem pool set')).to.equal('USAGE');
@@ -331,8 +331,8 @@ describe('sem', () => {
   });
 });
 
-describe('a lock in text', () => {
-  it('is a line for the lock, and a table of holders and queue each', async () => {
+describe('text output of `lock`', () => {
+  it('has a summary line, a table of holders and a table of waiters', async () => {
     const context = contextOf(new FakeCluster({ 'lock.find': FOUND }));
     expect(renderText(await reply(context, 'lock build'), 'lock').split('\n')).to.deep.equal([
       'lock build  mode x  lastToken 118  delay -',
@@ -349,8 +349,8 @@ describe('a lock in text', () => {
   });
 });
 
-describe('the loss of a lock', () => {
-  it('is told in words, of all its kinds', () => {
+describe('lock loss notification in the CLI', () => {
+  it('has a description for each cause', () => {
     const news = { lock: 'build', token: 118, owner: 1, ms: 0 };
     expect(newsText({ ...news, kind: 'revoked' })).to.equal('lost the lock build: it was revoked (token 118)');
     expect(newsText({ ...news, kind: 'held_too_long' })).to.contain('--hold');
@@ -358,7 +358,7 @@ describe('the loss of a lock', () => {
     expect(newsText({ ...news, kind: 'lost' })).to.contain('session');
   });
 
-  it('stands on stderr the moment it comes, with a new prompt behind it; what others lose does not', async () => {
+  it("appears immediately on stderr, followed by a new prompt, and only for the CLI's own locks", async () => {
     const cluster = new FakeCluster();
     const context = contextOf(cluster);
     const input = new PassThrough({ encoding: 'utf8', objectMode: true });

@@ -65,8 +65,8 @@ async function progressOf(context: Context, line: string): Promise<string[]> {
   return told;
 }
 
-describe('add', () => {
-  it('starts a local node under the next name that nobody ever had', async () => {
+describe('`add` command', () => {
+  it('starts a local node under the next name that has never been used', async () => {
     const keeper = new FakeKeeper();
     const context = contextOf(new Membership(), keeper);
     expect(await result(context, 'add')).to.deep.equal({ node: 'n8', state: 'member', moved: 0 });
@@ -74,7 +74,7 @@ describe('add', () => {
     expect(await result(context, 'add')).to.deep.include({ node: 'n9' });
   });
 
-  it('takes a name or an address', async () => {
+  it('accepts a node name or an address', async () => {
     const keeper = new FakeKeeper();
     const context = contextOf(new Membership(), keeper);
     expect(await result(context, 'add extra')).to.deep.include({ node: 'extra' });
@@ -83,21 +83,21 @@ describe('add', () => {
     expect(await code(context, 'add 5x')).to.equal('USAGE');
   });
 
-  it('refuses a name that is taken, for ever if its node was removed', async () => {
+  it('rejects the name of a current or removed member', async () => {
     const context = contextOf(new Membership(), new FakeKeeper());
     expect(await code(context, 'add n2')).to.equal('ALREADY');
     expect(await code(context, 'add n7')).to.equal('NAME_TAKEN');
   });
 
-  it('says how to do it by hand where it can start no process', async () => {
+  it('prints the command to start the node manually if there is no supervisor', async () => {
     const { error } = await reply(contextOf(new Membership()), 'add 10.0.0.4:7101');
     expect(error).to.deep.include({ code: 'NO_KEEPER' });
     expect(error?.message).to.contain('concord-node --id n8 --listen 10.0.0.4:7101 --data n8 --join 127.0.0.1:7101');
   });
 });
 
-describe('remove', () => {
-  it('tells the node to leave, waits until it is gone, and has its process stopped for good', async () => {
+describe('`remove` command', () => {
+  it('makes the node leave, waits for its removal, and stops its process permanently', async () => {
     const cluster = new Membership();
     const keeper = new FakeKeeper();
     const context = contextOf(cluster, keeper);
@@ -106,16 +106,16 @@ describe('remove', () => {
     expect(await result(context, 'remove n3 --yes')).to.deep.equal({ node: 'n3', state: 'removed', moved: 2 });
     expect(cluster.states.get('n3')).to.equal('removed');
     expect(keeper.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
-    expect(context.view.use, 'nobody talks to it any more').to.equal('auto');
+    expect(context.view.use, 'commands no longer go to the removed node').to.equal('auto');
   });
 
-  it('says how far it is', async () => {
+  it('reports how many shards have moved', async () => {
     expect(await progressOf(contextOf(new Membership()), 'remove n3 --yes')).to.deep.equal([
       'removing n3: 0 of 2 shards have moved',
     ]);
   });
 
-  it('counts the shards that it was given until it was told to leave', async () => {
+  it('includes shards that were assigned to the node just before it began to leave', async () => {
     let looks = 0;
     const map = () => ['s0', 's1'].map((group, i) => [group, i === 0 || looks++ > 0 ? ['n3'] : ['n1'], 'n1', 2, true]);
     expect(await progressOf(contextOf(new Membership({ 'shard.map': map })), 'remove n3 --yes')).to.deep.equal([
@@ -123,7 +123,7 @@ describe('remove', () => {
     ]);
   });
 
-  it('says which others are down, for these may have to take over', async () => {
+  it('names other nodes that are down, because they may have to take over shards', async () => {
     const cluster = new Membership();
     cluster.members[0] = { id: 'n1', address: '127.0.0.1:7101', connected: false };
     expect(await progressOf(contextOf(cluster), 'remove n3 --yes')).to.deep.equal([
@@ -131,7 +131,7 @@ describe('remove', () => {
     ]);
   });
 
-  it('can be given up: the node goes on leaving, and asking again waits again', async () => {
+  it('can time out or be cancelled while the node keeps leaving, and waits again if repeated', async () => {
     const cluster = new Membership();
     cluster.looks = 1000;
     const context = contextOf(cluster, new FakeKeeper());
@@ -139,7 +139,7 @@ describe('remove', () => {
     expect(error).to.deep.include({ code: 'TIMEOUT', definite: false });
     expect(error?.message).to.contain('n3 is still leaving');
     const timed = { ...context, options: { ...context.options, allowed_ms: 5 } };
-    expect(await code(timed, 'remove n3 --yes'), 'as the shell says it').to.equal('TIMEOUT');
+    expect(await code(timed, 'remove n3 --yes'), 'with the global --timeout option').to.equal('TIMEOUT');
     const giveUp = new AbortController();
     const pending = execute('remove n3 --yes', context, giveUp.signal);
     setTimeout(() => giveUp.abort(), 5);
@@ -148,7 +148,7 @@ describe('remove', () => {
     expect(await result(context, 'remove n3 --yes')).to.deep.include({ state: 'removed' });
   });
 
-  it('asks for --force where the node does not answer, and then kills its process first', async () => {
+  it('requires --force for an unresponsive node, and then kills its process first', async () => {
     const cluster = new Membership({ status: statusBut('n3') });
     const keeper = new FakeKeeper();
     const context = contextOf(cluster, keeper);
@@ -162,7 +162,7 @@ describe('remove', () => {
     expect(cluster.asked.slice(asked).every(({ options }) => options?.node !== 'n3')).to.equal(true);
   });
 
-  it('hands on why the cluster does not let it go, and forgets a local node that never came in', async () => {
+  it("returns the cluster's error, and deletes a local node that never joined", async () => {
     const keeper = new FakeKeeper();
     const last = new Membership({ 'member.leave': new ConcordError('LAST_MEMBER') });
     expect(await code(contextOf(last, keeper), 'remove n1 --yes')).to.equal('LAST_MEMBER');
@@ -175,15 +175,15 @@ describe('remove', () => {
   });
 });
 
-describe('ring', () => {
-  it('shows shares, and who leads how many shards at the moment', async () => {
+describe('`ring` command', () => {
+  it("shows each node's share and the number of shards that it currently leads", async () => {
     const nodes = [{ id: 'n1', share: 0.5, replicas: 3 }];
     const cluster = new FakeCluster({ ring: { nodes } });
     cluster.groups = ['c', 's0', 's1', 's2'];
     expect(await result(contextOf(cluster), 'ring')).to.deep.equal({ nodes: [{ ...nodes[0], leads: 3 }] });
   });
 
-  it('says of a queue where it lives, who leads it now, and why', async () => {
+  it("shows a queue's shard, current leader and the reason for its placement", async () => {
     const told = { name: 'jobs', group: 's2', replicas: ['n1', 'n2'], leader: 'n2', epoch: 4, why: 'its hash' };
     const cluster = new FakeCluster({ ring: told });
     expect(await result(contextOf(cluster), 'ring jobs')).to.deep.equal({ ...told, leader: 'n1' });
@@ -191,8 +191,8 @@ describe('ring', () => {
   });
 });
 
-describe('a cluster that has just been started', () => {
-  it('is told of once it works: until then it is no trouble that nobody leads', async () => {
+describe('`health` on a cluster that has just started', () => {
+  it('waits for the first elections instead of reporting missing leaders', async () => {
     let looks = 0;
     const status = ({ options }: Asked) => {
       const id = options?.node ?? '';
@@ -205,7 +205,7 @@ describe('a cluster that has just been started', () => {
     expect(await result(context, 'health')).to.deep.equal({ healthy: true, problems: [] });
   });
 
-  it('is told of as it is when it does not come to work', async () => {
+  it('reports the cluster as unhealthy if it does not become available', async () => {
     let looks = 0;
     const status = ({ options }: Asked) => nodeState(options?.node ?? '', { started_ms: 900 * ++looks, groups: {} });
     const told = await result(contextOf(new FakeCluster({ status })), 'health');
@@ -213,7 +213,7 @@ describe('a cluster that has just been started', () => {
   });
 });
 
-describe('a cluster that changes', () => {
+describe('status of a cluster during a membership change', () => {
   const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: true, leaving: id === 'n2' }));
   const told = (id: string) => {
     if (id === 'n3') return nodeState(id, { members, groups: { c: groupState({ role: 'learner' }) } });
@@ -224,7 +224,7 @@ describe('a cluster that changes', () => {
   };
   const context = () => contextOf(new FakeCluster({ status: ({ options }: Asked) => told(options?.node ?? '') }));
 
-  it('shows who leaves, who learns, and who has no part in a group', async () => {
+  it('shows leaving nodes, learners, and nodes that are not members of a Raft group', async () => {
     const rows = async (line: string) =>
       ((await result(context(), line)) as { state: string; role: string }[]).map(
         ({ state, role }) => `${state} ${role}`,
@@ -233,7 +233,7 @@ describe('a cluster that changes', () => {
     expect(await rows('nodes --group c')).to.deep.equal(['up leader', 'leaving follower', 'up learner']);
   });
 
-  it('shows what is under way in a group', async () => {
+  it("shows the progress of a Raft group's reconfiguration", async () => {
     expect(await result(context(), 'groups s0')).to.deep.include.members([
       {
         ...{ group: 's0', replicas: ['n1', 'n2'], learners: ['n3'], leader: 'n1' },
@@ -242,7 +242,7 @@ describe('a cluster that changes', () => {
     ]);
   });
 
-  it('counts no more than the whole log as caught up: a member may have what is not committed yet', () => {
+  it('caps catch-up progress at 100% if a member has uncommitted entries', () => {
     const leader = groupState({
       role: 'leader',
       commit: 2,

@@ -12,7 +12,7 @@ const FOUND = [0, 0, 0, 0, 0, 0, SETTINGS, 0, 0];
 const CONFIGURED = { 'queue.set': SETTINGS, 'queue.find': FOUND, 'queue.configure': [], 'queue.settings': [] };
 const configure = (change: object) => ['queue.configure', [Object.entries(change)]];
 
-describe('the words of work queues', () => {
+describe('CLI queue commands', () => {
   /** What the cluster was asked by `line`: operation, argument, queue. */
   async function asked(line: string, answers: Record<string, unknown>) {
     const cluster = new FakeCluster(answers);
@@ -20,7 +20,7 @@ describe('the words of work queues', () => {
     return cluster.asked.map(({ name, argument, options }) => [name, argument, options?.queue]);
   }
 
-  it('produce and publish put a message into a queue, as told', async () => {
+  it('adds a message with `produce` or `publish`, passing all options', async () => {
     const answers = { 'queue.produce': [[12, false]] };
     expect(await result(contextOf(new FakeCluster(answers)), 'produce jobs {id: 7}')).to.deep.equal({
       queue: 'jobs',
@@ -33,7 +33,7 @@ describe('the words of work queues', () => {
     expect(await code(contextOf(new FakeCluster()), 'produce jobs 5 --priority 10')).to.equal('USAGE');
   });
 
-  it('produce puts a message into a group, whose messages come in their order', async () => {
+  it('adds a message to a message group with `produce --group`', async () => {
     const answers = { 'queue.line': [[12, false]] };
     expect(await asked('produce jobs {pay: 7} --group "customer 7" --priority 9', answers)).to.deep.equal([
       ['queue.line', ['customer 7', [[encode({ pay: 7 }), 0, 9, '', 0]]], 'jobs'],
@@ -41,7 +41,7 @@ describe('the words of work queues', () => {
     expect(await code(contextOf(new FakeCluster(answers)), 'produce jobs 5 --group a --delay 1s')).to.equal('USAGE');
   });
 
-  it('consume tells a receipt, and ack takes it', async () => {
+  it('returns a receipt from `consume` that `ack` accepts', async () => {
     const cluster = new FakeCluster({ 'queue.consume': [[3, encode('a'), 2, 1]], 'queue.ack': [[1, 2]] });
     const context = contextOf(cluster);
     const row = { id: 3, body: 'a', receipt: 's0.jobs.3.2', deliveries: 2, failures: 1 };
@@ -53,7 +53,7 @@ describe('the words of work queues', () => {
     ]);
   });
 
-  it('consume and dequeue say that they wait only when they do', async () => {
+  it('reports progress for `consume` and `dequeue` only if they have to wait', async () => {
     const told: string[] = [];
     const context = (answers: Record<string, unknown>) => ({
       ...contextOf(new FakeCluster(answers)),
@@ -70,7 +70,7 @@ describe('the words of work queues', () => {
     expect(told).to.deep.equal(['waiting for a message']);
   });
 
-  it('queue jobs delete takes away messages, settings and the ids by which producers called them', async () => {
+  it('removes messages, settings and deduplication IDs with `queue delete`', async () => {
     const custom = { concurrency: 3, max_deliver: 1, visibility_ms: 1, dedup_window_ms: 0, paused: true };
     const answers = {
       ...CONFIGURED,
@@ -102,7 +102,7 @@ describe('the words of work queues', () => {
     ]);
   });
 
-  it('ack puts another message into a queue in the same step', async () => {
+  it('produces a follow-up message atomically with `ack --produce`', async () => {
     const line = 'ack s0.jobs{a}.3.1 --produce done{a} {id: 7}'.replace('jobs{a}', 'jobs%7Ba%7D');
     expect(await asked(line, { 'queue.ack': [[0, 1]] })).to.deep.equal([
       ['queue.ack', [[[3, 1]], [['done{a}', encode({ id: 7 }), 0, 4]]], 'jobs{a}'],
@@ -111,7 +111,7 @@ describe('the words of work queues', () => {
     expect(await code(contextOf(new FakeCluster()), 'ack s0.a.1.1 s0.b.1.1 --produce c 5')).to.equal('USAGE');
   });
 
-  it('ack says which messages somebody else was given, and which are done', async () => {
+  it('reports which receipts of an `ack` were stale and which were acknowledged', async () => {
     const cluster = new FakeCluster({
       'queue.ack': [
         [0, 1],
@@ -125,13 +125,13 @@ describe('the words of work queues', () => {
     );
   });
 
-  it('takes no receipt that is none, or of another cluster', async () => {
+  it('rejects a malformed receipt or a receipt from another cluster', async () => {
     for (const line of ['ack 17', 'nack jobs', 'extend s0.jobs.1'])
       expect(await code(contextOf(new FakeCluster()), line)).to.equal('USAGE');
     expect(await code(contextOf(new FakeCluster()), 'ack s7.jobs.1.1')).to.equal('INVALID');
   });
 
-  it('nack, extend and reject say what became of a message', async () => {
+  it("returns the message's new state from `nack`, `extend` and `reject`", async () => {
     const cluster = new FakeCluster({
       'queue.nack': ['delayed', 900],
       'queue.extend': 120_000,
@@ -148,12 +148,12 @@ describe('the words of work queues', () => {
     ]);
   });
 
-  it('nack tells no time until which a message is dead', async () => {
+  it('returns no retry time from `nack` if the message became a dead letter', async () => {
     const context = contextOf(new FakeCluster({ 'queue.nack': ['dead', 0] }));
     expect(await result(context, 'nack s0.jobs.3.1')).to.deep.equal({ id: 3, state: 'dead', until: null });
   });
 
-  it('redrive and purge go on until nothing is left', async () => {
+  it('repeats `redrive` and `purge` until no messages remain', async () => {
     let left = 20_000;
     const some = () => {
       left -= 10_000;
@@ -171,7 +171,7 @@ describe('the words of work queues', () => {
     ]);
   });
 
-  it('peek shows as many as are asked for, though one answer does not hold them', async () => {
+  it('fetches several pages for `peek` until it has the requested number of messages', async () => {
     let id = 0;
     const look = () => (++id > 3 ? [] : [[id, 'ready', encode(`job ${id}`), 0, 0, 0, '', 10 - id]]);
     const cluster = new FakeCluster({ 'queue.peek': look, 'queue.look': look, 'queue.stacks': ['at a.js:7', ''] });
@@ -192,7 +192,7 @@ describe('the words of work queues', () => {
     ]);
   });
 
-  it('queues asks every shard, and shows what is in each queue', async () => {
+  it("queries every shard for `queues`, and shows each queue's counts", async () => {
     const cluster = new FakeCluster({ 'queue.list': [['jobs', 5, 8, 2, 0, 1200, 3, SETTINGS, 7]] });
     const settings = { concurrency: null, maxDeliver: 5, visibility: 30_000, dedupWindow: 300_000, paused: false };
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
@@ -203,7 +203,7 @@ describe('the words of work queues', () => {
     expect(cluster.asked[0]?.options?.group).to.equal('s0');
   });
 
-  it('queue tells all that is set for one queue', async () => {
+  it('shows all counts and settings of one queue with `queue`', async () => {
     const cluster = new FakeCluster({
       'queue.find': [5, 8, 2, 0, 1200, 3, [3, 0, 30_000, 0, true], 3_600_000, 10, 7],
       'queue.settings': Object.entries({
@@ -226,14 +226,14 @@ describe('the words of work queues', () => {
     });
   });
 
-  it('schedule returns the next three runs of an interval, in its stored phase', async () => {
+  it('returns the next three runs of an interval from `schedule`, aligned with the stored next run', async () => {
     const pulse = ['pulse', encode(1), 4, '', '', 3_600_000, false, 600_000];
     const cluster = new FakeCluster({ 'queue.schedule': true, 'queue.schedules': [pulse] });
     const { next } = (await result(contextOf(cluster), 'schedule jobs pulse 1 --every 1h')) as { next: string[] };
     expect(next.map((run) => Math.round((Date.parse(run) - Date.now()) / 600_000))).to.deep.equal([1, 7, 13]);
   });
 
-  it('queue delete removes the schedules of the queue first, and reports their number', async () => {
+  it('removes the schedules first in `queue delete`, and reports their number', async () => {
     const rows = ['a', 'b'].map((name) => [name, encode(1), 4, '', '', 1000, false, 5]);
     const cluster = new FakeCluster({
       'queue.schedules': ({ argument }: Asked) => ((argument as [string])[0] === '' ? rows : []),
@@ -246,7 +246,7 @@ describe('the words of work queues', () => {
     expect(names.slice(2, 5)).to.deep.equal(['queue.unschedule', 'queue.unschedule', 'queue.clear']);
   });
 
-  it('schedule, schedules and unschedule say what a queue is given at certain times', async () => {
+  it('creates, lists and deletes schedules with `schedule`, `schedules` and `unschedule`', async () => {
     const nightly = ['nightly', encode({ clean: true }), 4, '0 3 * * *', '', 0, false, 7_200_000];
     const pulse = ['pulse', encode(1), 9, '', '', 60_000, true, null];
     const cluster = new FakeCluster({
@@ -274,7 +274,7 @@ describe('the words of work queues', () => {
     expect(await said('unschedule jobs plus')).to.equal('queue jobs has no schedule plus');
   });
 
-  it('queue pauses a queue, changes its settings, and takes one message away', async () => {
+  it('pauses a queue, changes its settings and removes a single message with `queue`', async () => {
     const answers = { ...CONFIGURED, 'queue.discard': 'delayed', 'queue.list': [] };
     const first = async (line: string) => (await asked(line, answers))[0];
     expect(await first('queue jobs pause')).to.deep.equal(['queue.set', [null, null, null, null, true], 'jobs']);
@@ -298,7 +298,7 @@ describe('the words of work queues', () => {
       expect(await code(contextOf(new FakeCluster(answers)), line), line).to.equal('USAGE');
   });
 
-  it('a second value for enqueue is an error that names produce', async () => {
+  it('suggests `produce` if `enqueue` is given a second value', async () => {
     const { error } = await reply(contextOf(new ConcordError('UNREACHABLE')), 'enqueue(jobs, 5)');
     expect(error?.message).to.contain('produce jobs 5');
   });

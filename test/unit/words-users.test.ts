@@ -11,15 +11,15 @@ const look = lookOf({ ascii: false, colour: false });
 const secret = `resizer@concord/${'k'.repeat(43)}`;
 const result = { user: 'resizer', may: 'write queue=jobs*', secrets: 1, secret };
 
-describe('the word user', () => {
-  it('shows a secret whole, on a narrow screen too', () => {
+describe('`user` command', () => {
+  it('shows a secret untruncated, even on a narrow screen', () => {
     const rows = replyRows(reply('user resizer write queue=jobs*', result, { ms: 2 }), 70, look);
     const lines = rows.map((row) => rowText(row, look).trim());
     expect(lines).to.include(secret);
     expect(readSecret(secret)?.user).to.equal('resizer');
   });
 
-  it('shows it in a pipe behind a colon', () => {
+  it('prints a new secret after a colon in plain output', () => {
     const text = (of: typeof result | { secret: null }) =>
       renderText(reply('user resizer secret', { ...result, ...of }), 'user');
     expect(text(result)).to.equal(`resizer may write queue=jobs*\nits secret, shown once: ${secret}`);

@@ -63,26 +63,26 @@ function judged(facts: Partial<Facts>) {
 }
 const broken = (facts: Partial<Facts>) => judged(facts).broken.join();
 
-describe('the judge of work queues', () => {
-  it('has nothing to say where a message comes to a worker and is acknowledged', () => {
+describe('work queue checker of the simulator', () => {
+  it('reports no violation if a message is delivered and acknowledged', () => {
     expect(judged({})).to.include({ lost: 0, unexpected: 0 }).and.have.property('broken').that.deep.equals([]);
   });
 
-  it('misses what was produced and done by nobody, unless it was to go by itself', () => {
+  it('reports a produced message that was never acknowledged as lost, unless it expired', () => {
     expect(broken({ words: [] })).to.contain('is lost');
     expect(broken({ products: [{ ...product, expire_ms: 50 }], words: [] })).to.equal('');
     expect(broken({ products: [{ ...product, expire_ms: 1e9 }], words: [] })).to.contain('is lost');
     expect(broken({ products: [{ ...product, ending: 'unknown' }], deliveries: [], words: [] })).to.equal('');
   });
 
-  it('asks where a message is from', () => {
+  it('reports a delivery that no produce request explains', () => {
     expect(judged({ products: [] })).to.include({ unexpected: 1 });
-    expect(broken({ products: [{ ...product, ending: 'refused' }] })).to.contain('nobody had produced it');
+    expect(broken({ products: [{ ...product, ending: 'refused' }] })).to.contain('was never produced');
     expect(broken({ products: [{ ...product, delay_ms: 5000 }] })).to.contain('with a delay');
     expect(broken({ deliveries: [first, { ...first, id: 2 }] })).to.contain('produced twice');
   });
 
-  it('wants a reason where a message comes to two', () => {
+  it('accepts a redelivery only if a timeout, nack, redrive or session end explains it', () => {
     const twice = (told: number, ...words: Word[]) => {
       const again = second(told);
       return judged({ deliveries: [first, again], words: [...words, word('ack', again, told + 5)] });
@@ -98,13 +98,13 @@ describe('the judge of work queues', () => {
       words: [word('nack', first, 20, { ms: 5000 }), word('ack', second(500), 505)],
       redrives: [{ queue: 'jobs', asked: 400 }],
     };
-    expect(judged(deadAndRedriven).again, 'it had failed for the last time').to.include({ redriven: 1 });
+    expect(judged(deadAndRedriven).again, 'the message had become a dead letter').to.include({ redriven: 1 });
     expect(judged({ deliveries: [first, second(500)], hasEnded: (session) => session === 11 }).again).to.include({
       session: 1,
     });
   });
 
-  it('blames a message only for what its worker came to while it had nothing else', () => {
+  it("accepts a failure count for a worker's death only if the worker had no other message in flight", () => {
     const hasEnded = (session: number) => session === 11;
     const ended = (failures: number, deliveries: Delivery[], more: Partial<Facts> = {}) => {
       const again = { ...second(500), failures };
@@ -113,44 +113,49 @@ describe('the judge of work queues', () => {
     };
     const other = { ...first, id: 2, body: 'b' };
     expect(ended(1, [first])).to.equal('');
-    expect(ended(1, []), 'delivery 1 came to nobody').to.contain('nobody had received it');
+    expect(ended(1, []), 'no worker received delivery 1').to.contain('no worker received it');
     expect(ended(0, [first, other])).to.equal('');
-    expect(ended(1, [first, other])).to.contain('jobs 1 has failed with Ann, which had more');
-    expect(ended(1, [first, { ...other, visibility_ms: 100 }]), 'the time of the other was up').to.equal('');
-    expect(ended(1, [first, other], { datedSince: () => 1000 }), 'by the rules of an earlier release').to.equal('');
+    expect(ended(1, [first, other])).to.contain(
+      'jobs 1 was blamed for the death of Ann, which had other messages in flight',
+    );
+    expect(ended(1, [first, { ...other, visibility_ms: 100 }]), 'the other message had timed out').to.equal('');
+    expect(ended(1, [first, other], { datedSince: () => 1000 }), 'under the rules of an earlier release').to.equal('');
   });
 
-  it('lets only one worker say that a message is done, and produce something for it', () => {
+  it('allows only one worker to acknowledge a message and produce its follow-up messages', () => {
     const again = second(1500);
     const words = (...more: Word[]) => broken({ deliveries: [first, again], words: more });
-    expect(words(word('ack', first, 1600))).to.contain('by the word of Ann, while Ben had it');
+    expect(words(word('ack', first, 1600))).to.contain('acknowledged by Ann while Ben had it');
     expect(words(word('ack', again, 1600), word('ack', first, 1700, { late: true }))).to.equal('');
     const slow = word('ack', first, 1550, { late: true, told: 1700 });
-    expect(words(word('ack', again, 1600), slow), 'it was on its way for long').to.equal('');
+    expect(words(word('ack', again, 1600), slow), 'the ack was in flight for a long time').to.equal('');
     const [one, other] = [{ effects: ['b'] }, { effects: ['c'], late: true }];
     expect(words(word('ack', again, 1600, one), word('ack', first, 1700, other))).to.contain('both times');
   });
 
-  it('does not let a worker be told that it has lost what it has', () => {
+  it('reports a stale receipt error for a message that the worker still had', () => {
     const stale = word('ack', first, 20, { ending: 'refused', code: 'STALE_RECEIPT' });
     expect(broken({ words: [stale] })).to.contain('Ann could not ack jobs 1, which it had');
   });
 
-  it('holds queues to their order, their limits and the ids of producers', () => {
+  it('checks delivery order, concurrency limits and deduplication', () => {
     const other = { ...product, body: 'b', id: 2 };
     const early = { ...first, id: 2, body: 'b', asked: 3, told: 4 };
     const words = [word('ack', first, 20), word('ack', early, 21)];
     const both = { products: [product, other], deliveries: [early, first], words };
-    expect(broken(both)).to.contain('was in front of it');
+    expect(broken(both)).to.contain('was ahead of it');
     expect(broken({ ...both, products: [{ ...product, priority: 0 }, other] })).to.equal('');
-    expect(broken({ ...both, products: [{ ...product, priority: 9 }, other] })).to.contain('was in front of it');
+    expect(broken({ ...both, products: [{ ...product, priority: 9 }, other] })).to.contain('was ahead of it');
     const limits = [{ queue: 'jobs', most: 1, since: 0 }];
     const late = { ...early, asked: 111, told: 112 };
     const taken = { ...both, deliveries: [first, late], limits };
     const acks = [word('ack', first, 500), word('ack', late, 501)];
-    expect(broken({ ...taken, words: acks })).to.contain('at once');
-    expect(broken({ ...taken, words: [word('extend', first, 20, { ms: 50 }), ...acks] }), 'less time').to.equal('');
+    expect(broken({ ...taken, words: acks })).to.contain('above the concurrency limit');
+    expect(
+      broken({ ...taken, words: [word('extend', first, 20, { ms: 50 }), ...acks] }),
+      'the extend shortened the visibility timeout',
+    ).to.equal('');
     const named = [product, other].map((one) => ({ ...one, dedup: 'order-7' }));
-    expect(broken({ ...both, products: named })).to.contain('was to be one message');
+    expect(broken({ ...both, products: named })).to.contain('was not deduplicated');
   });
 });

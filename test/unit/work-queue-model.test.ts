@@ -74,7 +74,7 @@ const step = fc.oneof(
     weight: 5,
     arbitrary: fc.record({ do: fc.constant('pass' as const), ms: some(1, 50, 400, 2000, 40_000) }),
   },
-  { weight: 3, arbitrary: fc.record({ do: fc.constantFrom('confirm' as const, 'give up' as const), pick }) },
+  { weight: 3, arbitrary: fc.record({ do: fc.constantFrom('confirm' as const, 'cancel' as const), pick }) },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('end' as const), session }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('cut' as const) }) },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('stop' as const), ms: some(300, 100_000) }) },
@@ -206,7 +206,7 @@ class Trio {
         this.pass(1, model.dated ? one.ms : 0);
         break;
       case 'confirm':
-      case 'give up':
+      case 'cancel':
         this.settle(one.do, one.pick);
         break;
       case 'end':
@@ -251,7 +251,7 @@ class Trio {
     const ahead = model.date - model.time;
     const dues = model.jobs.map(({ state, due }) => (state === 'taken' ? due : due - ahead));
     const next = Math.min(...dues, ...model.line.map(({ deadline }) => deadline));
-    expect(replica.machine.deadline(), 'a look too early does no harm').to.be.at.most(next);
+    expect(replica.machine.deadline(), 'an early deadline is harmless').to.be.at.most(next);
   }
 
   /** @throws AssertionError when the other replica has other rows */
@@ -380,7 +380,7 @@ class Trio {
   }
 
   /** Somebody has received what he waited for; or gives up a command that waits, or whose answer he has not confirmed. */
-  private settle(how: 'confirm' | 'give up', which: number): void {
+  private settle(how: 'confirm' | 'cancel', which: number): void {
     const { model } = this;
     const asks = how === 'confirm' ? model.loans.filter(({ waited }) => waited) : [...model.line, ...model.loans];
     const one = asks[which % Math.max(1, asks.length)];
@@ -486,7 +486,7 @@ function shown(came: unknown): unknown {
 const ENDED_WITH_NOTHING: Step[] = [
   { do: 'produce', queue: 'done', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
   { do: 'ask', queue: 'done', session: 13, form: 'work', most: 1, wait: 0, visibility: 50 },
-  { do: 'give up', pick: 0 },
+  { do: 'cancel', pick: 0 },
   { do: 'end', session: 13 },
   { do: 'ask', queue: 'jobs', session: 13, form: 'work', most: 1, wait: 100, visibility: 50 },
   { do: 'ack', session: 13, pick: 0, delay: null },
@@ -502,8 +502,8 @@ const PURGED_AND_GIVEN: Step[] = [
   { do: 'purge', queue: 'jobs', pick: 14 },
 ];
 
-describe('work queues, whatever happens to them,', () => {
-  it('do what a list does that is searched for everything, and so does a replica that was made from a cut', () => {
+describe('work queues compared with a reference model', () => {
+  it('match the model under random operations, as does a replica restored from a checkpoint', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
         // By the rules of earlier releases, by those of today, and changing over in the middle.
@@ -520,7 +520,7 @@ describe('work queues, whatever happens to them,', () => {
     );
   });
 
-  it('do so also where workers die, and leave behind what may have killed them', () => {
+  it('match the model when workers die frequently and leave possible poison messages', () => {
     fc.assert(
       fc.property(fc.array(dying, { maxLength: 120, size: 'max' }), (steps) => {
         const trio = new Trio();

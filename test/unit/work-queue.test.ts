@@ -11,11 +11,11 @@ import { feedRows, rowsOf } from './strict-tables.js';
 import { ANN, BEN, P, served, shard, values } from './work-shard.js';
 
 describe('a work queue', () => {
-  it('gives a message again whose worker says nothing, until one acknowledges it', () => {
+  it('redelivers a message after its visibility timeout until a worker acknowledges it', () => {
     const { replica, produce, consume, ack, states } = shard();
     expect(produce({ id: 7 })).to.deep.equal([[1, false]]);
     expect(consume(ANN)).to.deep.equal([[1, { id: 7 }, 1, 0]]);
-    expect(consume(BEN), 'it is with Ann').to.deep.equal([]);
+    expect(consume(BEN), 'the message is in flight with Ann').to.deep.equal([]);
     replica.wait(29_999);
     expect(states()).to.deep.equal([0, 0, 1, 0]);
     replica.wait(1);
@@ -26,15 +26,15 @@ describe('a work queue', () => {
     expect(states()).to.deep.equal([0, 0, 0, 0]);
   });
 
-  describe('hears of an acknowledgement', () => {
-    it('in time: done', () => {
+  describe('acknowledgement', () => {
+    it('succeeds within the visibility timeout', () => {
       const { produce, consume, ack } = shard();
       produce('a');
       consume(ANN);
       expect(ack(ANN, 1, 1)).to.deep.equal([[0, 1]]);
     });
 
-    it('when the message is back and nobody has it: done, late, and nobody does it twice', () => {
+    it('succeeds as late and removes the message if it was requeued but not redelivered', () => {
       const { replica, produce, consume, ack, states } = shard();
       produce('a');
       consume(ANN);
@@ -43,7 +43,7 @@ describe('a work queue', () => {
       expect(states()).to.deep.equal([0, 0, 0, 0]);
     });
 
-    it('when somebody else has it: stale, and it stays', () => {
+    it('is stale and keeps the message if another worker has it', () => {
       const { replica, produce, consume, ack, ask, states } = shard();
       produce('a');
       consume(ANN);
@@ -55,7 +55,7 @@ describe('a work queue', () => {
       expect(ack(BEN, 1, 2)).to.deep.equal([[0, 2]]);
     });
 
-    it('a second time: done, late', () => {
+    it('succeeds as late if it is repeated', () => {
       const { produce, consume, ack } = shard();
       produce('a');
       consume(ANN);
@@ -63,16 +63,16 @@ describe('a work queue', () => {
       expect(ack(ANN, 1, 1)).to.deep.equal([[1, 1]]);
     });
 
-    it('of what was never given: unknown', () => {
+    it('reports an unknown receipt for a message that was never delivered', () => {
       const { produce, ack, states } = shard();
       produce('a');
-      expect(ack(ANN, 1, 1), 'nobody had it').to.deep.equal([[3, 0]]);
+      expect(ack(ANN, 1, 1), 'the message was never delivered').to.deep.equal([[3, 0]]);
       expect(ack(ANN, 99, 1)).to.deep.equal([[3, 1]]);
       expect(states()).to.deep.equal([1, 0, 0, 0]);
     });
   });
 
-  it('lets a worker that failed wait longer each time, and gives the message up after five failures', () => {
+  it('retries a failed message with exponential backoff, and dead-letters it after five failures', () => {
     const { replica, produce, consume, nack, ask, states } = shard();
     produce('poison');
     for (let failures = 1; failures < 5; failures++) {
@@ -90,10 +90,10 @@ describe('a work queue', () => {
     expect(consume(ANN)).to.deep.equal([]);
     expect(states()).to.deep.equal([0, 0, 0, 1]);
     expect(ask(P, 'queue.redrive', [0])).to.deep.equal([1, 0]);
-    expect(consume(ANN), 'as if it had never failed').to.deep.equal([[1, 'poison', 6, 0]]);
+    expect(consume(ANN), 'the redrive resets the failure count').to.deep.equal([[1, 'poison', 6, 0]]);
   });
 
-  it('does not count what a worker gives back', () => {
+  it('does not count a released message as a failure', () => {
     const { produce, consume, nack } = shard();
     produce('a');
     for (let delivery = 1; delivery <= 9; delivery++) {
@@ -104,7 +104,7 @@ describe('a work queue', () => {
     expect(nack(ANN, 1, 10, 500, true)).to.deep.equal(['delayed', 500]);
   });
 
-  it('gives a worker more time that asks for it, also when nobody has taken the message meanwhile', () => {
+  it('extends the visibility timeout, even after it expired if the message was not redelivered', () => {
     const { replica, produce, consume, ask, ack } = shard();
     produce('a');
     consume(ANN, 1, 1000);
@@ -118,7 +118,7 @@ describe('a work queue', () => {
     expect(ack(ANN, 1, 1)).to.deep.equal([[0, 1]]);
   });
 
-  it('gives to nobody what a worker rejects, and tells why', () => {
+  it('dead-letters a rejected message and stores the reason', () => {
     const { replica, produce, consume, ask, states } = shard();
     produce('a');
     consume(ANN);
@@ -129,7 +129,7 @@ describe('a work queue', () => {
     ]);
   });
 
-  it('keeps why a message failed last, once it is dead, until it is tried again', () => {
+  it("keeps a dead letter's last error and stack trace until it is redriven", () => {
     const { replica, produce, consume, ask } = shard();
     produce('a');
     const why = () => [
@@ -149,7 +149,7 @@ describe('a work queue', () => {
     expect(why()).to.deep.equal([[['ready', '']], ['', '']]);
   });
 
-  it('tells of a dead message also when no worker has said why', () => {
+  it('records a reason for a dead letter that timed out or whose worker died', () => {
     const { replica, produce, consume, ask, end } = shard();
     ask(P, 'queue.set', [null, 1, null, null, null]);
     produce('slow');
@@ -165,7 +165,7 @@ describe('a work queue', () => {
     ]);
   });
 
-  it('has a message back soon after the session of its worker has ended, as a failure', () => {
+  it("redelivers a message soon after its worker's session ends, and counts a failure", () => {
     const { replica, produce, consume, end } = shard();
     produce('a');
     consume(ANN);
@@ -174,7 +174,7 @@ describe('a work queue', () => {
     expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 1]]);
   });
 
-  it('has it back then also when the worker had asked for more time too late, and got it', () => {
+  it('redelivers a message after the session ends, even if the worker had extended it late', () => {
     const { replica, produce, consume, ask, end } = shard();
     produce('a');
     consume(ANN, 1, 1000);
@@ -185,18 +185,18 @@ describe('a work queue', () => {
     expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 2]]);
   });
 
-  it('takes back without a failure what a worker has not received', () => {
+  it('requeues a message without a failure if the worker never received it', () => {
     const { replica, produce, consume } = shard();
     produce('a');
     const given = replica.run(ANN, 1, 'queue.consume', [1, 0, 0, false], { name: 'jobs' });
     expect(values(given.outcome)).to.deep.equal([[1, 'a', 1, 0]]);
     const again = replica.run(ANN, 1, 'queue.consume', [1, 0, 0, false], { name: 'jobs' });
-    expect(values(again.outcome), 'its answer was lost').to.deep.equal([[1, 'a', 1, 0]]);
-    expect(answer(replica.run(ANN, 1, 'lane.void', []).outcome), 'nobody waits for it').to.equal('VOID');
+    expect(values(again.outcome), 'a retry after a lost response').to.deep.equal([[1, 'a', 1, 0]]);
+    expect(answer(replica.run(ANN, 1, 'lane.void', []).outcome), 'the client cancels the command').to.equal('VOID');
     expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 0]]);
   });
 
-  it('gives to those who wait, in their order, as much as each asks for', () => {
+  it("serves waiting workers in FIFO order, up to each worker's requested count", () => {
     const { run, produce, ask } = shard();
     expect(ask(ANN, 'queue.consume', [5, 1000, 0, false])).to.equal('PENDING');
     expect(ask(BEN, 'queue.consume', [5, 1000, 0, false])).to.equal('PENDING');
@@ -215,13 +215,13 @@ describe('a work queue', () => {
     expect(ask(ANN, 'queue.size', [])).to.equal('INVALID');
   });
 
-  it('answers with nothing when the time to wait is over', () => {
+  it('returns no messages when the wait times out', () => {
     const { replica, ask } = shard();
     ask(ANN, 'queue.consume', [5, 1000, 0, false]);
     expect(served(replica.wait(1000))).to.deep.equal([[ANN, []]]);
   });
 
-  it('needs no acknowledgement with auto-ack: gone once the answer was received, back when it was not', () => {
+  it('deletes auto-acknowledged messages once the response is confirmed, and otherwise redelivers them', () => {
     const { produce, run, consume, end, states } = shard();
     for (const value of ['a', 'b', 'c']) produce(value);
     expect(values(run(ANN, 'queue.consume', [2, 0, 0, true]).outcome)).to.deep.equal([
@@ -234,7 +234,7 @@ describe('a work queue', () => {
     expect(consume(BEN, 9)).to.deep.equal([[3, 'c', 2, 0]]);
   });
 
-  it('gives messages of a higher priority first, and of the same one in the order in which they came', () => {
+  it('delivers by priority, and in FIFO order within a priority', () => {
     const { produce, consume, replica, ask } = shard();
     const priorities = [4, 0, 9, 4, 9];
     for (const priority of priorities) produce(priority, { priority });
@@ -244,7 +244,7 @@ describe('a work queue', () => {
     expect(produce('x', { priority: 10 })).to.equal('INVALID');
   });
 
-  it('keeps back what is delayed, and drops what nobody has taken in time', () => {
+  it('holds back delayed messages, and drops messages that expire before delivery', () => {
     const { replica, produce, consume, states } = shard();
     produce('later', { delay_ms: 5000 });
     produce('soon', { expire_ms: 1000 });
@@ -252,12 +252,12 @@ describe('a work queue', () => {
     expect(states()).to.deep.equal([2, 1, 0, 0]);
     expect(consume(ANN)).to.deep.equal([[2, 'soon', 1, 0]]);
     replica.wait(1000);
-    expect(states(), 'who has one in time may finish it').to.deep.equal([0, 1, 1, 0]);
+    expect(states(), 'a message that was delivered in time does not expire').to.deep.equal([0, 1, 1, 0]);
     replica.wait(4000);
     expect(consume(BEN)).to.deep.equal([[1, 'later', 1, 0]]);
   });
 
-  it('produces a message again and again, until that is removed', () => {
+  it('produces a recurring message at each interval until it is removed', () => {
     const { replica, produce, consume, ask, states } = shard();
     expect(produce('tick', { every_ms: 60_000, dedup: 'cron' })).to.deep.equal([[1, false]]);
     expect(states()).to.deep.equal([0, 1, 0, 0]);
@@ -268,7 +268,9 @@ describe('a work queue', () => {
       [3, 'tick', 1, 0],
     ]);
     replica.wait(600_000);
-    expect(produce('tick', { every_ms: 60_000, dedup: 'cron' }), 'one is enough').to.deep.equal([[1, true]]);
+    expect(produce('tick', { every_ms: 60_000, dedup: 'cron' }), 'the recurring message is deduplicated').to.deep.equal(
+      [[1, true]],
+    );
     expect(ask(P, 'queue.remove', [1])).to.equal('delayed');
     ask(P, 'queue.purge', ['']);
     replica.wait(60_000);
@@ -276,14 +278,16 @@ describe('a work queue', () => {
     expect(produce('tick', { every_ms: 60_000, dedup: 'cron' })).to.deep.equal([[5, false]]);
   });
 
-  it('gives out no more at once than is set, over all workers, and nothing while it is paused', () => {
+  it('enforces the concurrency limit across all workers, and delivers nothing while paused', () => {
     const { run, ask, produce, consume, states } = shard();
     for (let i = 1; i <= 5; i++) produce(i);
     expect(ask(P, 'queue.set', [2, null, null, null, null])).to.deep.equal([2, 5, 30_000, 300_000, false]);
     expect(consume(ANN, 9)).to.have.length(2);
     expect(consume(BEN, 9)).to.deep.equal([]);
     expect(ask(BEN, 'queue.consume', [9, 1000, 0, false])).to.equal('PENDING');
-    expect(served(run(ANN, 'queue.ack', [[[1, 1]], []])), 'one is free').to.deep.equal([[BEN, [[3, 3, 1, 0]]]]);
+    expect(served(run(ANN, 'queue.ack', [[[1, 1]], []])), 'the ack frees one slot').to.deep.equal([
+      [BEN, [[3, 3, 1, 0]]],
+    ]);
     ask(P, 'queue.set', [null, null, null, null, true]);
     ask(BEN, 'queue.consume', [9, 1000, 0, false]);
     expect(served(run(ANN, 'queue.ack', [[[2, 1]], []]))).to.deep.equal([]);
@@ -292,7 +296,7 @@ describe('a work queue', () => {
     expect(states()).to.deep.equal([1, 0, 2, 0]);
   });
 
-  it('gives out no more in a second than is set, evenly, and to those who wait as soon as it may', () => {
+  it('spreads deliveries evenly under a rate limit, and serves waiters as soon as the limit allows', () => {
     const { replica, ask, run, ack, produce } = shard();
     for (let i = 1; i <= 100; i++) produce(i);
     expect(ask(P, 'queue.rate', [20])).to.equal(20);
@@ -324,7 +328,7 @@ describe('a work queue', () => {
     expect(run(ANN, 'queue.consume', [40, 0, 0, false]).outcome).to.have.property('form', 'result');
   });
 
-  describe('with groups', () => {
+  describe('with message groups', () => {
     /** The queue, with a word to produce the jobs `a1`, `a2`, ... of the group `a`. */
     function grouped() {
       const jobs = shard();
@@ -335,7 +339,7 @@ describe('a work queue', () => {
       return { ...jobs, produce, take };
     }
 
-    it('gives out one of each at a time, in their order', () => {
+    it('delivers one message per group at a time, in order', () => {
       const { produce, take, ack, run, ask } = grouped();
       produce('a1', 'a2', 'b1', 'a3', 'b2');
       expect(take()).to.deep.equal(['a1', 'b1']);
@@ -343,12 +347,13 @@ describe('a work queue', () => {
       ack(ANN, 3, 1);
       expect(take(BEN)).to.deep.equal(['b2']);
       expect(ask(BEN, 'queue.consume', [1, 1000, 0, false])).to.equal('PENDING');
-      expect(served(run(ANN, 'queue.ack', [[[1, 1]], []])), 'who waits has it at once').to.deep.equal([
-        [BEN, [[2, 'a2', 1, 0]]],
-      ]);
+      expect(
+        served(run(ANN, 'queue.ack', [[[1, 1]], []])),
+        'a waiting worker gets the next message immediately',
+      ).to.deep.equal([[BEN, [[2, 'a2', 1, 0]]]]);
     });
 
-    it('lets the others wait while one fails, and go on when it is dead', () => {
+    it('blocks a group while its first message is retried, and continues once it is dead-lettered', () => {
       const { produce, take, nack, replica, ask, ack, states } = grouped();
       produce('a1', 'a2', 'a3');
       take();
@@ -359,17 +364,17 @@ describe('a work queue', () => {
       ask(ANN, 'queue.reject', [1, 2, '']);
       expect(take()).to.deep.equal(['a2']);
       ask(P, 'queue.redrive', [0]);
-      expect(states(), 'the dead one has to wait too').to.deep.equal([0, 2, 1, 0]);
+      expect(states(), 'the redriven message also has to wait').to.deep.equal([0, 2, 1, 0]);
       ack(ANN, 2, 1);
       expect(take()).to.deep.equal(['a1']);
       expect(ask(P, 'queue.remove', [1])).to.equal('taken');
       expect(take()).to.deep.equal(['a3']);
       ack(ANN, 3, 1);
       produce('a4');
-      expect(take(), 'nothing is left of the group').to.deep.equal(['a4']);
+      expect(take(), 'the emptied group accepts new messages').to.deep.equal(['a4']);
     });
 
-    it('has them in order also for those who acknowledge nothing, and for all who wait', () => {
+    it('keeps group order for consumers without acknowledgements, and serves all waiters', () => {
       const { produce, run, ask, ack, take } = grouped();
       produce('a1', 'a2', 'a3', 'a4');
       expect(take()).to.deep.equal(['a1']);
@@ -383,7 +388,7 @@ describe('a work queue', () => {
       expect(ack(ANN, 4, 1)).to.have.length(1);
     });
 
-    it('keeps their order through a restart', () => {
+    it('keeps group order after a restart', () => {
       const { produce, take, tables, replica } = grouped();
       produce('a1', 'a2');
       take();
@@ -400,7 +405,7 @@ describe('a work queue', () => {
     });
   });
 
-  it('acknowledges and produces in one entry, or does neither', () => {
+  it('acknowledges a message and produces its follow-up messages atomically', () => {
     const { ask, produce, consume, states } = shard({ messages_max: 2 });
     const ack = (id: number, ...to: string[]) =>
       ask(ANN, 'queue.ack', [[[id, 1]], to.map((name) => [name, encode('result'), 0, 4])]);
@@ -420,7 +425,7 @@ describe('a work queue', () => {
     ]);
   });
 
-  it('produces nothing for a message that is gone: what was to come of it has come', () => {
+  it('produces no follow-up message for a message that was already acknowledged', () => {
     const { replica, ask, produce, consume, states } = shard();
     const ack = (session: number, delivery: number) =>
       ask(session, 'queue.ack', [[[1, delivery]], [['done', encode('result'), 0, 4]]]);
@@ -433,7 +438,7 @@ describe('a work queue', () => {
     expect(states('done')).to.deep.equal([1, 0, 0, 0]);
   });
 
-  it('counts the time to be taken from when a message can be: after its delay', () => {
+  it("measures a delayed message's expiry from the end of its delay", () => {
     const { replica, produce, states } = shard();
     produce('in an hour, for a minute', { delay_ms: 3_600_000, expire_ms: 60_000 });
     replica.wait(3_600_000);
@@ -444,9 +449,9 @@ describe('a work queue', () => {
     expect(states()).to.deep.equal([0, 0, 0, 0]);
   });
 
-  it('loses nothing that a worker has had: the time in which it was to be taken counts no more', () => {
+  it('never expires a message that was delivered to a worker', () => {
     const { replica, produce, consume, nack, end, states } = shard();
-    for (const value of ['failed', 'given back', 'timed out', 'left by the dead']) produce(value, { expire_ms: 1000 });
+    for (const value of ['failed', 'released', 'timed out', 'worker died']) produce(value, { expire_ms: 1000 });
     consume(ANN, 2);
     consume(ANN, 1, 1500);
     consume(BEN);
@@ -459,7 +464,7 @@ describe('a work queue', () => {
     expect(states()).to.deep.equal([4, 0, 0, 0]);
   });
 
-  it('drops what nobody has taken in time also when it was on its way to a worker that never received it', () => {
+  it('expires a message whose delivery never reached the worker', () => {
     const { replica, run, produce, ask, states } = shard();
     produce('a', { expire_ms: 1000 });
     const { outcome } = run(ANN, 'queue.consume', [1, 0, 0, false]);
@@ -470,18 +475,18 @@ describe('a work queue', () => {
     expect(ask(BEN, 'queue.ack', [[[1, 1]], []])).to.deep.equal([[1, 1]]);
   });
 
-  it('gives no worker more time for what it has lost while others have as many as may be taken', () => {
+  it('rejects a late extend if the queue is at its concurrency limit', () => {
     const { replica, ask, produce, consume, states } = shard();
     for (const priority of [4, 9]) produce(priority, { priority });
     consume(ANN, 2, 1000);
     ask(P, 'queue.set', [1, null, null, null, null]);
-    expect(ask(ANN, 'queue.extend', [1, 1, 5000]), 'it has it still').to.equal(5000);
+    expect(ask(ANN, 'queue.extend', [1, 1, 5000]), 'the worker still has the message').to.equal(5000);
     replica.wait(1000);
     expect(ask(ANN, 'queue.extend', [2, 1, 5000])).to.equal('STALE_RECEIPT');
     expect(states()).to.deep.equal([1, 0, 1, 0]);
   });
 
-  describe('with as many messages as it may have', () => {
+  describe('at its message limit', () => {
     const dead = (jobs: ReturnType<typeof shard>, count: number) => {
       for (let i = 0; i < count; i++) {
         jobs.produce(i);
@@ -490,19 +495,19 @@ describe('a work queue', () => {
       }
     };
 
-    it('takes new ones while they are dead', () => {
+    it('does not count dead letters toward the limit, except when they are redriven', () => {
       const jobs = shard({ messages_max: 2 });
       dead(jobs, 2);
       for (const value of ['a', 'b']) expect(jobs.produce(value)).to.be.an('array');
       expect(jobs.produce('c')).to.equal('QUEUE_FULL');
-      expect(jobs.ask(P, 'queue.redrive', [0]), 'they would be too many').to.equal('QUEUE_FULL');
+      expect(jobs.ask(P, 'queue.redrive', [0]), 'the redrive would exceed the limit').to.equal('QUEUE_FULL');
       jobs.consume(BEN);
       jobs.ack(BEN, 3, 1);
-      expect(jobs.ask(P, 'queue.redrive', [0]), 'one has room').to.deep.equal([1, 1]);
+      expect(jobs.ask(P, 'queue.redrive', [0]), 'one dead letter fits').to.deep.equal([1, 1]);
       expect(jobs.states()).to.deep.equal([2, 0, 0, 1]);
     });
 
-    it('gives no more up when as many are dead: they are tried further on', () => {
+    it('keeps retrying a failed message if the dead-letter queue is full', () => {
       const jobs = shard({ messages_max: 1 });
       dead(jobs, 1);
       jobs.produce('a');
@@ -512,14 +517,14 @@ describe('a work queue', () => {
       expect(jobs.nack(ANN, 2, 1, 500)).to.deep.equal(['delayed', 500]);
     });
 
-    it('takes none, dead or not, while a member may be of an earlier release', () => {
+    it('counts dead letters toward the limit while a member may run an earlier release', () => {
       const jobs = shard({ messages_max: 1 }, true);
       dead(jobs, 1);
       expect(jobs.produce('a')).to.equal('QUEUE_FULL');
     });
   });
 
-  it('takes no more than it has room for when it remembers no ids', () => {
+  it('counts messages with equal deduplication IDs toward the limit if deduplication is disabled', () => {
     const { ask, states } = shard({ messages_max: 2 });
     ask(P, 'queue.set', [null, null, null, 0, null]);
     const alike: ArgumentOf<'queue.produce'> = [[1, 2, 3].map(() => [encode('a'), 0, 4, 'order-7', 0]), 0];
@@ -527,7 +532,7 @@ describe('a work queue', () => {
     expect(states()).to.deep.equal([0, 0, 0, 0]);
   });
 
-  it('counts once among the queues, whatever is in it and whoever waits for it', () => {
+  it('counts once toward the queue limit, regardless of its messages and waiters', () => {
     const { replica, ask, produce, consume } = shard({ queues_max: 2 });
     produce('a');
     consume(ANN);
@@ -537,7 +542,7 @@ describe('a work queue', () => {
     expect(ask(P, 'queue.enqueue', [encode('c')], 'third')).to.equal('QUEUE_LIMIT');
   });
 
-  it('tells how long messages waited, each time, and how long workers took for them', () => {
+  it('records the wait time of each delivery and the processing time of each message', () => {
     const { replica, counts, produce, consume, ack, nack } = shard();
     produce('a');
     produce('later', { delay_ms: 3000 });
@@ -551,11 +556,11 @@ describe('a work queue', () => {
     ack(ANN, 1, 2);
     consume(ANN);
     const { waits, works } = counts.times;
-    expect([waits.count, waits.sum], '2 s, half a second, and 6.5 s after its delay').to.deep.equal([3, 9]);
+    expect([waits.count, waits.sum], 'waits of 2 s, 0.5 s, and 6.5 s after the delay').to.deep.equal([3, 9]);
     expect([works.count, works.sum]).to.deep.equal([1, 7]);
   });
 
-  it('can be looked at, and cleared of what is in a state', () => {
+  it('supports peeking, removing a message, and purging by state', () => {
     const { replica, produce, consume, ask, states } = shard();
     for (let i = 1; i <= 4; i++) produce(i, { delay_ms: i === 4 ? 9000 : 0 });
     consume(ANN);
@@ -573,10 +578,10 @@ describe('a work queue', () => {
     expect(ask(P, 'queue.remove', [2])).to.equal('NOT_FOUND');
     expect(ask(P, 'queue.purge', ['delayed'])).to.deep.equal([1, 0]);
     expect(ask(P, 'queue.purge', [''])).to.deep.equal([1, 0]);
-    expect(states(), 'who has one may finish it').to.deep.equal([0, 0, 1, 0]);
+    expect(states(), 'the purge keeps in-flight messages').to.deep.equal([0, 0, 1, 0]);
   });
 
-  it('refuses what it cannot do, and says so', () => {
+  it('rejects invalid arguments and requests that exceed a limit', () => {
     const { ask, produce } = shard({ dedup_bytes_max: 50, queues_max: 1 });
     expect(ask(ANN, 'queue.consume', [0, 0, 0, false])).to.equal('INVALID');
     expect(ask(ANN, 'queue.consume', [1, 0, 43_200_001, false])).to.equal('INVALID');
@@ -590,7 +595,7 @@ describe('a work queue', () => {
         expect(ask(ANN, name, ['?', '?', '?'] as never), name).to.equal('INVALID');
   });
 
-  it('writes answers as the codec does', () => {
+  it('encodes deliveries with the same bytes as the codec', () => {
     for (const count of [0, 1, 15, 16, 300]) {
       const list = Array.from({ length: count }, (_, i) => [i * 2 ** 25, Buffer.alloc(i), i, i % 7] as const);
       expect(writeDeliveries(list).equals(encode(list)), `${count} messages`).to.equal(true);

@@ -34,8 +34,8 @@ function subsets<T>(items: readonly T[], count: number): T[][] {
   return items.flatMap((item, i) => subsets(items.slice(i + 1), count - 1).map((rest) => [item, ...rest]));
 }
 
-describe('the plan with zones', () => {
-  it('spreads every shard as evenly as the zones allow, and stays the same while it is carried out', () => {
+describe('shard placement with zones', () => {
+  it('spreads every shard as evenly as the zones allow, and keeps the plan stable while it is carried out', () => {
     fc.assert(
       fc.property(layouts(), factors, anyState(6), fc.nat(6), (zones, replicas, state, done) => {
         const { nodes, zoneOf } = layout(zones);
@@ -51,7 +51,7 @@ describe('the plan with zones', () => {
     );
   });
 
-  it('never adds a replica on a node that is down while enough nodes are up, and comes to rest', () => {
+  it('adds no replica on a node that is down while enough nodes are up, and converges', () => {
     fc.assert(
       fc.property(layouts(), factors, anyState(6), fc.subarray(NINE), (zones, replicas, state, down) => {
         const { nodes, zoneOf } = layout(zones);
@@ -65,7 +65,7 @@ describe('the plan with zones', () => {
     );
   });
 
-  it('is the cheapest of all assignments within the zone limit', () => {
+  it('finds the cheapest of all assignments within the zone limit', () => {
     const costs = fc.array(fc.array(fc.integer({ min: -5, max: 5 }), { minLength: 6, maxLength: 6 }), {
       minLength: 1,
       maxLength: 3,
@@ -99,20 +99,20 @@ describe('the plan with zones', () => {
     );
   });
 
-  it('moves nothing if all nodes share a zone, or if no two do', () => {
+  it('moves nothing if all nodes share a zone, or if no two nodes do', () => {
     const before = plan(founded(32, NINE.slice(0, 5)), NINE.slice(0, 5));
     for (const { nodes, zoneOf } of ['aaaaa', 'abcde', 'ab---'].map(layout))
       expect(planPlacements(before, nodes, 3, [], zoneOf)).to.deep.equal(before);
   });
 
-  it('evens out the load within each zone, and the leaders over all nodes', () => {
+  it('balances replicas within each zone, and leaders across all nodes', () => {
     const { nodes, zoneOf } = layout('aaaabbc');
     const { held, led } = loads(planPlacements(founded(32, nodes), nodes, 3, [], zoneOf), nodes);
     expect(held).to.deep.equal([8, 8, 8, 8, 16, 16, 32]);
     expect(Math.max(...led) - Math.min(...led)).to.equal(1);
   });
 
-  it('is explained by the zone where that made the ring pass a node', () => {
+  it('gives the zone as the reason if the hash ring skipped a node because of it', () => {
     const { nodes, zoneOf } = layout('aaabc');
     const planned = planPlacements(founded(8, nodes), nodes, 3, [], zoneOf);
     const verdicts = (zoning: ZoneOf) =>
@@ -121,24 +121,24 @@ describe('the plan with zones', () => {
     expect(verdicts(NO_ZONES)).not.to.include('zone');
   });
 
-  it('keeps the replicas in a zone that is down for a while', () => {
+  it('keeps the replicas in a zone that is temporarily down', () => {
     const { nodes, zoneOf } = layout('aabbcc');
     const before = planPlacements(founded(32, nodes), nodes, 3, [], zoneOf);
     expect(moves(before, planPlacements(before, nodes, 3, ['n5', 'n6'], zoneOf))).to.deep.equal([]);
   });
 
-  it('drops the replicas that are down first when the factor is lowered', () => {
+  it('drops replicas on nodes that are down first when the replication factor is lowered', () => {
     for (const { nodes, zoneOf } of ['-----', 'aaabc'].map(layout))
       for (const { replicas } of planPlacements(founded(32, nodes), nodes, 3, ['n4', 'n5'], zoneOf))
         expect(replicas).to.deep.equal(['n1', 'n2', 'n3']);
   });
 });
 
-describe('the voters of `c` with zones and a replication factor', () => {
+describe('coordination group voters with zones and a replication factor', () => {
   const candidates = (nodes: readonly string[], down: readonly string[] = []) =>
     nodes.map((id, since) => ({ id, since, up: !down.includes(id), lost: false }));
 
-  it('survive as many node and zone failures as the shards, and stay once they are chosen', () => {
+  it('survive as many node and zone failures as the shards, and stay stable once chosen', () => {
     fc.assert(
       fc.property(layouts(), factors, fc.subarray(NINE), (zones, replicas, present) => {
         const { nodes, zoneOf } = layout(zones);
@@ -158,14 +158,14 @@ describe('the voters of `c` with zones and a replication factor', () => {
     expect(votersAmong(candidates(nodes), nodes, 3, zoneOf)).to.deep.equal(['n1', 'n4', 'n5']);
   });
 
-  it('do not shrink to a majority that is down, nor gain a voter that is down', () => {
+  it('never shrink to a set whose majority is down, and never gain a voter that is down', () => {
     const { nodes, zoneOf } = layout('aaabc');
     for (const present of [nodes, ['n1', 'n2', 'n3']])
       expect(votersAmong(candidates(nodes, ['n4', 'n5']), present, 3, zoneOf)).to.deep.equal(['n1', 'n2', 'n3']);
   });
 });
 
-describe('the file quorum', () => {
+describe('file write quorum', () => {
   it('is a majority of the members if there are no zones', () => {
     for (let members = 1; members <= 9; members++)
       for (let replicas = 1; replicas <= 9; replicas++) {
@@ -175,7 +175,7 @@ describe('the file quorum', () => {
       }
   });
 
-  it('can be reached after, and keeps a copy through, every failure that the shards survive', () => {
+  it('stays reachable and keeps a copy after every failure that the shards survive', () => {
     fc.assert(
       fc.property(layouts(), factors, (zones, replicas) => {
         const { nodes, zoneOf } = layout(zones);

@@ -26,7 +26,7 @@ const NEWER_FORMAT = /run a newer version of Concord|rows (are )?of version \d+,
 const tell = (text: string) => void process.stdout.write(`${text}\n`);
 
 function need(holds: boolean, what: string): void {
-  if (!holds) throw new Error(`not so: ${what}`);
+  if (!holds) throw new Error(`check failed: ${what}`);
   tell(`✓ ${what}`);
 }
 
@@ -66,7 +66,7 @@ async function upgrade(release: string): Promise<void> {
       await cluster.node(id).start({ main });
       await until(`${id} is ready`, () => isReady(newer, id), undefined, READY_MS_MAX);
     }
-    tell(`  ${id} runs ${isNew ? 'this release' : 'the one before'}`);
+    tell(`${id} runs ${isNew ? 'this release' : 'the earlier release'}`);
   };
   const replace = async (id: string, isNew: boolean) => {
     await cluster.stop(id);
@@ -80,23 +80,23 @@ async function upgrade(release: string): Promise<void> {
   const { calls, failures, missing, doubled, longest_ms } = await programs.stop();
   need(
     failures.length === 0,
-    `none of ${calls} calls has failed, and none took more than ${(longest_ms / 1000).toFixed(1)} s ${failures.slice(0, 3)}`,
+    `none of ${calls} calls failed, and the longest took ${(longest_ms / 1000).toFixed(1)} s ${failures.slice(0, 3)}`,
   );
-  need(missing === 0 && doubled === 0, 'each message came out once');
+  need(missing === 0 && doubled === 0, 'each message was dequeued exactly once');
   for (const [holds, statement] of jobChecks) need(holds, statement);
 
   // By now the cluster has stored what only this release can read.
   await cluster.stop('n3');
   const { stderr } = await cluster.node('n3').fail({ main });
   tell(`  ${stderr.trim()}`);
-  need(NEWER_FORMAT.test(stderr), 'the release before does not start any more, and says why');
+  need(NEWER_FORMAT.test(stderr), 'the earlier release no longer starts, and its error explains why');
   await start('n3', true);
 }
 
 const room = mkdtempSync(join(tmpdir(), 'concord-upgrade-'));
 try {
   for (const release of process.argv.slice(2)) {
-    tell(`from ${release}`);
+    tell(`upgrading from ${release}`);
     await upgrade(built(release, room));
   }
 } finally {

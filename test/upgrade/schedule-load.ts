@@ -35,7 +35,7 @@ export class ScheduleLoad {
     const total = counts.reduce((sum, { runs }) => sum + runs, 0);
     const wrong = counts.filter(({ runs, min, max }) => runs < min || runs > max);
     const details = wrong.map(({ runs, min, max }) => `; got ${runs} runs, expected ${min} to ${max}`).join('');
-    return [wrong.length === 0, `none of ${total} scheduled runs was doubled, and none is missing${details}`];
+    return [wrong.length === 0, `none of ${total} scheduled runs was duplicated, and none is missing${details}`];
   }
 
   async #startOne(i: number): Promise<Span> {

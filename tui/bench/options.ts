@@ -110,7 +110,7 @@ function optionsOf(kind: BenchKind): Option[] {
   const load = [
     ...depth('number of connections, each with its own session'),
     new Option('--profile', 'compare the CPU time of each process with its budget'),
-    new Option('--slow-disk <time>', slowDiskHelp).argParser(slowDisk),
+    new Option('--slow-disk <time>', slowDiskHelp).argParser(parseSlowDisk),
   ];
   const queuesHelp = 'number of queues to write to, named q0, q1, ...';
   const namesHelp = 'number of locks that the clients compete for';
@@ -238,7 +238,7 @@ function depths(text: string): number[] {
   return list.map(between(1, CLIENTS_MAX * LIMITS.window_max));
 }
 
-function slowDisk(text: string): number {
+function parseSlowDisk(text: string): number {
   const ms = durationOf(text);
   if (ms !== undefined && ms > 0 && ms <= SLOW_DISK_MS_MAX) return ms;
   throw new InvalidArgumentError(`Expected a duration from 1ms to ${SLOW_DISK_MS_MAX}ms.`);

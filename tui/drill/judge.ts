@@ -104,14 +104,14 @@ function lost(produced: readonly Call[], taken: readonly Call[], isEmptied: bool
   if (!isEmptied && missing.length > 0) {
     const [which, it] = missing.length === 1 ? ['1 message', 'it'] : [`${missing.length} messages`, 'them'];
     const unknown = `cannot verify ${which}: the cluster was unavailable at the end of the drill, and may still have ${it}`;
-    return checked('nothing lost', acknowledged.length, [{ at_ms: to_ms, text: unknown }]);
+    return toGuaranteeResult('nothing lost', acknowledged.length, [{ at_ms: to_ms, text: unknown }]);
   }
   // One whose end nobody knows may have taken one of them.
   const may = taken.filter(({ ending }) => ending === 'unknown').length;
   const broken = missing
     .slice(may)
     .map(({ number, told_ms }) => breach(told_ms, `message ${number} was acknowledged but never delivered`));
-  return checked('nothing lost', acknowledged.length, broken);
+  return toGuaranteeResult('nothing lost', acknowledged.length, broken);
 }
 
 function doubled(taken: readonly Call[]): Checked {
@@ -122,7 +122,7 @@ function doubled(taken: readonly Call[]): Checked {
     if (seen.has(number)) broken.push(breach(told_ms, `message ${number} was delivered twice`));
     seen.add(number);
   }
-  return checked('nothing doubled', seen.size, broken);
+  return toGuaranteeResult('nothing doubled', seen.size, broken);
 }
 
 /** Whoever asks for the lock after somebody was given it has the greater token. */
@@ -138,7 +138,7 @@ function rising(grants: readonly Call[]): Checked {
       broken.push(breach(told_ms, `fencing token ${token} was issued after token ${greatest}`));
     given.add(token);
   }
-  return checked('tokens rising', done.length, broken);
+  return toGuaranteeResult('tokens rising', done.length, broken);
 }
 
 /**
@@ -157,7 +157,7 @@ function stale(writes: readonly Call[], reads: readonly Call[]): Checked {
       const what = number === null ? 'nothing' : `value ${number}`;
       return isStale ? [breach(told_ms, `a read returned ${what} after value ${known} had been written`)] : [];
     });
-  return checked('no stale read', done.length, broken);
+  return toGuaranteeResult('no stale read', done.length, broken);
 }
 
 /** Tells the greatest number that anybody had been told before a time. To be asked for later and later times. */
@@ -176,7 +176,7 @@ function isDone({ ending }: Call): boolean {
   return ending === 'done';
 }
 
-function checked(promise: Checked['promise'], count: number, breaches: readonly Breach[]): Checked {
+function toGuaranteeResult(promise: Checked['promise'], count: number, breaches: readonly Breach[]): Checked {
   const first = breaches.slice(0, BROKEN_MAX);
   return {
     promise,

@@ -49,7 +49,7 @@ export function withLockCommand(): Command {
       duration,
     )
     .option('--delay <time>', 'how long the lock stays unavailable to others if with-lock dies (default: 0)', duration)
-    .option('--note <text>', 'text to show with the holder in `concord lock`', note)
+    .option('--note <text>', 'text to show with the holder in `concord lock`', parseNote)
     .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', waiting)
     .addHelpText('after', `\n${HELP}`);
   return addOptions(command);
@@ -79,7 +79,7 @@ function duration(text: string, ms = durationOf(text)): number {
   return ms;
 }
 
-function note(text: string): string {
+function parseNote(text: string): string {
   if (text.length > NOTE_LENGTH_MAX)
     throw new InvalidArgumentError(`A note can have at most ${NOTE_LENGTH_MAX} characters.`);
   return text;

@@ -279,7 +279,7 @@ export class Files implements Service<typeof FILES> {
   private remove([path, condition]: ArgumentOf<'file.remove'>, at: Position): Outcome {
     const row = this.present(path);
     if (row === undefined) return noSuchFile(path);
-    return this.conflict(path, condition) ?? version(this.bury(path, row, at));
+    return this.conflict(path, condition) ?? versionResult(this.bury(path, row, at));
   }
 
   private move([from, to, condition]: ArgumentOf<'file.move'>, at: Position): Outcome {
@@ -345,7 +345,7 @@ export class Files implements Service<typeof FILES> {
     this.rows.put(path, { versions, removed: 0, removedAt: 0 });
     this.remember(path, newest);
     this.forget(gone);
-    return version(newest.number);
+    return versionResult(newest.number);
   }
 
   /** Removes a file; its versions can still be read for a while. Returns the number of the removal. */
@@ -482,7 +482,7 @@ function ageOf(then: number, now: number): number {
   return Math.max(0, now - then);
 }
 
-function version(number: number): Outcome {
+function versionResult(number: number): Outcome {
   return result(encode([number]));
 }
 

@@ -80,7 +80,7 @@ export class Ending {
       case 'delay':
         this.granting.undelay(due.lock);
         break;
-      case 'give up':
+      case 'request_timeout':
         this.counts.timeouts++;
         this.counts.acquired(due.request, 'timeout');
         this.granting.fail(due.request, this.refusals.timeout(due.request, now.at.time), now);

@@ -7,7 +7,7 @@ import type { Hold, Lock, Request } from './rows.js';
 export type Due =
   | { readonly what: 'end'; readonly hold: Hold }
   | { readonly what: 'delay'; readonly lock: Lock }
-  | { readonly what: 'give up'; readonly request: Request };
+  | { readonly what: 'request_timeout'; readonly request: Request };
 
 type EndKey = readonly [time: number, session: number, owner: number, lock: string];
 type DelayKey = readonly [time: number, lock: string];
@@ -62,7 +62,7 @@ export class Timetable {
     const [, lock] = this.delays.first() ?? [];
     if (lock !== undefined && earliest(this.delays) === next) return { what: 'delay', lock };
     const [, request] = this.deadlines.first() ?? [];
-    return request && { what: 'give up', request };
+    return request && { what: 'request_timeout', request };
   }
 }
 

@@ -13,17 +13,17 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   {
     name: 'stop-takes-the-majority-along',
     mistake:
-      'A node that is told to end goes as soon as its own cache has nothing left: who is slower finds no majority for what it had acknowledged.',
+      'A stopping node exits as soon as its own cache is flushed, so a slower node has no majority to flush its acknowledged writes.',
     work: 'caches',
-    source: 'a bug of ours',
+    source: 'a past Concord bug',
     edits: [{ file: 'node/cache/node-cache.ts', before: '() => !keeping.mayStop()', after: '() => false' }],
   },
   {
     name: 'backup-waits-for-the-end-of-the-session',
     mistake:
-      'What a dead node had acknowledged stays in the memory of another one until its session has ended: that one may die before.',
+      "The acknowledged writes of a dead node stay only in its backup replica's memory until its session ends, and the backup replica can die first.",
     work: 'caches',
-    source: 'a bug of ours',
+    source: 'a past Concord bug',
     edits: [
       {
         file: 'node/cache/unheard.ts',
@@ -35,35 +35,37 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   {
     name: 'late-flush-takes-back-what-was-saved',
     mistake:
-      'A flush that was on its way when its cache died is applied behind what the backup has written down since, and forgotten: the row has an older value.',
+      "A flush that was in flight when its cache died is applied after the backup replica's newer write and replaces it, so the row has an older value.",
     test: {
       file: 'test/unit/lines-saved.test.ts',
       title: 'keeps that also when nothing else comes of the owner',
     },
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [
       { file: LINES, before: 'versionIn(record) > (this.state.saved.get(key) ?? 0)', after: 'versionIn(record) > 0' },
     ],
   },
   {
     name: 'memory-of-a-minority',
-    mistake: 'Two nodes without a majority acknowledge what the log cannot take: it is gone when they end too.',
+    mistake:
+      'Two nodes without a majority acknowledge writes that the Raft log cannot accept, so the writes are lost when both nodes stop.',
     test: shownBy('when the nodes end one after the other, and are written to until the last has gone'),
-    source: 'thinking about a stop of all nodes',
+    source: 'analysis of a shutdown of all nodes',
     edits: [{ file: KEEPING, before: 'isWritable && up.includes(id)', after: 'up.includes(id)' }],
   },
   {
     name: 'backup-not-sealed',
-    mistake: 'A backup goes on taking writes of an owner for which it has answered: they are acknowledged and lost.',
+    mistake:
+      "A backup replica still accepts writes from an owner after reporting that owner's final writes, so the new writes are acknowledged and lost.",
     test: shownBy('when it writes on after its session has ended, and its backup has answered for it'),
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [{ file: BACKUPS, before: 'this.#sealed.has(owner) || ', after: '' }],
   },
   {
     name: 'cache-write-told-early',
-    mistake: 'A write is acknowledged before anybody but its cache has it: it goes with that node.',
+    mistake: 'A write is acknowledged while only one cache has it, so it is lost if that node dies.',
     test: shownBy('and readers are not told before what would be lost with it'),
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [
       {
         file: CONTROLLER,
@@ -75,9 +77,9 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   {
     name: 'cache-hit-tells-unsafe-write',
     mistake:
-      'A hit tells a write that only this cache has: the next reader sees the value before it, should the node die.',
+      'A cache hit returns a write that only this cache has, so the next reader sees the previous value if the node dies.',
     test: shownBy('and readers are not told before what would be lost with it'),
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [
       {
         file: CONTROLLER,
@@ -88,18 +90,20 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'cache-grant-told-to-later-readers',
-    mistake: 'A grant that was asked for before others wrote is told to readers who came after that.',
+    mistake:
+      'A grant that was requested before another cache wrote is used to serve readers that arrived after that write.',
     test: {
       file: 'test/unit/cache-controller.test.ts',
       title: 'does not tell what was granted for readers who were turned away to those who came after them',
     },
-    source: 'a bug of ours',
+    source: 'a past Concord bug',
     edits: [{ file: CONTROLLER, before: '    line.askedFor = 0;\n', after: '' }],
   },
   {
     name: 'line-given-without-its-value',
-    mistake: 'A cache gives a line back, and not what the row lacks: the next one that has it reads an old value.',
-    source: 'our model of the cache',
+    mistake:
+      'A cache relinquishes a cache line without sending its unflushed write, so the next holder reads an old value.',
+    source: "Concord's cache model",
     edits: [
       {
         file: CONTROLLER,
@@ -110,8 +114,9 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'line-granted-while-recalled',
-    mistake: 'A line is granted once the first of those who have it has given it, and not all: others go on reading.',
-    source: 'our model of the cache',
+    mistake:
+      'A cache line is granted once the first of its holders has relinquished it, so the other holders keep reading their copies.',
+    source: "Concord's cache model",
     edits: [
       {
         file: LINES,
@@ -123,16 +128,17 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   {
     name: 'give-without-its-grant',
     mistake:
-      'What a cache gives back is taken for its present grant, though it crossed with that: it goes on with a line that others have.',
-    source: 'our model of the cache',
+      'A relinquish request that crossed with a new grant is applied to the new grant, so the cache keeps using a cache line that others hold.',
+    source: "Concord's cache model",
     edits: [
       { file: LINES, before: 'holdOf(line, session)?.grant !== grant', after: 'holdOf(line, session) === undefined' },
     ],
   },
   {
     name: 'early-recall-ignored',
-    mistake: 'A recall that overtakes its grant is taken for an old one: whoever waits for the line waits for ever.',
-    source: 'our model of the cache',
+    mistake:
+      'A recall that overtakes its grant is ignored as stale, so a request that waits for the cache line waits forever.',
+    source: "Concord's cache model",
     edits: [
       {
         file: CONTROLLER,
@@ -143,8 +149,8 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'hits-beyond-the-session',
-    mistake: 'A cache tells what it has though its session may have ended: others have written since.',
-    source: 'our model of the cache; thesis 6.4.1: a lease and its clock',
+    mistake: 'A cache serves hits although its session may have ended and other caches may have written since.',
+    source: "Concord's cache model; Raft thesis 6.4.1: leases and clocks",
     edits: [
       {
         file: HOST,
@@ -160,8 +166,9 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'session-of-a-living-cache-ended',
-    mistake: 'Somebody ends the session of a cache at once: it goes on with its hits, and others write.',
-    source: 'our model of the cache',
+    mistake:
+      "Another client can end a running cache's session immediately, so the cache keeps serving hits while others write.",
+    source: "Concord's cache model",
     edits: [
       {
         file: 'node/services/sessions.ts',
@@ -172,8 +179,9 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'lines-dropped-in-doubt',
-    mistake: 'Lines are given back when the session may have ended, with what was acknowledged in them and no row has.',
-    source: 'our model of the cache: it is what held locks do',
+    mistake:
+      'A cache relinquishes its cache lines when its session may have ended, and drops their acknowledged but unflushed writes.',
+    source: "Concord's cache model: held locks are released in this situation",
     edits: [
       {
         file: CONTROLLER,
@@ -192,21 +200,23 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'line-of-the-dead-free-at-once',
-    mistake: 'The line of a dead owner is free before its backup has answered: what only that had is lost.',
-    source: 'our model of the cache',
+    mistake:
+      "A dead owner's cache line is freed before its backup replica has responded, so writes that only the backup replica had are lost.",
+    source: "Concord's cache model",
     edits: [{ file: LINES, before: 'else if (line.backup === 0) {', after: 'else if (line.backup >= 0) {' }],
   },
   {
     name: 'old-record-written',
-    mistake: 'What a backup has of a dead owner is written though the row is newer: acknowledged writes are undone.',
+    mistake:
+      "A backup replica's record of a dead owner's write is stored although the row is newer, which undoes acknowledged writes.",
     test: shownBy('when the log has more than its backup'),
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [{ file: LINES, before: ' || versionIn(record) <= this.entries.versionOf(key)', after: '' }],
   },
   {
     name: 'cache-write-done-again',
-    mistake: 'A write that is sent again over another connection is not recognised: it is done twice.',
-    source: 'our model of the cache',
+    mistake: 'A write that is resent over another connection is not deduplicated, so it is applied twice.',
+    source: "Concord's cache model",
     edits: [
       {
         file: 'node/cache/writers.ts',
@@ -217,8 +227,9 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'cache-write-sent-to-another-node',
-    mistake: 'A write without an answer is sent to another node, which cannot know that it was done: it is done twice.',
-    source: 'our model of the cache: a number forgotten while somebody has the request',
+    mistake:
+      'A write that got no response is retried on another node, which cannot deduplicate it, so it is applied twice.',
+    source: "Concord's cache model: a sequence number is forgotten while its request still exists",
     edits: [
       {
         file: 'protocol/client/cache/remote.ts',
@@ -229,49 +240,52 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'last-record-kept',
-    mistake: 'A backup keeps the write that came last, not the newest: frames overtake each other.',
+    mistake:
+      'A backup replica keeps the write that arrived last instead of the newest one, although frames can be reordered.',
     test: shownBy('when writes overtake each other on their way to its backup'),
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [{ file: BACKUPS, before: 'known.version >= record.version', after: 'known.version === record.version' }],
   },
   {
     name: 'former-backup-counts',
     mistake:
-      'The word of the former backup counts while the row is told of another one: nobody asks it when the owner dies.',
+      "The former backup replica's acknowledgement still counts while the row is switched to a new one, so its writes are not recovered if the owner dies.",
     test: shownBy('when it goes back to a backup while its shard is told of another one'),
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [{ file: CONTROLLER, before: '    if (!isBacked) line.backup = 0;\n', after: '' }],
   },
   {
     name: 'records-of-a-former-life-taken',
     mistake:
-      'A node takes writes that were meant for the memory which it had before it started again: no row names it now.',
+      'A restarted node accepts backup writes that were addressed to its previous session, which no row refers to any more.',
     test: shownBy('when its backup was started again, and has nothing of what it kept before'),
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [{ file: KEEPING, before: 'backup !== this.#host.session.id || ', after: '' }],
   },
   {
     name: 'backup-beyond-its-session',
-    mistake: 'A backup takes writes though its own session may have ended: shards count on it no more.',
+    mistake:
+      'A backup replica accepts writes although its own session may have ended, in which case shards no longer recover writes from it.',
     test: shownBy('when the session of its backup has ended, and it does not know'),
-    source: 'our model of the cache',
+    source: "Concord's cache model",
     edits: [{ file: KEEPING, before: ' || !this.#host.isSure()) return;', after: ') return;' }],
   },
   {
     name: 'backup-hears-of-its-own-shards-only',
-    mistake: 'A backup is told of dead owners only in shards of which it had a line: others stay closed for ever.',
+    mistake:
+      'A backup replica is notified of dead owners only by shards in which it held a cache line, so cache lines in other shards stay blocked forever.',
     test: shownBy('open the lines of a dead owner whose backup never had to do with their shard'),
-    source: 'a bug of ours',
+    source: 'a past Concord bug',
     edits: [{ file: KEEPING, before: '    this.#host.watchAll();\n', after: '' }],
   },
   {
     name: 'cache-closed-before-it-is-known',
     mistake:
-      'A leader that has yet to apply its log takes a cache that is closed for any session, and ends it at once.',
+      "A leader that has not yet applied its log treats a request to close a cache's session like any other, and ends the session immediately.",
     test: shownBy(
       'are not ended at once by somebody else, though the leader that is asked has yet to apply that they are there',
     ),
-    source: 'a bug of ours',
+    source: 'a past Concord bug',
     edits: [
       {
         file: 'node/requests/commands.ts',
@@ -282,23 +296,24 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'backup-forgets-what-the-log-lacks',
-    mistake: 'Told that the log has a write, a backup forgets the newer one that it has too: that goes with the owner.',
+    mistake:
+      'When notified that a write was flushed, a backup replica also discards a newer write, which is then lost if the owner dies.',
     test: shownBy('when the log gets a write, and another one has come meanwhile'),
-    source: 'our model of the cache: what is kept until it is flushed',
+    source: "Concord's cache model: a write is retained until it is flushed",
     edits: [{ file: BACKUPS, before: ' || known.version > version) return;', after: ') return;' }],
   },
   {
     name: 'lost-versions-come-back',
     mistake:
-      'A line that opens as of its last flush counts on from there: a version that somebody saw gets another value.',
+      'A cache line that is recovered from its last flush continues from that version, so a version that a client has seen gets a different value.',
     test: shownBy('say so when owner and backup die together, and go on as of the last flush'),
-    source: 'our model of the cache: what may have been seen',
+    source: "Concord's cache model: versions that clients may have seen",
     edits: [{ file: LINES, before: '    this.entries.skip(key, LOST_VERSIONS);\n', after: '' }],
   },
   {
     name: 'version-forgotten-with-its-key',
     mistake:
-      'A deleted key leaves no version behind: the next value gets one that was, and a condition holds by chance.',
+      'Deleting a key also discards its version, so the next value reuses an old version and a stale condition can match.',
     test: shownBy('number the writes of a key on over its deletion'),
     source: 'the ABA problem',
     edits: [

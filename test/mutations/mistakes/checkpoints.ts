@@ -14,8 +14,8 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'log-given-back-before-the-flush',
     mistake:
-      'A checkpoint counts from the moment it is on its way to the disk: the log goes, then the power, then both are missing.',
-    source: 'etcd: a snapshot is saved and synced before the log is released; our own checklist',
+      'A checkpoint counts as durable as soon as its write starts, so a power failure after log compaction loses both the log and the checkpoint.',
+    source: "etcd: a snapshot is saved and synced before the log is released; Concord's checklist",
     edits: [
       {
         file: CHECKPOINTS,
@@ -27,7 +27,7 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'checkpoint-ahead-of-its-rows',
     mistake:
-      'The head names what is applied when the last row is written, not when the cut was made: entries between are never applied again.',
+      'Checkpoint metadata records the applied index at the end of the write instead of at its start, so a restart skips the entries in between.',
     source: 'etcd 3.5: the consistent index ran ahead of the data it was committed with (issue 13766)',
     edits: [
       {
@@ -41,8 +41,8 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'checkpoint-flushed-before-its-term',
     mistake:
-      'A checkpoint is durable before the term is in which it was made: after a power cut the node listens to a deposed leader again.',
-    source: 'our own checklist: log and state store are in step by one order',
+      'A checkpoint becomes durable before its term does, so after a power failure the node follows a deposed leader again.',
+    source: "Concord's checklist: one ordering rule keeps the log and the state store consistent",
     edits: [
       {
         file: CHECKPOINTS,
@@ -54,8 +54,8 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'checkpoint-with-the-configuration-of-now',
     mistake:
-      'A checkpoint tells the newest configuration and not that of its entry: one that is taken back comes into force with a restart.',
-    source: 'Raft thesis 5.1: a snapshot holds the latest configuration as of its last included index',
+      'A checkpoint records the newest configuration instead of the one at its index, so a restart activates a configuration that was rolled back.',
+    source: 'Raft thesis 5.1: a snapshot contains the latest configuration as of its last included index',
     edits: [
       {
         file: CHECKPOINTS,
@@ -67,7 +67,7 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'changing-row-not-set-apart',
     mistake:
-      'A row of the cut that changes before it was told is taken for one of the next checkpoint: in this one it is missing.',
+      'A row that changes before the current checkpoint has written it is assigned to the next checkpoint, so the current one lacks it.',
     source: 'TigerBeetle and every copy-on-write snapshot: the old version is kept until it is written',
     edits: [
       {
@@ -80,14 +80,14 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'states-of-messages-not-kept-for-the-cut',
     mistake:
-      'A message that goes while a checkpoint is written is gone in it already: the entry that takes it finds the next one.',
-    source: 'our own checklist: a cut tells rows as they were when it began',
+      'A message that is removed while a checkpoint is written is missing from that checkpoint, so the replayed entry removes the next message instead.',
+    source: "Concord's checklist: a checkpoint contains the rows as they were when it began",
     edits: [{ file: CHUNK, before: '      this.news?.keepStates();\n', after: '' }],
   },
   {
     name: 'deleted-row-left-in-the-base',
-    mistake: 'A row that is deleted is told to nobody: after a restart it is there again.',
-    source: 'LSM trees: a deletion is a row too',
+    mistake: 'The deletion of a row is not written to the state store, so the row reappears after a restart.',
+    source: 'LSM trees: a deletion is stored as a tombstone',
     edits: [
       {
         file: TABLE,
@@ -99,22 +99,21 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'consumed-message-left-in-the-base',
     mistake:
-      'That a message of a written chunk was consumed does not come into the next checkpoint: a restart delivers it again.',
-    source: 'NATS and RabbitMQ: acknowledged messages that come back after a restart',
+      'Consuming a message of an already stored message page is not recorded in the next checkpoint, so a restart redelivers the message.',
+    source: 'NATS and RabbitMQ: acknowledged messages that reappear after a restart',
     edits: [{ file: CHUNK, before: '      this.stale = true;\n', after: '' }],
   },
   {
     name: 'states-of-an-older-row-left-behind',
     mistake:
-      'A chunk is written anew and the row that says which of its messages are gone stays as it was: it now hides others.',
-    source: 'our own checklist: rows that belong together change together',
+      'A message page is rewritten, but the row that marks its removed messages is not, so that row now hides other messages.',
+    source: "Concord's checklist: related rows must change together",
     edits: [{ file: CHUNK, before: "const gone = this.marked ? 'delete' : 'none';", after: "const gone = 'none';" }],
   },
   {
     name: 'lane-marked-as-changed-once',
-    mistake:
-      'A lane is marked as changed for the first checkpoint and never again: after a restart its last commands run twice.',
-    source: 'our own checklist: a mark counts for one generation',
+    mistake: 'A lane is marked dirty only for the first checkpoint, so its last commands run twice after a restart.',
+    source: "Concord's checklist: a dirty mark is valid for one checkpoint generation",
     edits: [
       {
         file: LANES,
@@ -126,8 +125,8 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'hold-changed-without-a-mark',
     mistake:
-      'How often a lock was acquired is counted in place and not marked: the next checkpoint lacks it, and one release is too many.',
-    source: 'our own checklist: whoever changes a value in place says so before',
+      "A lock's acquisition count is changed in place without marking the row dirty, so the next checkpoint lacks the change and the lock is released too early.",
+    source: "Concord's checklist: a row must be marked dirty before it is changed in place",
     edits: [
       {
         file: 'node/services/locks/state.ts',
@@ -139,28 +138,28 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'pending-commands-not-counted-again',
     mistake:
-      'Rows of lanes come back and what is told from them does not: who waited since before the restart is told that nobody knows of it.',
-    source: 'our own checklist: what is derived is put together anew',
+      'Lane rows are restored but their derived state is not, so a command that was waiting before the restart is reported as unknown.',
+    source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: MACHINE, before: '    this.lanes.restored();\n', after: '' }],
   },
   {
     name: 'fence-marks-not-ordered-again',
     mistake:
-      'Fencing tokens come back and their order does not: this replica forgets other marks than the others, and later none.',
-    source: 'our own checklist: what is derived is put together anew',
+      'Fencing tokens are restored but their order is not, so this replica discards different tokens than the other replicas, and later none.',
+    source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: MACHINE, before: '    this.fences.restored();\n', after: '' }],
   },
   {
     name: 'hard-state-given-back-with-its-segment',
     mistake:
-      'A new segment does not begin with the hard state of every group: with the oldest one term and vote of an idle group go.',
+      "A new log segment does not start with every Raft group's hard state, so deleting the oldest segment loses the term and vote of an idle group.",
     source: 'etcd: each segment of the log starts with the hard state',
     edits: [{ file: LOG, before: 'states: [...this.states.values()], marks', after: 'marks' }],
   },
   {
     name: 'log-continued-that-contradicts-the-base',
     mistake:
-      'At a start the log goes on behind the checkpoint whether it agrees with it or not: entries that nobody committed are back.',
+      'At startup, the log after the checkpoint is kept even if it conflicts with the checkpoint, so uncommitted entries reappear.',
     source: 'Raft thesis 5.1: the log is discarded unless it has the last included entry',
     edits: [
       {
@@ -173,8 +172,8 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   {
     name: 'time-of-any-leader-gone-on-from',
     mistake:
-      'A new leader goes on from the greatest cluster time that it has heard: it leaps ahead of its own log, and things run out too soon.',
-    source: 'our own checklist: cluster time may run late, never early',
+      'A new leader continues from the highest cluster time that it has ever received, so time jumps ahead of its log and deadlines expire too early.',
+    source: "Concord's checklist: cluster time can run late, but never early",
     edits: [
       {
         file: STATE,

@@ -9,8 +9,9 @@ const DEPUTY = 'protocol/client/session/deputy/deputy.ts';
 export const CLIENT_MISTAKES: readonly Mutation[] = [
   {
     name: 'retry-under-a-new-number',
-    mistake: 'A command without an answer is sent again under a fresh number: if it ran, it runs twice.',
-    source: 'etcd issue 18424: clients that retry what is not idempotent',
+    mistake:
+      'A command that timed out is retried with a new sequence number, so it runs twice if the first attempt succeeded.',
+    source: 'etcd issue 18424: clients that retry non-idempotent requests',
     edits: [
       {
         file: 'protocol/client/session/connection.ts',
@@ -26,8 +27,8 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   {
     name: 'number-of-an-abandoned-call-used-again',
     mistake:
-      'The number of a command that was given up goes to the next one: that one gets the reply of the first and never runs.',
-    source: 'our own checklist: nothing is put under a number that was sent and not closed',
+      "The sequence number of a cancelled command is reused, so the next command gets the cancelled one's response and never runs.",
+    source: "Concord's checklist: a sequence number that was sent is never reused",
     edits: [
       {
         file: PIPELINE,
@@ -41,7 +42,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   {
     name: 'watermark-ahead-of-replies',
     mistake:
-      'All that was sent is confirmed, not all that was answered: the group forgets replies that are still on their way.',
+      'The client confirms all commands that it has sent, not only those that got a response, so the Raft group discards responses that are still in flight.',
     source: 'LogCabin: first outstanding RPC of a client',
     edits: [
       { file: 'protocol/client/session/window.ts', before: 'return this.#first - 1;', after: 'return this.#next - 1;' },
@@ -50,7 +51,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   {
     name: 'lost-connection-leaves-no-doubt',
     mistake:
-      'A command on a connection that broke is reported as never executed: it was, and the caller does it again.',
+      'A command whose connection was lost fails with a definite error although it was executed, so the caller repeats it.',
     source: 'Maelstrom: a timeout is indefinite; etcd issue 14890',
     edits: [
       {
@@ -62,9 +63,8 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'correlation-used-again-at-once',
-    mistake:
-      'A request that is given up frees its id for the next: a late answer to the first is taken for the second.',
-    source: 'request ids in pipelined protocols; etcd issue 20418 is of this kind',
+    mistake: "A cancelled request's ID is reused immediately, so its late response is matched to the next request.",
+    source: 'request IDs in pipelined protocols; etcd issue 20418 is a bug of this kind',
     edits: [
       {
         file: 'protocol/client/links/requests.ts',
@@ -75,8 +75,9 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'pending-not-asked-for-again',
-    mistake: 'After a change of leader nobody asks for the outcome of a command that waits: it is never told.',
-    source: 'etcd issue 5214: every accepted request ends in an answer',
+    mistake:
+      'After a leader change, the client does not request the outcome of a blocked command again, so the call never completes.',
+    source: 'etcd issue 5214: every accepted request must get a response',
     edits: [
       { file: PIPELINE, before: '      for (const call of this.pending.values()) this.#again.add(call);\n', after: '' },
     ],
@@ -84,14 +85,14 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   {
     name: 'session-sure-from-the-answer-on',
     mistake:
-      'A session is taken for sure from the arrival of the answer, not from the sending of the keepalive: it ends earlier.',
-    source: 'thesis 6.4.1: a lease begins when its heartbeat is sent',
+      "The client counts its lease from the keepalive's response instead of from its sending, so the session expires earlier than the client assumes.",
+    source: 'Raft thesis 6.4.1: a lease begins when its heartbeat is sent',
     edits: [{ file: SESSION, before: 'sent_ms + this.#sure_ms', after: 'this.#alarms.now() + this.#sure_ms' }],
   },
   {
     name: 'clock-rates-not-allowed-for',
-    mistake: "The client counts the whole TTL by its own clock, which may run slower than the leader's.",
-    source: 'thesis 6.4.1: bounded clock drift; contract 10',
+    mistake: "The client relies on the full TTL by its own clock, which may run slower than the leader's clock.",
+    source: 'Raft thesis 6.4.1: bounded clock drift; contract 10',
     edits: [
       {
         file: SESSION,
@@ -103,8 +104,8 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   {
     name: 'busy-is-dead',
     mistake:
-      'Nobody keeps the session of a program that computes: it loses its locks, and its jobs are done again and again.',
-    source: 'Kafka KIP-62: heartbeats from a thread of their own',
+      'No keepalives are sent while an application blocks its event loop, so it loses its locks and its jobs are redelivered repeatedly.',
+    source: 'Kafka KIP-62: heartbeats from a separate thread',
     edits: [{ file: DEPUTY, before: '    if (left_ms <= 0) ask(one);\n', after: '' }],
     test: {
       file: 'test/simulation/sessions.test.ts',
@@ -114,8 +115,8 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   {
     name: 'deputy-knows-one-leader-only',
     mistake:
-      'The session of a program that computes is kept through the node that led when it began, and ends with that.',
-    source: 'our own checklist: whoever retries looks for another node',
+      'The keepalive thread of a blocked application contacts only the original leader, so the session expires if that node fails.',
+    source: "Concord's checklist: a retry must try another node",
     edits: [{ file: DEPUTY, before: 'one.unanswered++ === 0 && best !== undefined', after: 'best !== undefined' }],
     test: {
       file: 'test/simulation/sessions.test.ts',
@@ -124,8 +125,9 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'message-told-though-the-session-is-not-sure',
-    mistake: 'A dequeue returns what came while its program stood still: somebody else has had it since.',
-    source: 'a message that was given to two programs, one of which had been stopped while it waited',
+    mistake:
+      'A dequeue returns a message that arrived while its process was paused, although the message has since been redelivered to another worker.',
+    source: 'a message that was delivered to two processes, one of which was paused while it waited',
     edits: [{ file: LANE, before: 'if (this.#session.sure()) {', after: 'if (call.borrows) {' }],
     test: {
       file: 'test/simulation/loans.test.ts',
@@ -135,8 +137,9 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   {
     name: 'job-told-before-it-is-confirmed',
     mistake:
-      'A handler sees its job before that counts as received: it may compute for longer than the job waits for that.',
-    source: 'a message that was given to two programs, one of which computed as soon as it had it',
+      'A handler starts before the delivery confirmation is sent, so it can block the event loop until the unconfirmed delivery times out.',
+    source:
+      'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
     edits: [{ file: LANE, before: '      this.#pipeline.route.leader?.flush();\n', after: '' }],
     test: {
       file: 'test/simulation/loans.test.ts',
@@ -145,9 +148,8 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'client-leaves-without-its-answers',
-    mistake:
-      'A client that closes gives up all that it has asked: its program is told that nobody knows what became of it.',
-    source: 'jobs that came again after each release of a program',
+    mistake: 'Closing a client cancels all its pending commands, so the application gets indefinite errors for them.',
+    source: 'jobs that were redelivered after each deployment of an application',
     edits: [
       { file: LANE, before: "(call.returns || call.stage === 'pending')) this.abandon", after: 'true) this.abandon' },
     ],

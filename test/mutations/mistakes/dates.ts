@@ -7,8 +7,8 @@ const TELLER = 'node/replicas/date-teller.ts';
 export const DATE_MISTAKES: readonly Mutation[] = [
   {
     name: 'greatest-clock-counts',
-    mistake: 'What time it is says the clock that is ahead of all others: one that is wrong by a year ends everything.',
-    source: 'our own checklist: no single clock decides',
+    mistake: 'The fastest clock determines the wall-clock time, so one clock that is a year ahead expires everything.',
+    source: "Concord's checklist: no single clock determines the time",
     edits: [
       {
         file: 'node/raft/quorum.ts',
@@ -19,8 +19,9 @@ export const DATE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'first-batch-without-date',
-    mistake: 'A leader tells the date only once it has changed since it told it: a stop before its term is never seen.',
-    source: 'our own checklist: a code that lives for 5 s is not good the next morning',
+    mistake:
+      'A new leader does not propose a timestamp with its first batch, so downtime before its term is never noticed.',
+    source: "Concord's checklist: a code with a TTL of 5 s must not be valid the next morning",
     edits: [
       {
         file: TELLER,
@@ -32,8 +33,8 @@ export const DATE_MISTAKES: readonly Mutation[] = [
   {
     name: 'dates-leap-once-somebody-knows',
     mistake:
-      'What was dated while nobody knew the time comes early once somebody does: dates leap over more than the gap before.',
-    source: 'our own checklist: only gaps are bridged',
+      'Deadlines that were set while the wall-clock time was unknown fire early once it is known, because time jumps by more than the preceding gap.',
+    source: "Concord's checklist: wall-clock time jumps only across gaps",
     edits: [
       {
         file: DATES,
@@ -45,8 +46,9 @@ export const DATE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'dates-run-backwards',
-    mistake: 'Dates follow the clocks back: what was due is not, and ages are negative.',
-    source: 'our own checklist: dates never fall',
+    mistake:
+      'Replicated wall-clock time follows the clocks backwards, so due messages are no longer due and ages are negative.',
+    source: "Concord's checklist: replicated wall-clock time never decreases",
     edits: [
       {
         file: DATES,

@@ -16,12 +16,13 @@ const BULK: DirectedTest = {
 };
 const regression = (title: string): DirectedTest => ({ file: 'test/unit/replica-equality.test.ts', title });
 
-const source = 'release 0.2.0';
+const source = 'a bug in Concord 0.2.0';
 
 export const DETERMINISM_MISTAKES: readonly Mutation[] = [
   {
     name: 'rate-limit-by-unstored-clock',
-    mistake: 'The rate limiter reads a clock that is in no row, so a restarted replica delivers other jobs.',
+    mistake:
+      'The rate limiter reads a clock that is not stored in any row, so a restarted replica delivers different jobs.',
     source,
     test: SEQUENCES,
     edits: [
@@ -41,7 +42,8 @@ export const DETERMINISM_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'listen-without-limit',
-    mistake: 'A queue.listen returns as many events as it asks for, and encoding them throws on every replica.',
+    mistake:
+      'A queue.listen returns as many events as requested, with no limit, and encoding them throws on every replica.',
     source,
     test: BULK,
     edits: [

@@ -10,7 +10,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'vote-told-before-durable',
     mistake:
-      'A granted vote leaves before it is on disk: after a crash the voter votes again in that term, for another.',
+      'A vote is sent before it is durable, so after a crash the voter can vote for another candidate in the same term.',
     source: 'Raft paper, figure 2: persistent state is updated before responding',
     edits: [
       {
@@ -22,7 +22,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'vote-not-persisted',
-    mistake: 'Only the term is saved, not the vote: after a restart the voter votes again in that term, for another.',
+    mistake:
+      'Only the term is persisted, not the vote, so after a restart the voter can vote for another candidate in the same term.',
     source: 'Raft paper, figure 2: votedFor is persistent; canonical/raft issue 196',
     edits: [
       { file: DURABILITY, before: '{ term: s.term, vote: s.vote } : null', after: "{ term: s.term, vote: '' } : null" },
@@ -30,15 +31,16 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'term-not-persisted',
-    mistake: 'A term heard from others is not saved: after a restart the node is back in one in which it votes anew.',
+    mistake:
+      'A term learned from another node is not persisted, so after a restart the node returns to an older term and votes in it again.',
     source: 'Raft paper, figure 2: currentTerm is persistent',
     edits: [{ file: STATE, before: '  s.stateDirty = true;', after: "  s.stateDirty ||= vote !== '';" }],
   },
   {
     name: 'entries-saved-before-their-term',
     mistake:
-      'Entries are written in one batch and the term that they are of in the next: a crash between leaves them alone.',
-    source: 'openraft, order of writes: the vote before any entry of its term; raft.tla, pull request 5',
+      'Entries are written one batch before their term, so a crash in between leaves entries of a term that was never persisted.',
+    source: 'openraft, write ordering: the vote precedes any entry of its term; raft.tla, pull request 5',
     edits: [
       {
         file: DURABILITY,
@@ -54,8 +56,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'candidacy-before-durable',
     mistake:
-      'A candidate asks, and counts its own vote, before its vote is on disk: it wins, crashes, and votes for another.',
-    source: 'Raft paper, figure 2: persistent state is updated before any message of it',
+      'A candidate requests votes and counts its own before its vote is durable, so it can win, crash, and then vote for another candidate.',
+    source: 'Raft paper, figure 2: persistent state is updated before any message that depends on it',
     edits: [
       { file: ELECTION, before: 'if (!pre && !isStateSaved(s)) return;', after: '' },
       {
@@ -67,7 +69,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'logs-not-compared',
-    mistake: 'A vote is given whatever the log of the candidate holds: a leader without committed entries is elected.',
+    mistake: 'A vote is granted without comparing logs, so a candidate that lacks committed entries can be elected.',
     source: 'Raft paper, 5.4.1: election restriction',
     edits: [
       {
@@ -80,8 +82,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'length-compared-before-term',
     mistake:
-      'The longer log wins, not the later one: entries of a deposed leader, never committed, beat committed ones.',
-    source: 'Raft paper, 5.4.1: the later term is more up-to-date, and only then the longer log',
+      "Log length is compared before the last term, so a deposed leader's uncommitted entries can replace committed ones.",
+    source: 'Raft paper, 5.4.1: logs are compared by last term first, and then by length',
     edits: [
       {
         file: ELECTION,
@@ -92,8 +94,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'length-not-compared',
-    mistake: 'Of two logs that end in the same term the shorter one is good enough: committed entries are lost.',
-    source: 'Raft paper, 5.4.1: of logs with the same last term the longer is more up-to-date',
+    mistake: 'If two logs end in the same term, the shorter one counts as up to date, so committed entries are lost.',
+    source: 'Raft paper, 5.4.1: if the last terms are equal, the longer log is more up-to-date',
     edits: [
       {
         file: ELECTION,
@@ -104,13 +106,13 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'equal-logs-refused',
-    mistake: 'Who has the same log as the candidate refuses it: once all logs are equal, nobody is ever elected.',
+    mistake: 'A voter refuses a candidate whose log equals its own, so no leader is elected once all logs are equal.',
     source: 'Raft paper, 5.4.1: at least as up-to-date',
     edits: [{ file: ELECTION, before: 'lastIndex >= s.log.durable', after: 'lastIndex > s.log.durable' }],
   },
   {
     name: 'two-votes-in-a-term',
-    mistake: 'A vote that has been given does not keep the voter from giving another in the same term: two leaders.',
+    mistake: 'A voter can grant a second vote in the same term, so two leaders can be elected.',
     source: 'Raft paper, 5.2: at most one candidate in a term, first come, first served',
     edits: [
       {
@@ -123,7 +125,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'vote-forgotten-within-its-term',
     mistake:
-      'Becoming a follower forgets the vote even when the term stays: the next candidate of that term gets one too.',
+      'Becoming a follower clears the vote even if the term is unchanged, so a second candidate of that term also gets a vote.',
     source: 'canonical/raft issue 196: the vote was reset, two votes in a term',
     edits: [
       {
@@ -135,14 +137,15 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'vote-of-an-older-term-counted',
-    mistake: 'A granted vote counts in whatever term it arrives: the voter may have voted for another in this one.',
-    source: 'Raft paper, 5.1: messages of a stale term are not acted upon',
+    mistake:
+      'A vote from an older term is counted, although the voter may have voted for another candidate in the current term.',
+    source: 'Raft paper, 5.1: messages with a stale term are rejected',
     edits: [{ file: ELECTION, before: '} else if (reply.term === termAsked(s)) {', after: '} else {' }],
   },
   {
     name: 'prevote-counted-as-vote',
-    mistake: 'A granted pre-vote that comes after the real election has begun is counted as a vote, which nobody gave.',
-    source: 'canonical/raft issue 196: a pre-vote result was taken for a vote',
+    mistake: 'A pre-vote that arrives after the real election has begun is counted as a real vote.',
+    source: 'canonical/raft issue 196: a pre-vote result was mistaken for a vote',
     edits: [
       {
         file: ELECTION,
@@ -154,8 +157,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'prevote-bound-by-the-vote',
     mistake:
-      'Who voted in the term that is over refuses pre-votes for the next: once a leader is gone nobody follows it.',
-    source: 'thesis 9.6; canonical/raft issue 279',
+      'A node that voted in the current term refuses pre-votes for the next term, so a failed leader is never replaced.',
+    source: 'Raft thesis 9.6; canonical/raft issue 279',
     edits: [
       {
         file: ELECTION,
@@ -168,8 +171,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'prevote-moves-the-term',
     mistake:
-      'Whoever grants a pre-vote moves on to that term, and does so while it hears a leader: asking deposes the leader.',
-    source: 'thesis 9.6: a pre-vote changes nothing at the voter',
+      'A node that grants a pre-vote moves to that term, even while it has a live leader, so a pre-vote request deposes the leader.',
+    source: "Raft thesis 9.6: a pre-vote does not change the voter's state",
     edits: [
       {
         file: ELECTION,
@@ -184,8 +187,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'prevote-left-out-and-leader-unprotected',
     mistake:
-      'A node that hears no leader stands at once, and voters who hear one follow it: coming back deposes a leader.',
-    source: 'thesis 4.2.3 and 9.6; hashicorp/raft issue 524; etcd issue 9333',
+      'A node without a leader skips the pre-vote, and voters with a live leader accept its term, so a rejoining node deposes the leader.',
+    source: 'Raft thesis 4.2.3 and 9.6; hashicorp/raft issue 524; etcd issue 9333',
     edits: [
       {
         file: ELECTION,
@@ -197,8 +200,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'one-vote-fewer-is-a-majority',
-    mistake: 'Half of the voters, rounded down, elect a leader: two leaders in a term.',
-    source: 'Raft paper, 5.2: votes of a majority',
+    mistake: 'Half of the voters, rounded down, can elect a leader, so one term can have two leaders.',
+    source: 'Raft paper, 5.2: a candidate needs the votes of a majority',
     edits: [
       {
         file: 'node/raft/quorum.ts',
@@ -210,9 +213,9 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'leader-stays-without-a-quorum',
     mistake:
-      'A leader that nobody answers goes on leading: behind a link that works one way, its heartbeats keep others from standing.',
+      'A leader that gets no responses does not step down, so across a one-way link its heartbeats prevent any election.',
     source:
-      'thesis 6.2: a leader steps down without a round of heartbeats; the case of half-open links, etcd and TigerBeetle',
+      'Raft thesis 6.2: a leader steps down without a successful heartbeat round; one-way links in etcd and TigerBeetle',
     edits: [
       {
         file: LEADERSHIP,
@@ -223,9 +226,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'higher-term-not-heeded',
-    mistake:
-      'A leader goes on in its term though a member answers from a later one: that member never takes part again.',
-    source: 'Raft paper, 5.1: whoever sees a later term becomes a follower',
+    mistake: "A leader ignores a higher term in a member's response, so that member can never rejoin the Raft group.",
+    source: 'Raft paper, 5.1: a node that sees a higher term becomes a follower',
     edits: [
       {
         file: 'node/raft/heartbeat.ts',
@@ -242,8 +244,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'transfer-never-given-up',
     mistake:
-      'A hand-over to a transfer target that died is never given up: the leader refuses commands for as long as it leads.',
-    source: 'thesis 3.10: the transfer ends after an election timeout; hashicorp/raft issue 696',
+      'A leadership transfer to a dead node never times out, so the leader rejects commands for the rest of its term.',
+    source: 'Raft thesis 3.10: a transfer is aborted after an election timeout; hashicorp/raft issue 696',
     edits: [
       {
         file: LEADERSHIP,
@@ -255,8 +257,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'transfer-outlives-leadership',
-    mistake: 'Stepping down does not end a hand-over: elected again, the leader would take no commands.',
-    source: 'hashicorp/raft issue 696: the flag of the transfer was not cleared',
+    mistake: 'Stepping down does not end a leadership transfer, so the node rejects commands if it is elected again.',
+    source: 'hashicorp/raft issue 696: the transfer flag was not cleared',
     edits: [
       { file: STATE, before: '  s.out.snapshots = [];\n  s.transfer = null;\n', after: '  s.out.snapshots = [];\n' },
       {
@@ -269,7 +271,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   {
     name: 'no-entry-begins-a-term',
     mistake:
-      'A new leader adds nothing of its own: what earlier terms left is not committed, and reads wait, until a command comes.',
+      'A new leader appends no no-op entry, so entries of earlier terms stay uncommitted and reads block until a command arrives.',
     source: 'Raft paper, section 8: a no-op at the start of the term',
     edits: [
       {

@@ -11,20 +11,22 @@ const SPREADING = 'node/files/spreading.ts';
 export const FILE_MISTAKES: readonly Mutation[] = [
   {
     name: 'chunks-collected-while-they-are-put',
-    mistake: 'Chunks that belong to no file yet are removed: the file that is put a moment later has no bytes.',
-    source: 'our own checklist: nothing that an upload needs is collected',
+    mistake:
+      'Garbage collection removes chunks of an upload in progress, so the file that is committed a moment later has no contents.',
+    source: "Concord's checklist: garbage collection keeps every chunk that an upload needs",
     edits: [{ file: COLLECTING, before: 'if (this.#touched.has(chunk, time)) continue;', after: '' }],
   },
   {
     name: 'long-files-collected',
-    mistake: 'Of a file of several chunks only the list of them counts as needed: the chunks go.',
-    source: 'our own checklist: nothing that a reader needs is collected',
+    mistake:
+      'For a file with several chunks, garbage collection marks only the chunk list as live, so the data chunks are removed.',
+    source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [{ file: COLLECTING, before: 'if (hasIndex(version.size)) long.push(version);', after: '' }],
   },
   {
     name: 'missing-file-tried-once',
-    mistake: 'What a node could not get from the others it never asks for again.',
-    source: 'GlusterFS: entries that stay pending for ever',
+    mistake: 'A node never retries a file that it failed to fetch from its peers.',
+    source: 'GlusterFS: entries that stay pending forever',
     edits: [
       {
         file: UPKEEP,
@@ -35,8 +37,8 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'file-condition-ignored',
-    mistake: 'A file is replaced though it has another version than its writer has seen.',
-    source: 'HDFS-7065: an older writer that ends later',
+    mistake: 'A conditional write replaces a file although its version differs from the expected version.',
+    source: 'HDFS-7065: an older writer that finishes later',
     edits: [
       {
         file: NAMES,
@@ -47,8 +49,8 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'removed-file-returns',
-    mistake: 'A file that was removed is still found.',
-    source: 'minio: deleted objects that come back',
+    mistake: 'A lookup still finds a file that was removed.',
+    source: 'minio: deleted objects that reappear',
     edits: [
       {
         file: NAMES,
@@ -59,14 +61,14 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'file-version-twice',
-    mistake: 'A removal has no number of its own: the next version has that of a file that is gone.',
-    source: 'our own checklist: no version comes twice',
+    mistake: 'A removal does not consume a version number, so the next version reuses the number of a removed file.',
+    source: "Concord's checklist: version numbers are never reused",
     edits: [{ file: NAMES, before: 'const removed = this.next();', after: 'const removed = this.last;' }],
   },
   {
     name: 'older-version-found',
-    mistake: 'A new version goes behind those that there were.',
-    source: 'Syncthing: an older file takes the place of a newer one',
+    mistake: "A new version is put at the end of a file's version list, so readers get an older version.",
+    source: 'Syncthing: an older file replaces a newer one',
     edits: [
       {
         file: NAMES,
@@ -77,8 +79,9 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'versions-passed-over',
-    mistake: 'A node that was away looks at the next version that it lacks, and takes all behind it for had.',
-    source: 'GlusterFS: a heal that is told as done and is not',
+    mistake:
+      'A node that was offline fetches only the first version that it lacks, and assumes that it has all later ones.',
+    source: 'GlusterFS: an incomplete heal that is reported as complete',
     edits: [
       {
         file: UPKEEP,
@@ -89,15 +92,15 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'chunks-not-synced',
-    mistake: 'A node says that it has a chunk before that is on its disk.',
-    source: 'our own checklist: what was acknowledged outlives a power cut',
+    mistake: 'A node acknowledges a chunk before the chunk is synced to its disk.',
+    source: "Concord's checklist: acknowledged data survives a power failure",
     edits: [{ file: PACKS, before: 'else file.sync(next);', after: 'else next(null);' }],
   },
   {
     name: 'append-to-any-version',
     mistake:
-      'What is appended takes the place of whatever version there is: what somebody else has added meanwhile is gone.',
-    source: 'our own checklist: no acknowledged write is lost',
+      'An append replaces the current version without checking it, so a concurrent append by another client is lost.',
+    source: "Concord's checklist: no acknowledged write is lost",
     edits: [
       {
         file: 'protocol/client/files/appending.ts',
@@ -108,8 +111,8 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'grown-chunk-without-its-beginning',
-    mistake: 'A chunk goes that no file has any more, though another one begins as it does.',
-    source: 'our own checklist: nothing that a reader needs is collected',
+    mistake: 'A chunk that no file refers to is removed although an appended chunk uses it as its prefix.',
+    source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [
       {
         file: 'node/files/chunk-store.ts',
@@ -120,8 +123,8 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'file-on-one-node',
-    mistake: 'A file is put when a single node has its bytes.',
-    source: 'our own checklist: any one node may be lost',
+    mistake: 'A file is committed when only one node has its contents.',
+    source: "Concord's checklist: the cluster survives the loss of any one node",
     edits: [
       { file: SPREADING, before: 'const needed = Math.min(2, members.length);', after: 'const needed = 1;' },
       {

@@ -18,7 +18,8 @@ const SESSION = 'protocol/client/session/session.ts';
 const WHO_HOLDS: readonly Mutation[] = [
   {
     name: 'lock-granted-to-an-expired-waiter',
-    mistake: 'The waits of a session that ended stay in line: the lock is given to nobody, for good.',
+    mistake:
+      'The requests of an ended session stay in the wait queue, so the lock is granted to a dead session and never released.',
     source: 'etcd issues 9921 and 11456: a waiter is granted the lock after its lease has expired',
     edits: [
       {
@@ -30,8 +31,8 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'locks-kept-when-the-session-ends',
-    mistake: 'What a session holds outlives it: a client that dies takes its locks along.',
-    source: 'RedLock.net issue 68: some 35 orphan locks, one a week old',
+    mistake: 'Locks outlive their session, so the locks of a dead client are never released.',
+    source: 'RedLock.net issue 68: about 35 orphaned locks, one of them a week old',
     edits: [
       {
         file: ENDING,
@@ -42,8 +43,8 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'lock-granted-by-the-first-of-several',
-    mistake: 'A request for several locks is granted once the first of them is free.',
-    source: 'our own checklist: all of them or none',
+    mistake: 'A request for several locks is granted as soon as the first of them is free.',
+    source: "Concord's checklist: a request gets all of its locks or none",
     edits: [
       {
         file: GRANTING,
@@ -54,14 +55,15 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'two-updaters-at-once',
-    mistake: 'Mode u goes with mode u: two that read and mean to write go on from the same value.',
+    mistake:
+      'Update mode is compatible with itself, so two owners can read the same value and both intend to write it.',
     source: 'VMS distributed lock manager: protected write excludes itself',
     edits: [{ file: MODES, before: '[LOCK_MODES.u]: [UPDATE, EXCLUSIVE]', after: '[LOCK_MODES.u]: [EXCLUSIVE]' }],
   },
   {
     name: 'lock-released-by-another-owner',
-    mistake: 'A release counts whoever it comes from: a late one ends the hold of the next owner.',
-    source: 'Redis documentation, SET NX without a random value: a client removes a lock that is not its own',
+    mistake: "A release does not check the owner, so a late release ends the next owner's hold.",
+    source: "Redis documentation, SET NX without a random value: a client removes another client's lock",
     edits: [
       {
         file: ENDING,
@@ -72,8 +74,8 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'lock-delay-ignored',
-    mistake: 'A lock whose holder died is free at once, whatever delay its holder asked for.',
-    source: 'Chubby, Burrows 2006: lock-delay for those who cannot check sequencers',
+    mistake: 'A lock whose holder died is freed immediately, ignoring the lock delay that the holder requested.',
+    source: 'Chubby, Burrows 2006: lock-delay for servers that cannot check sequencers',
     edits: [
       {
         file: ENDING,
@@ -84,7 +86,7 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'hold-ends-without-a-word',
-    mistake: 'A hold that lasted for too long is ended, and its holder never hears of it.',
+    mistake: 'A hold that exceeds its time limit is ended without notifying its holder.',
     source: 'etcd issue 6127: no way to know that the lock is lost',
     edits: [
       {
@@ -96,8 +98,8 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'hold-lengthened-by-acquiring-again',
-    mistake: 'Who acquires again what it holds for a while at most holds it for good.',
-    source: 'our own checklist: a grant that ends by itself is not lengthened by one on top of it',
+    mistake: 'Reacquiring a time-limited hold removes its time limit.',
+    source: "Concord's checklist: a reentrant acquire does not extend a time-limited hold",
     edits: [
       {
         file: GRANTING,
@@ -111,14 +113,16 @@ const WHO_HOLDS: readonly Mutation[] = [
 const WHO_WAITS: readonly Mutation[] = [
   {
     name: 'cancelled-waiter-still-granted',
-    mistake: 'A request that was given up stays in line, and is given the lock when nobody waits for that any more.',
+    mistake:
+      'A cancelled request stays in the wait queue, and is granted the lock although its caller is no longer waiting.',
     source: 'Jepsen, etcd lock test: the lock of a client that timed out is held until its lease expires',
     edits: [{ file: LOCKS, before: '      this.granting.leave(request, at.time);\n', after: '' }],
   },
   {
     name: 'queue-not-scanned-after-a-time-out',
-    mistake: 'Who gives up leaves the line and nobody looks at those behind: they wait though nothing keeps them.',
-    source: 'PostgreSQL, lmgr README: a waiter that leaves may have blocked others softly',
+    mistake:
+      'The wait queue is not rescanned when a waiter leaves, so later waiters keep waiting although nothing blocks them.',
+    source: 'PostgreSQL, lmgr README: a waiter that leaves may have soft-blocked others',
     edits: [
       {
         file: GRANTING,
@@ -129,8 +133,8 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'queue-not-scanned-after-a-downgrade',
-    mistake: 'A lock that is made weaker lets nobody in before it is released.',
-    source: 'our own checklist: down at once, and the queue is looked at',
+    mistake: 'Downgrading a lock does not grant it to compatible waiters until it is released.',
+    source: "Concord's checklist: a downgrade is immediate and rescans the wait queue",
     edits: [
       {
         file: GRANTING,
@@ -141,9 +145,10 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'lock-barged-past-an-earlier-waiter',
-    mistake: 'Whoever goes with the holders gets the lock, whoever waits: sharers starve one who wants it alone.',
+    mistake:
+      'A request that is compatible with the holders bypasses the wait queue, so shared requests starve an exclusive request.',
     source:
-      'PostgreSQL, ProcSleep: granted if it conflicts with no waiting request either; Hazelcast locks are not fair',
+      'PostgreSQL, ProcSleep: a request must not conflict with any waiting request either; Hazelcast locks are not fair',
     edits: [
       {
         file: GRANTING,
@@ -154,7 +159,7 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'conversion-waits-behind-all',
-    mistake: 'Who wants more of what it holds stands behind those who wait for what it holds.',
+    mistake: "An upgrade request is queued after waiters that are blocked by the upgrading owner's own hold.",
     source: 'VMS distributed lock manager: the conversion queue is served before the waiting queue',
     edits: [
       {
@@ -167,8 +172,8 @@ const WHO_WAITS: readonly Mutation[] = [
   {
     name: 'upgrade-loser-not-refused',
     mistake:
-      'The second of two that share a lock waits to have it alone as the first does: a way to lose time for both.',
-    source: 'curator issue 1138: a reader that wants the write lock waits for ever',
+      'If two shared holders both request an upgrade, the second request waits instead of being rejected, which delays both.',
+    source: 'curator issue 1138: a reader that requests the write lock waits forever',
     edits: [
       {
         file: ASKING,
@@ -179,7 +184,8 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'deadlock-not-looked-for-through-the-line',
-    mistake: 'Only holders count as being in the way: a circle through one who stands before in line is not found.',
+    mistake:
+      'Deadlock detection follows only holders, so it misses a cycle through an earlier request in the wait queue.',
     source: 'PostgreSQL, lmgr README: soft edges',
     edits: [
       {
@@ -191,8 +197,9 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'deadlock-not-looked-for-when-upgrading',
-    mistake: 'An owner that has one request is said to be waited for by nobody, though it holds what others want.',
-    source: 'our own checklist: a circle is found in the entry that closes it',
+    mistake:
+      'Deadlock detection skips an owner that has a single request, although that owner holds a lock that others wait for.',
+    source: "Concord's checklist: a cycle is detected by the log entry that closes it",
     edits: [
       {
         file: DEADLOCK,
@@ -203,8 +210,9 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'deadlock-takes-the-oldest',
-    mistake: 'The owner that has waited and worked longest gives way: it may never come to an end.',
-    source: 'Rosenkrantz, Stearns and Lewis 1978: the younger one gives way, and grows older by that',
+    mistake: 'Deadlock resolution chooses the oldest owner as the victim, so that owner may never finish.',
+    source:
+      'Rosenkrantz, Stearns and Lewis 1978: the younger transaction is aborted, and keeps its age when it retries',
     edits: [
       {
         file: DEADLOCK,
@@ -215,7 +223,7 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'permits-lost-with-the-session',
-    mistake: 'The permits of a session that ended never come back.',
+    mistake: 'The semaphore permits of an ended session are never released.',
     source: 'curator issue 1112: permits are not returned when the connection is lost',
     edits: [
       {
@@ -227,8 +235,8 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'permits-barged-past-an-earlier-waiter',
-    mistake: 'Permits go to whoever asks while some are free: one that wants several never gets them.',
-    source: 'Java, Semaphore: without fairness permits are taken past those who wait',
+    mistake: 'Free permits go to any new request ahead of the wait queue, so a request for several permits starves.',
+    source: 'Java, Semaphore: without fairness, a thread can take permits ahead of waiting threads',
     edits: [
       {
         file: SEMAPHORES,
@@ -242,7 +250,8 @@ const WHO_WAITS: readonly Mutation[] = [
 const TOKENS: readonly Mutation[] = [
   {
     name: 'token-not-raised-on-re-grant',
-    mistake: 'Who gets a lock out of the line has the token of the one before: nobody can tell the two apart.',
+    mistake:
+      "A waiter that is granted a lock gets the previous holder's fencing token, so the two holders are indistinguishable.",
     source: 'Kleppmann 2016, How to do distributed locking: tokens increase with every grant',
     edits: [
       {
@@ -255,14 +264,14 @@ const TOKENS: readonly Mutation[] = [
   {
     name: 'token-not-raised-on-upgrade',
     mistake:
-      'Who makes a shared lock exclusive keeps the token that it shared: others that had it pass for the holder.',
-    source: 'our own checklist: a new token on entering mode x',
+      'An upgrade from shared to exclusive keeps the shared fencing token, so former shared holders can pass as the exclusive holder.',
+    source: "Concord's checklist: entering exclusive mode issues a new fencing token",
     edits: [{ file: GRANTING, before: 'if (mode === EXCLUSIVE) this.state.renew(lock, index);', after: '' }],
   },
   {
     name: 'token-raised-on-acquiring-again',
     mistake:
-      'An owner that acquires again what it holds gets a new token, and is fenced from what it began with the old one.',
+      "A reentrant acquire issues a new fencing token, so the owner's own requests with the old token are rejected.",
     source: 'Hazelcast FencedLock: a reentrant acquire returns the same fence',
     edits: [
       {
@@ -274,8 +283,8 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'fence-checked-after-the-command-ran',
-    mistake: 'A command with an old token is refused when it is done already.',
-    source: 'our own checklist: refused, and nothing is done',
+    mistake: 'A command with a stale fencing token is rejected only after it has been executed.',
+    source: "Concord's checklist: a rejected command has no effect",
     edits: [
       {
         file: MACHINE,
@@ -289,9 +298,8 @@ const TOKENS: readonly Mutation[] = [
   {
     name: 'fenced-read-does-not-raise-the-mark',
     mistake:
-      'A token counts as seen only when something is written with it: what was read by then is overwritten by one before.',
-    source:
-      'our own checklist: a fenced read is fenced as a write is; the storage check of Kleppmann 2016 is for writes alone',
+      'Only writes raise the highest seen fencing token, so a former holder can overwrite a value that the new holder has already read.',
+    source: "Concord's checklist: reads are fenced like writes; the storage check of Kleppmann 2016 covers only writes",
     edits: [
       {
         file: MACHINE,
@@ -304,8 +312,9 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'fence-mark-dropped-too-early',
-    mistake: 'The mark of a lock is forgotten while a token above the floor and below the mark may still come.',
-    source: 'our own checklist: only marks below the floor go',
+    mistake:
+      "A lock's highest seen fencing token is discarded while an older token above the low-water mark can still arrive.",
+    source: "Concord's checklist: only tokens below the low-water mark are discarded",
     edits: [
       {
         file: FENCES,
@@ -316,16 +325,18 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'fence-floor-above-a-living-token',
-    mistake: 'The floor does not look at locks that are held: who holds one for long is fenced out.',
-    source: 'our own checklist: the floor is the lowest token held',
+    mistake:
+      'The low-water mark of fencing tokens ignores locks that are still held, so a long-time holder is fenced out.',
+    source: "Concord's checklist: the low-water mark is the lowest token of any held lock",
     edits: [
       { file: LOCKS, before: 'return Math.min(this.state.lowestToken(), applied + 1);', after: 'return applied + 1;' },
     ],
   },
   {
     name: 'fence-refuses-the-same-token-again',
-    mistake: 'A token that was seen is too old for the next command: a holder can do one thing only.',
-    source: 'our own checklist: refused if less than the mark',
+    mistake:
+      'A fencing token is rejected as stale once it has been seen, so a holder can send only one fenced command.',
+    source: "Concord's checklist: a token is rejected only if it is lower than the highest seen token",
     edits: [
       { file: FENCES, before: 'if (token < mark || token < floor)', after: 'if (token <= mark || token < floor)' },
     ],
@@ -336,16 +347,17 @@ const LIBRARY: readonly Mutation[] = [
   {
     name: 'holder-not-told-when-its-lease-ends',
     mistake:
-      'The library notices that the session may have ended and tells nobody: a holder goes on beside the next one.',
-    source: 'etcd issue 10811 and consul issue 9788: two holders, the first has not heard of its loss',
+      'The client library does not notify lock holders when their session may have ended, so a holder keeps working concurrently with the next holder.',
+    source: 'etcd issue 10811 and consul issue 9788: two holders, because the first was not notified of its loss',
     edits: [
       { file: SESSION, before: '    for (const watcher of this.#watchers) watcher.sessionInDanger?.();\n', after: '' },
     ],
   },
   {
     name: 'signal-not-aborted-on-loss',
-    mistake: 'A handle says that it is lost and its signal does not: whoever listens works on.',
-    source: 'consuldotnet issue 4: no event for a lock that is lost',
+    mistake:
+      'A lock handle is marked as lost but its abort signal does not fire, so code that watches the signal keeps working.',
+    source: 'consuldotnet issue 4: no event for a lost lock',
     edits: [
       {
         file: CLAIMS,
@@ -356,20 +368,22 @@ const LIBRARY: readonly Mutation[] = [
   },
   {
     name: 'late-grant-not-released',
-    mistake: 'A grant that comes when its caller has given up is not given back: the lock is held by nobody.',
-    source: 'Jepsen, etcd lock test: locks go unavailable after a client has timed out',
+    mistake: 'A grant that arrives after its call was cancelled is not released, so the lock stays held with no user.',
+    source: 'Jepsen, etcd lock test: locks become unavailable after a client has timed out',
     edits: [{ file: CLAIMS, before: 'whenSure, { late: giveBack });', after: 'whenSure, {});' }],
   },
   {
     name: 'lost-locks-not-released',
-    mistake: 'What is lost because the session was in danger is not released: should the session live, nobody gets it.',
+    mistake:
+      'Locks that are reported lost because the session was suspended are not released, so they stay held if the session survives.',
     source: 'consul issue 4902: "Lock already held" after an outage',
     edits: [{ file: CLAIMS, before: '    for (const claim of claims) claim.giveBack();\n', after: '' }],
   },
   {
     name: 'grant-believed-while-the-session-is-in-danger',
-    mistake: 'A grant that arrives when the session may have ended by now is handed out as if it were sure.',
-    source: 'etcd issue 11456: the lease is not looked at after the wait',
+    mistake:
+      'A grant that arrives while the session is suspended is returned to the caller as if the lease were valid.',
+    source: 'etcd issue 11456: the lease is not checked after the wait',
     edits: [
       {
         file: CLAIMS,
@@ -380,8 +394,8 @@ const LIBRARY: readonly Mutation[] = [
   },
   {
     name: 'release-given-up-with-its-caller',
-    mistake: 'A release whose caller has no more time is not sent again: the lock stays held.',
-    source: 'Jepsen, etcd lock test: unlock may time out as well',
+    mistake: "A release is not retried after its caller's timeout, so the lock stays held.",
+    source: 'Jepsen, etcd lock test: unlock can also time out',
     edits: [
       {
         file: CLAIMS,

@@ -9,8 +9,9 @@ const QUEUES = 'node/services/queues/queues.ts';
 export const QUEUE_MISTAKES: readonly Mutation[] = [
   {
     name: 'outcome-not-kept',
-    mistake: 'What a waiting command came to is told once and not kept: with the connection the message is lost.',
-    source: 'our own checklist: an outcome is kept until it is confirmed',
+    mistake:
+      'The outcome of a blocked command is sent once and not cached, so the message is lost if the connection drops.',
+    source: "Concord's checklist: an outcome is cached until the client confirms it",
     edits: [
       {
         file: LANES,
@@ -21,8 +22,9 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'waiter-served-twice',
-    mistake: 'Who is handed a message stays in the line: the next message goes to it too, and nowhere.',
-    source: 'our own checklist: whoever is served leaves the line',
+    mistake:
+      'A waiter stays in the wait queue after it gets a message, so the next message is also delivered to it and lost.',
+    source: "Concord's checklist: a waiter that is served leaves the wait queue",
     edits: [
       {
         file: QUEUES,
@@ -33,8 +35,9 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'message-handed-to-an-ended-session',
-    mistake: 'The waits of a session that ended stay in the line: messages are handed to nobody and lost.',
-    source: 'Jepsen: a waiter looks at its session again after waiting',
+    mistake:
+      'The waiters of an ended session stay in the wait queue, so messages are delivered to a dead session and lost.',
+    source: 'Jepsen: a waiter must check its session again after waiting',
     edits: [
       {
         file: QUEUES,
@@ -45,8 +48,9 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'abandoned-wait-still-served',
-    mistake: 'A wait that was given up stays in the line: a message is handed to a caller who is gone.',
-    source: 'our own checklist: whoever gives up leaves the line in the same entry',
+    mistake:
+      'A cancelled waiter stays in the wait queue, so a message is delivered to a caller that is no longer waiting.',
+    source: "Concord's checklist: the log entry that cancels a waiter also removes it from the wait queue",
     edits: [
       {
         file: MACHINE,
@@ -57,8 +61,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'second-message-given-first',
-    mistake: 'Of several messages the second one is given before the first: the queue is not first in, first out.',
-    source: 'our own checklist: first in, first out',
+    mistake: 'The second message of a queue is delivered before the first, which violates FIFO order.',
+    source: "Concord's checklist: messages are delivered in FIFO order",
     edits: [
       {
         file: BACKLOG,
@@ -69,14 +73,14 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'state-machine-reads-the-clock',
-    mistake: 'A replica notes its own time in replicated state: no two replicas have the same.',
+    mistake: 'Each replica stores its local clock reading in replicated state, so the replicas diverge.',
     source: 'etcd 3.5: members whose data differ; state machine replication, Schneider 1990',
     edits: [{ file: 'node/services/sessions.ts', before: 'opened: at.time }', after: 'opened: performance.now() }' }],
   },
   {
     name: 'wait-never-runs-out',
-    mistake: 'Time alone brings no entry about: a dequeue from a queue in which nothing happens waits for ever.',
-    source: 'our own checklist: cluster time passes though nobody writes',
+    mistake: 'The leader proposes no entry when only time passes, so a dequeue from an idle queue never times out.',
+    source: "Concord's checklist: cluster time advances even without writes",
     edits: [
       {
         file: 'node/replicas/replica.ts',
@@ -87,8 +91,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'queue-taken-by-any-shard',
-    mistake: 'A shard takes messages for a queue that lives elsewhere: they are acknowledged, and nobody finds them.',
-    source: 'our own checklist: a name says where its queue is, and nothing else does',
+    mistake: 'A shard accepts messages for a queue of another shard, so they are acknowledged but never delivered.',
+    source: "Concord's checklist: a queue's name alone determines its shard",
     edits: [
       {
         file: 'node/shards/queue-shards.ts',
@@ -99,8 +103,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'loan-kept-when-given-up',
-    mistake: 'What a dequeue took stays with it when its caller gives it up: nobody ever gets the message.',
-    source: 'our own checklist: what was not returned is still the queue’s',
+    mistake: 'The message of a cancelled dequeue stays reserved for it, so the message is never delivered.',
+    source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [
       {
         file: QUEUES,
@@ -111,8 +115,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'loan-lost-with-its-session',
-    mistake: 'A message whose taker died before it confirmed goes with the session.',
-    source: 'our own checklist: no acknowledged message is lost',
+    mistake: "A message is deleted if its consumer's session ends before confirming the delivery.",
+    source: "Concord's checklist: no acknowledged message is lost",
     edits: [
       {
         file: QUEUES,
@@ -123,8 +127,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'confirmed-message-comes-back',
-    mistake: 'What a session has confirmed still counts as lent when it ends: somebody else gets it too.',
-    source: 'our own checklist: a message that was returned is its caller’s alone',
+    mistake: 'A confirmed delivery is treated as unconfirmed, so the message is also delivered to another consumer.',
+    source: "Concord's checklist: a message that dequeue has returned belongs only to that caller",
     edits: [
       {
         file: QUEUES,
@@ -135,9 +139,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'given-up-message-confirmed',
-    mistake:
-      'The library takes a dequeue for done that was given up and is answered with a message: the message is gone.',
-    source: 'our own checklist: what was not returned is still the queue’s',
+    mistake: 'The client library confirms a message that arrives for a cancelled dequeue, so the message is lost.',
+    source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [
       {
         file: 'protocol/client/session/lane.ts',

@@ -7,16 +7,15 @@ const READS = 'node/raft/reads.ts';
 export const READ_MISTAKES: readonly Mutation[] = [
   {
     name: 'read-without-a-round',
-    mistake:
-      'A leader answers reads without asking whether it still leads: one that stood still answers from the past.',
-    source: 'thesis 6.4; redisraft issue 19, stale reads after a pause',
+    mistake: 'A leader serves reads without confirming its leadership, so a leader that was paused returns stale data.',
+    source: 'Raft thesis 6.4; redisraft issue 19, stale reads after a pause',
     edits: [{ file: READS, before: 'one.round > round || one.index < 0', after: 'one.index < 0' }],
   },
   {
     name: 'read-confirmed-by-an-older-round',
     mistake:
-      'A read is confirmed by a round that was sent before it arrived: its answers may have waited with it through a pause.',
-    source: 'etcd issue 20418: a heartbeat answered earlier confirmed a later read',
+      'A read is confirmed by a heartbeat round that was sent before the read arrived, so responses delayed by a pause confirm a stale read.',
+    source: 'etcd issue 20418: the response to an earlier heartbeat confirmed a later read',
     edits: [
       { file: 'node/raft/multi.ts', before: 'return this.#round + 1;', after: 'return Math.max(1, this.#round - 1);' },
     ],
@@ -24,8 +23,8 @@ export const READ_MISTAKES: readonly Mutation[] = [
   {
     name: 'read-before-a-commit-of-its-term',
     mistake:
-      'A new leader answers reads at the commit index it has heard of: it may be behind what its predecessor acknowledged.',
-    source: 'thesis 6.4, step 1; etcd issue 7331; tikv issue 9208',
+      'A new leader serves reads before committing an entry of its term, so it can miss writes that its predecessor acknowledged.',
+    source: 'Raft thesis 6.4, step 1; etcd issue 7331; tikv issue 9208',
     edits: [
       {
         file: READS,
@@ -36,9 +35,8 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'read-before-it-is-applied',
-    mistake:
-      'A confirmed read is answered from whatever is applied here: a follower that is behind answers from the past.',
-    source: 'thesis 6.4, step 4; etcd issue 3879',
+    mistake: 'A confirmed read is served before its read index is applied, so a lagging follower returns stale data.',
+    source: 'Raft thesis 6.4, step 4; etcd issue 3879',
     edits: [
       {
         file: 'node/replicas/pending-reads.ts',
@@ -49,8 +47,9 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'read-context-used-again',
-    mistake: 'Numbers of attempts to read come round after a few: the answer to an older attempt confirms a newer one.',
-    source: 'etcd issue 20418, mended by etcd/raft pull request 397',
+    mistake:
+      'ReadIndex request IDs wrap around after four requests, so the response to an older request confirms a newer one.',
+    source: 'etcd issue 20418, fixed by etcd/raft pull request 397',
     edits: [
       {
         file: 'node/groups/groups.ts',
@@ -62,8 +61,8 @@ export const READ_MISTAKES: readonly Mutation[] = [
   {
     name: 'follower-answers-by-itself',
     mistake:
-      'A follower answers reads at its own commit index, without asking the leader: it may have been cut off for long.',
-    source: 'Jepsen: stale reads of etcd 0.4 and Consul',
+      'A follower serves reads at its own commit index without querying the leader, so a partitioned follower returns stale data.',
+    source: 'Jepsen: stale reads in etcd 0.4 and Consul',
     edits: [
       {
         file: READS,
@@ -74,8 +73,8 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'forwarded-read-never-given-up',
-    mistake: 'Reads that were passed on to a leader that is gone are not asked again: they stand until their deadline.',
-    source: 'etcd issue 5214: waiting for an answer that never comes after a leader change',
+    mistake: 'Reads that were forwarded to a failed leader are not retried, so they block until their deadline.',
+    source: 'etcd issue 5214: waiting for a response that never comes after a leader change',
     edits: [
       {
         file: 'node/raft/state.ts',
@@ -88,8 +87,8 @@ export const READ_MISTAKES: readonly Mutation[] = [
   {
     name: 'lost-read-not-passed-on-again',
     mistake:
-      'A read that was lost on its way to the leader is not asked for again: while that leader stays, nobody answers it.',
-    source: 'our own simulator, seed 245',
+      'A forwarded read that was lost in the network is not resent, so it gets no response until the leader changes.',
+    source: "Concord's simulator, seed 245",
     edits: [{ file: HEARTBEAT, before: '  passOnAgain(s);\n', after: '' }],
   },
 ];

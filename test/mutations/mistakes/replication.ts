@@ -14,7 +14,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   {
     name: 'entry-of-an-old-term-counted',
     mistake:
-      'An entry of an earlier term is committed because a majority holds it: a later leader may still replace it.',
+      'An entry of an earlier term is committed because a majority has it, although a later leader can still replace it.',
     source: 'Raft paper, 5.4.2 and figure 8; LogCabin issue 44',
     edits: [
       {
@@ -26,7 +26,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'one-match-fewer-is-a-majority',
-    mistake: 'What one voter too few holds is committed, and a round that too few answered confirms reads.',
+    mistake: 'One voter fewer than a majority is enough to commit an entry or to confirm a read.',
     source: 'Raft paper, 5.3: replicated on a majority',
     edits: [
       {
@@ -38,14 +38,15 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'own-log-counted-before-its-sync',
-    mistake: 'The leader counts what it has appended, not what is on its disk: one follower and a power cut lose it.',
-    source: 'thesis 10.2.1: the leader counts itself only when its own write is durable',
+    mistake:
+      'The leader counts its own unsynced entries toward the quorum, so a power failure can lose an entry that only one follower has.',
+    source: 'Raft thesis 10.2.1: the leader counts itself only when its own write is durable',
     edits: [{ file: REPLICATION, before: 'id === s.self ? s.log.durable', after: 'id === s.self ? s.log.last' }],
   },
   {
     name: 'append-acknowledged-before-its-sync',
-    mistake: 'A follower answers an append when it has the entries in memory: a power cut takes what was committed.',
-    source: 'Raft paper, figure 2; etcd issue 14140; answers are held until the write is durable, etcd/raft MsgAppResp',
+    mistake: 'A follower acknowledges entries before they are synced, so a power failure loses committed entries.',
+    source: 'Raft paper, figure 2; etcd issue 14140; etcd/raft MsgAppResp: responses wait until the write is durable',
     edits: [
       { file: FOLLOWING, before: 'if (s.log.durable >= s.verified) acknowledge(s);', after: 'acknowledge(s);' },
       { file: FOLLOWING, before: 'Math.min(s.log.durable, s.verified);', after: 's.verified;' },
@@ -53,7 +54,8 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'commit-beyond-what-was-verified',
-    mistake: "A follower commits up to the end of its log, not of this message: the rest may differ from the leader's.",
+    mistake:
+      "A follower commits up to the end of its log instead of the end of the append, although the rest may differ from the leader's log.",
     source: 'Raft paper, figure 2: the index of the last new entry; copycat issue 265',
     edits: [
       {
@@ -68,8 +70,8 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   {
     name: 'heartbeat-commits-beyond-match',
     mistake:
-      "A heartbeat carries the leader's commit index as it is: a follower commits entries that it does not have, or others.",
-    source: 'etcd/raft: a heartbeat carries at most what the follower is known to hold',
+      "A heartbeat carries the leader's commit index uncapped, so a follower commits entries that differ from the leader's.",
+    source: "etcd/raft: a heartbeat's commit index is capped at the follower's match index",
     edits: [
       {
         file: HEARTBEAT,
@@ -86,7 +88,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'match-raised-by-a-rejection',
-    mistake: 'Where the logs could agree is taken for where they do: entries are committed that nobody else holds.',
+    mistake: 'The hint in a rejected append raises matchIndex, so the leader commits entries that no follower has.',
     source: 'Raft paper, 5.3: only a success raises matchIndex',
     edits: [
       {
@@ -99,7 +101,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   {
     name: 'next-falls-to-match',
     mistake:
-      'A late rejection takes nextIndex back behind what is known to agree: acknowledged entries are sent and cut again.',
+      'A late rejection lowers nextIndex to matchIndex or below, so acknowledged entries are resent and truncated.',
     source: 'etcd/raft pull request 149: nextIndex is above matchIndex',
     edits: [
       { file: PROGRESS, before: 'this.next = Math.max(next, this.match + 1);', after: 'this.next = next;' },
@@ -109,8 +111,8 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   {
     name: 'matching-entries-cut',
     mistake:
-      'Every append cuts the log behind its start, even where it agrees: a repeated one takes acknowledged entries.',
-    source: 'Raft paper, 5.3: only a conflict cuts',
+      "Every append truncates the follower's log, even without a conflict, so a duplicate append removes acknowledged entries.",
+    source: 'Raft paper, 5.3: only a conflict truncates the log',
     edits: [
       {
         file: FOLLOWING,
@@ -121,7 +123,8 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'conflict-kept',
-    mistake: "An entry that is there is kept even when its term differs: the log never becomes the leader's.",
+    mistake:
+      "A follower keeps an existing entry even if its term conflicts, so its log never matches the leader's log.",
     source: 'Raft paper, figure 2: an entry that conflicts is deleted with all that follow it',
     edits: [
       {
@@ -134,7 +137,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   {
     name: 'previous-term-not-compared',
     mistake:
-      'It is enough that there is an entry before those that are sent, of whatever term: logs with different pasts grow on.',
+      'A follower checks that the previous entry exists but not its term, so logs with different histories keep growing.',
     source: 'Raft paper, 5.3: the consistency check',
     edits: [
       {
@@ -147,15 +150,15 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   {
     name: 'append-of-an-older-term-taken',
     mistake:
-      'Appends of a deposed leader are taken as if they were of this term: they cut what its successor has committed.',
+      'A follower accepts appends from a deposed leader, which truncate entries that the new leader has committed.',
     source: 'Raft paper, figure 2: reply false if term < currentTerm',
     edits: [{ file: FOLLOWING, before: 'if (message.term < s.term) {', after: 'if (message.term < 0) {' }],
   },
   {
     name: 'verified-survives-its-term',
     mistake:
-      'What an earlier leader had verified counts for the next one: entries are acknowledged that it does not have.',
-    source: 'our own checklist: what was verified was verified by the leader of that term',
+      "The index up to which a follower's log matches the leader is not reset in a new term, so it acknowledges entries that the new leader lacks.",
+    source: "Concord's checklist: a log match is valid only for the leader of that term",
     edits: [
       { file: STATE, before: '  s.verified = 0;\n', after: '' },
       { file: ENTRIES, before: '  invariant(index > s.verified,', after: '  invariant(index > 0,' },
@@ -164,14 +167,14 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   {
     name: 'durable-survives-a-cut',
     mistake:
-      'The mark of what is durable stays when the entries behind it are cut: what replaces them is acknowledged unsynced.',
+      'The durable index is not lowered when the log is truncated, so the replacement entries are acknowledged before they are synced.',
     source: 'etcd/raft: the ABA race of asynchronous writes',
     edits: [{ file: LOG, before: '    this.#durable = Math.min(this.#durable, this.last);\n', after: '' }],
   },
   {
     name: 'write-under-way-survives-a-cut',
     mistake:
-      'A write that was under way when its entries were cut still proves them: what replaced them is acknowledged unsynced.',
+      'A disk write that was in flight during a truncation still marks its indexes durable, so the replacement entries are acknowledged before they are synced.',
     source: 'etcd/raft: the ABA race of asynchronous writes',
     edits: [
       {
@@ -183,14 +186,15 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'sync-proves-later-entries',
-    mistake: 'When a batch is durable all of the log counts as durable, also what was appended while it was written.',
-    source: 'group commit done wrong; our own checklist',
+    mistake:
+      'A completed write batch marks the whole log as durable, including entries that were appended during the write.',
+    source: "a common group commit bug; Concord's checklist",
     edits: [{ file: DURABILITY, before: 's.log.saved(save.last);', after: 's.log.saved(s.log.last);' }],
   },
   {
     name: 'lost-append-not-repeated',
     mistake:
-      'An append that a follower dropped is not sent again while the link is up: that follower never catches up.',
+      'An append that a follower dropped is not resent while the link stays up, so that follower never catches up.',
     source:
       'etcd/raft: a full window still lets a probe through; pyroscope issue 5518, heartbeats hide dead replication',
     edits: [

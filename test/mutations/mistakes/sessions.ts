@@ -11,8 +11,8 @@ const WATCH = 'node/leader/session-expiry.ts';
 export const SESSION_MISTAKES: readonly Mutation[] = [
   {
     name: 'retry-executed-again',
-    mistake: 'A command that ran is not found in the record when it is sent again: it runs twice.',
-    source: 'thesis 6.3; etcd issue 18424, a client that retries',
+    mistake: 'A retried command is not deduplicated, so it runs twice.',
+    source: 'Raft thesis 6.3; etcd issue 18424, a client that retries',
     edits: [
       {
         file: LANES,
@@ -24,8 +24,9 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'reply-not-kept',
-    mistake: 'That a command ran is kept, what it came to is not: a retry after a lost reply gets no answer.',
-    source: 'thesis 6.3: the record holds the response; our own checklist: the record survives restarts',
+    mistake:
+      'A command is recorded as executed but its response is not cached, so a retry after a lost response gets no result.',
+    source: "Raft thesis 6.3: the session stores the response; Concord's checklist: cached responses survive restarts",
     edits: [
       {
         file: LANES,
@@ -36,21 +37,23 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'reply-forgotten-one-early',
-    mistake: 'The reply behind the watermark goes too, which the client has not had yet: its retry gets no answer.',
+    mistake:
+      'The first unconfirmed response is discarded with the confirmed ones, so a retry of that command gets no result.',
     source: 'LogCabin: first outstanding RPC of a client',
     edits: [{ file: LANES, before: 'this.forget(lane, confirmed);', after: 'this.forget(lane, confirmed + 1);' }],
   },
   {
     name: 'gap-in-a-lane-not-refused',
     mistake:
-      'A command whose predecessor has not arrived runs at once: order is lost, and its record stands under another number.',
-    source: 'our own checklist: n runs only after n - 1',
+      'A command runs although its predecessor has not arrived, so ordering is lost and its response is cached under the wrong sequence number.',
+    source: "Concord's checklist: command n runs only after command n - 1",
     edits: [{ file: LANES, before: 'if (number > replies.last + 1)', after: 'if (number > replies.last + 1024)' }],
   },
   {
     name: 'ended-session-gets-a-lane-again',
-    mistake: 'A session without a lane is given one, whoever it is: what ran before the session was swept runs again.',
-    source: 'thesis 6.3: an expired client is refused, never registered again; LogCabin SESSION_EXPIRED',
+    mistake:
+      'Any session without a lane gets a new one, even an ended session, so commands from before its cleanup run again.',
+    source: 'Raft thesis 6.3: an expired client is rejected and never re-registered; LogCabin SESSION_EXPIRED',
     edits: [
       { file: COMMANDS, before: 'session === 0 || machine.hasLane(session)', after: 'session >= 0' },
       {
@@ -62,22 +65,21 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'unseen-session-refused',
-    mistake: 'A leader that has not heard of a session yet says that it has ended: a living client loses its session.',
-    source: 'our own checklist: a shard tells the dead from the unseen',
+    mistake: 'A shard leader that does not know a session yet reports it as ended, so a live client loses its session.',
+    source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
     edits: [{ file: COMMANDS, before: 'Math.max(session, machine.horizon)', after: 'Math.max(0, machine.horizon)' }],
   },
   {
     name: 'ended-session-served',
     mistake:
-      'A leader lets a session begin a lane although its own view shows that it has ended: it lives on for ever.',
-    source: 'thesis 6.3; Jepsen: locks of etcd sessions that had ended',
+      'A shard leader creates a lane for a session that it knows has ended, so the session stays usable forever.',
+    source: 'Raft thesis 6.3; Jepsen: etcd locks held by ended sessions',
     edits: [{ file: COMMANDS, before: 'if (this.#groups.sessions.alive(session))', after: 'if (session > 0)' }],
   },
   {
     name: 'unseen-session-swept',
-    mistake:
-      'A session that this node has not heard of yet is taken for one that has ended: lanes of living clients go.',
-    source: 'our own checklist: a shard tells the dead from the unseen',
+    mistake: 'A session that the node does not know yet is treated as ended, so the lanes of live clients are removed.',
+    source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
     edits: [
       { file: SWEEPER, before: 'if (id <= known && !', after: 'if (!' },
       { file: SWEEPER, before: 'sweepEntry(known, over)', after: 'sweepEntry(Math.max(known, ...over) + 1, over)' },
@@ -86,8 +88,8 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   {
     name: 'void-leaves-its-number-open',
     mistake:
-      'Giving a command up does not use its number: the lane stands still, or a late copy of the command runs after all.',
-    source: 'our own checklist: a number that was sent is closed before it is given up',
+      'Cancelling a command does not consume its sequence number, so the lane stalls or a delayed copy of the command still runs.',
+    source: "Concord's checklist: a sequence number that was sent must be consumed before its command is abandoned",
     edits: [
       {
         file: MACHINE,
@@ -98,8 +100,8 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'void-hides-what-ran',
-    mistake: 'Giving a command up is answered with a definite no, though it ran: the caller does it again.',
-    source: 'Maelstrom: definite errors are a promise',
+    mistake: 'Cancelling a command that has already run returns a definite error, so the caller repeats the command.',
+    source: 'Maelstrom: a definite error guarantees no effect',
     edits: [
       {
         file: MACHINE,
@@ -110,8 +112,9 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'lost-leadership-told-as-definite',
-    mistake: 'A leader that is deposed says of what it has proposed that it will not happen: its successor commits it.',
-    source: 'etcd issue 5214; Maelstrom: definite errors are a promise',
+    mistake:
+      'A deposed leader fails its proposed commands with a definite error, although its successor can commit them.',
+    source: 'etcd issue 5214; Maelstrom: a definite error guarantees no effect',
     edits: [
       {
         file: REPLICA,
@@ -123,8 +126,8 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   {
     name: 'waiters-outlive-leadership',
     mistake:
-      'Who waits for an index goes on waiting when leadership is lost: the command of another at that index answers.',
-    source: "the students' guide to Raft, 2016: an index is not a command",
+      'Requests keep waiting for their log index after leadership is lost, so they get the response of a different command at that index.',
+    source: "the Students' Guide to Raft, 2016: a log index does not identify a command",
     edits: [
       {
         file: REPLICA,
@@ -136,7 +139,7 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   {
     name: 'keepalive-not-confirmed',
     mistake:
-      'A leader acknowledges signs of life without asking whether it still leads: its successor ends the session meanwhile.',
+      'A leader acknowledges keepalives without confirming its leadership, while its successor expires the session.',
     source: 'etcd issue 15247: a deposed leader and its leases',
     edits: [
       {
@@ -148,14 +151,15 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'keepalive-acknowledged-while-ending',
-    mistake: 'A session whose end is on its way is told that it lives: it ends while its client is sure of it.',
-    source: 'etcd pull request 12531: a lease renewed and revoked at once',
+    mistake:
+      "A keepalive is acknowledged while the session's expiry is being committed, so the session ends while its client holds a valid lease.",
+    source: 'etcd pull request 12531: a lease renewed and revoked concurrently',
     edits: [{ file: WATCH, before: 'this.#ending.has(session) ||', after: 'false ||' }],
   },
   {
     name: 'ttl-counted-from-the-opening',
     mistake:
-      'A new leader counts TTLs from when sessions were opened, not from when it took over: living sessions end.',
+      "A new leader counts TTLs from each session's opening instead of from its own election, so live sessions expire.",
     source: 'etcd issue 9395 and Consul pull request 912: leases across a leader change',
     edits: [
       {
@@ -168,8 +172,9 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   {
     name: 'shard-kept-out-of-touch',
     mistake:
-      'A leader of shards that does not hear the leader of c keeps them, though others hear it: it serves sessions that have ended.',
-    source: 'our own checklist: a shard tells the dead from the living, wherever its leader is cut off',
+      "A shard leader that is cut off from the coordination group's leader keeps its shards although other nodes have contact, so it serves ended sessions.",
+    source:
+      "Concord's checklist: a shard distinguishes ended sessions from live ones, even if its leader is partitioned",
     edits: [
       {
         file: 'node/leader/out-of-touch.ts',

@@ -13,8 +13,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'bodies-read-from-the-old-space',
     mistake:
-      'Bodies of messages are read where the checkpoint stood at the start: since the last snapshot there is nothing any more.',
-    source: 'our own checklist: a new state is a new space',
+      'Message bodies are read from the key space that was current at startup, which is empty after a snapshot is installed.',
+    source: "Concord's checklist: each installed state has a new key space",
     edits: [
       {
         file: 'node/subsystems.ts',
@@ -26,8 +26,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'new-space-dropped-instead-of-the-old',
     mistake:
-      'What a snapshot replaces is looked up after it was replaced: its own rows are dropped, and a restart finds none.',
-    source: 'our own checklist: old and new are told apart before anything is dropped',
+      "The key space that a snapshot replaces is looked up after the replacement, so the snapshot's own rows are dropped and a restart finds none.",
+    source: "Concord's checklist: identify the old and new state before dropping anything",
     edits: [
       {
         file: CHECKPOINTS,
@@ -38,15 +38,15 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'old-space-not-dropped',
-    mistake: 'The rows that a snapshot has replaced stay where they are: the state store grows by one state with each.',
-    source: 'our own checklist: every buffer, queue and file has a limit',
+    mistake: 'The rows that a snapshot replaces are never dropped, so the state store grows with every snapshot.',
+    source: "Concord's checklist: every buffer, queue and file has a limit",
     edits: [{ file: CHECKPOINTS, before: '    if (before !== undefined) this.#drop(before.space);\n', after: '' }],
   },
   {
     name: 'space-used-for-two-snapshots',
     mistake:
-      'The first space behind those in force is taken for an empty one, while another snapshot is on its way into it.',
-    source: 'our own checklist: what is numbered is numbered once',
+      'The key space after the active ones is assumed to be free, although another snapshot is being received into it.',
+    source: "Concord's checklist: an ID is never allocated twice",
     edits: [
       {
         file: CHECKPOINTS,
@@ -58,7 +58,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'second-snapshot-fed-to-the-state-of-the-first',
     mistake:
-      'Only the first snapshot of a group finds an empty machine: rows that are not in the second one stay for ever.',
+      "The state machine is reset only for a Raft group's first snapshot, so rows that the second snapshot lacks remain forever.",
     source: 'hashicorp/raft: Restore has to discard all previous state',
     edits: [
       {
@@ -72,8 +72,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'conflicting-log-kept-behind-a-snapshot',
     mistake:
-      'A log that reaches beyond the snapshot is kept, whatever it holds at its last entry: what nobody committed follows what all did.',
-    source: 'Raft paper, figure 13: only if an entry has the same index and term is what follows it retained',
+      "Log entries after a snapshot are kept even if the log conflicts with the snapshot's last entry, so uncommitted entries follow committed state.",
+    source: "Raft paper, figure 13: later entries are retained only if an entry matches the snapshot's index and term",
     edits: [
       {
         file: RAFT_LOG,
@@ -85,8 +85,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'snapshot-taken-before-its-term-is-durable',
     mistake:
-      'A snapshot comes into force before the term of its leader is on the disk: after a power cut a deposed one is listened to.',
-    source: 'our own checklist: log and state store are in step by one order',
+      "A snapshot is installed before its leader's term is durable, so after a power failure the node follows a deposed leader.",
+    source: "Concord's checklist: one ordering rule keeps the log and the state store consistent",
     edits: [
       { file: RAFT_SNAPSHOTS, before: ' && s.durableTerm >= leaderTerm;', after: ';' },
       { file: RAFT_SNAPSHOTS, before: ' || s.durableTerm < leaderTerm ||', after: ' ||' },
@@ -95,8 +95,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'checkpoint-begun-while-a-snapshot-comes-into-force',
     mistake:
-      'A group is written down while it gets another state: the checkpoint holds a part of that, under the index of the old one.',
-    source: 'our own checklist: one state of a group comes into the state store at a time',
+      "A checkpoint starts while a snapshot is being installed, so it stores part of the new state under the old state's index.",
+    source: "Concord's checklist: only one state of a Raft group is written to the state store at a time",
     edits: [
       {
         file: CHECKPOINTS,
@@ -107,8 +107,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'rows-of-a-snapshot-taken-with-a-gap',
-    mistake: 'Rows that come after some were lost are taken as the next ones: the state has a hole.',
-    source: 'TCP and whoever builds on less: what is behind a gap has to wait',
+    mistake: 'A snapshot chunk is accepted although earlier chunks were lost, so the installed state lacks rows.',
+    source: 'TCP and other reliable transports: data after a gap must wait',
     edits: [
       {
         file: RECEIVER,
@@ -120,8 +120,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'sessions-looked-for-in-the-old-state',
     mistake:
-      'After a snapshot of `c` the node goes on looking at the sessions of the state before: living ones are swept and ended ones served.',
-    source: 'our own checklist: whoever looks on is told where the new state is',
+      'After a snapshot of the coordination group, the node still reads sessions from the old state, so it removes live sessions and serves ended ones.',
+    source: "Concord's checklist: every reader of a replaced state must switch to the new state",
     edits: [
       {
         file: 'node/groups/state-machines.ts',
@@ -133,20 +133,23 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'repair-in-the-term-on-its-disk',
     mistake:
-      'A damaged member goes on in the term that it finds: a leader commits with it what another, elected by its lost vote, overrides.',
-    source: 'protocol-aware recovery, FAST 2018: who lost its hard state must not act in terms that it was in',
+      'A corrupt member continues in the term on its disk, so it helps an old leader commit entries that a leader elected with its lost vote overwrites.',
+    source:
+      'protocol-aware recovery, FAST 2018: a node that lost its hard state must not act in terms that it took part in',
     edits: [{ file: RAFT_REPAIR, before: 'follow(s, Math.max(term, s.term),', after: 'follow(s, s.term,' }],
   },
   {
     name: 'repair-after-hearing-one-member',
-    mistake: 'A damaged member begins when one other has told its term: the one that it had voted for may be the next.',
+    mistake:
+      "A corrupt member starts its repair after learning only one peer's term, although it may have voted for another peer in a later term.",
     source: 'protocol-aware recovery, FAST 2018',
     edits: [{ file: REPAIR, before: '    if (this.unheard.length > 0) return;\n', after: '' }],
   },
   {
     name: 'repair-over-before-its-target',
-    mistake: 'A damaged member votes again as soon as it follows: it helps to elect one that lacks what was committed.',
-    source: 'protocol-aware recovery, FAST 2018: a lost log must not be taken for an empty one',
+    mistake:
+      'A corrupt member votes again before it has caught up, so it can help elect a leader that lacks committed entries.',
+    source: 'protocol-aware recovery, FAST 2018: a lost log must not be treated as an empty log',
     edits: [
       {
         file: RAFT_REPAIR,
@@ -158,8 +161,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'match-of-a-damaged-member-believed',
     mistake:
-      'What a member acknowledged before it lost its log counts for ever: entries are committed that it does not have.',
-    source: 'Raft paper: matchIndex never falls, because a member never forgets',
+      'The leader keeps the match index of a member that lost its log, so it commits entries that the member no longer has.',
+    source: 'Raft paper: matchIndex never decreases, because members never lose their logs',
     edits: [
       {
         file: 'node/raft/replication.ts',
@@ -170,7 +173,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'vote-given-under-repair',
-    mistake: 'A damaged member votes like any other: for one that lacks what it held itself.',
+    mistake:
+      'A member under repair votes normally, so it can elect a candidate that lacks entries which the member had acknowledged.',
     source: 'protocol-aware recovery, FAST 2018',
     edits: [
       {
@@ -183,8 +187,8 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   {
     name: 'repair-not-written-down',
     mistake:
-      'A member that is under repair forgets it with the power: it comes back as one that is whole, and holds half.',
-    source: 'our own checklist: a promise to hold back outlives a restart',
+      'The repair flag is not persisted, so after a power failure a partly repaired member restarts as if it were healthy.',
+    source: "Concord's checklist: the obligation not to vote must survive a restart",
     edits: [
       {
         file: 'node/startup/open-data.ts',

@@ -12,8 +12,8 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'batch-not-synced',
     mistake:
-      'A batch counts as durable when it is written: the power of all nodes fails, and what was acknowledged is gone.',
-    source: 'etcd issue 14140; redis and others before they learned to sync',
+      'A write batch counts as durable without a sync, so acknowledged entries are lost if all nodes lose power.',
+    source: 'etcd issue 14140; early versions of Redis and other systems that did not sync',
     edits: [
       { file: SEGMENT, before: '{ exclusive: true, durable: true, direct: true }', after: '{ exclusive: true }' },
       { file: SEGMENT, before: '{ durable: true }', after: '{}' },
@@ -22,8 +22,8 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'failed-sync-tried-again',
     mistake:
-      'A sync that failed is made again and succeeds: the system has dropped what the first one should have written.',
-    source: 'PostgreSQL and its failed syncs, 2018; cockroach issue 37102',
+      'A failed sync is retried and succeeds, although the kernel has dropped the data that the first sync should have written.',
+    source: "PostgreSQL's fsync failures, 2018; cockroach issue 37102",
     edits: [
       {
         file: LOG,
@@ -36,12 +36,12 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'only-sync-retried-on-full-disk',
     mistake:
-      'After ENOSPC only the sync is repeated, not the write: the batch is acknowledged, but a power cut loses it.',
+      'After ENOSPC only the sync is retried, not the write, so the batch is acknowledged but lost in a power failure.',
     test: {
       file: 'test/unit/log-copy-on-write.test.ts',
       title: 'acknowledges an append only once it is durable, after a sync lacked space',
     },
-    source: 'PostgreSQL and its failed syncs, 2018',
+    source: "PostgreSQL's fsync failures, 2018",
     edits: [
       {
         file: LOG,
@@ -53,9 +53,9 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'torn-batch-left-behind',
     mistake:
-      'What a torn batch has left is not cleared: it stands behind the next, shorter one and is taken for damage.',
+      'The remains of a torn write batch are not zeroed, so they follow the next, shorter batch and are mistaken for corruption.',
     test: { file: 'test/unit/log-recovery.test.ts', title: 'keeps exactly the batches before, wherever it was cut' },
-    source: 'etcd: the tail of the log is zeroed before it is written on',
+    source: 'etcd: the tail of the log is zeroed before new writes',
     edits: [
       {
         file: RECOVER,
@@ -66,8 +66,8 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'torn-tail-cut-too-far',
-    mistake: 'With a torn batch the last whole one is cut too, which has been acknowledged.',
-    source: 'our own checklist: what is cut must be sure not to have been acknowledged',
+    mistake: 'Truncating a torn write batch also removes the last complete batch, which was acknowledged.',
+    source: "Concord's checklist: only data that was certainly not acknowledged can be truncated",
     edits: [
       {
         file: SCAN,
@@ -83,8 +83,8 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'rot-taken-for-a-torn-tail',
     mistake:
-      'A damaged batch is cut off as if it had never been whole, with all that follows: acknowledged entries are gone.',
-    source: 'NATS: acknowledged messages lost to a damaged record; etcd issue 22442',
+      'A corrupt write batch is treated as torn and truncated with all later batches, so acknowledged entries are lost.',
+    source: 'NATS: acknowledged messages lost after a corrupt record; etcd issue 22442',
     edits: [
       {
         file: SCAN,
@@ -96,8 +96,8 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'records-not-checked',
-    mistake: 'The check of a record is not compared: damaged bytes are applied as commands, on one node of three.',
-    source: 'protocol-aware recovery, FAST 2018: what goes wrong in systems that trust their disk',
+    mistake: 'The checksum of a log record is not verified, so one node applies corrupt bytes as commands.',
+    source: 'protocol-aware recovery, FAST 2018: failures of systems that trust their disks',
     edits: [
       {
         file: RECORD,
@@ -110,8 +110,8 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'new-segment-not-in-its-folder',
     mistake:
-      'A new segment is synced but not the folder that names it: a power cut takes the file and all that was written to it.',
-    source: 'hashicorp/raft-wal: file and folder are synced',
+      'A new segment is synced but its directory is not, so a power failure loses the file and all of its entries.',
+    source: 'hashicorp/raft-wal: both the file and its directory are synced',
     edits: [
       {
         file: SEGMENT,
@@ -126,8 +126,8 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'recovered-batch-not-made-durable',
     mistake:
-      'What is found after a kill is taken as durable, though its sync was never over: acknowledged, then lost with the power.',
-    source: 'our own checklist: a process that dies between write and sync leaves its bytes in the page cache',
+      'A write batch that is recovered after a process crash counts as durable although it was never synced, so it is acknowledged and then lost in a power failure.',
+    source: "Concord's checklist: a process that dies between write and sync leaves its data in the page cache",
     edits: [
       {
         file: RECOVER,
@@ -139,7 +139,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'replay-keeps-what-was-cut',
     mistake:
-      'On replay the first entry of an index wins: after a restart what a leader had cut is back in place of its own.',
+      "Replay keeps the first entry for each index, so after a restart truncated entries take the place of the leader's entries.",
     source: 'etcd issue 22442: replay that does not repeat every truncation',
     edits: [
       {
@@ -152,7 +152,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   {
     name: 'replay-brings-back-a-stale-tail',
     mistake:
-      'On replay a shorter new end of the log leaves what stood behind it: ghost entries, a wrong vote, committed loss.',
+      'Replay keeps the old entries after a shorter replacement, so ghost entries cause wrong votes and the loss of committed entries.',
     source: 'etcd issue 22442: ghost entries after a truncation',
     edits: [
       {
@@ -172,7 +172,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'older-hard-state-wins',
-    mistake: 'On replay the first hard state of a group counts and not the last: term and vote go back.',
+    mistake: "Replay uses a Raft group's first hard state instead of its last, so the term and vote regress.",
     source: 'Raft paper, figure 2: currentTerm increases monotonically',
     edits: [
       {

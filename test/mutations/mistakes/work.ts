@@ -13,7 +13,7 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   {
     name: 'old-receipt-counts',
     mistake:
-      'A worker that has lost its message acknowledges it while another one has it: if that one fails, the job is lost.',
+      'An ack with a stale receipt is accepted while another worker has the message, so the job is lost if that worker fails.',
     source: 'NATS: the acknowledgement of the first consumer will be considered',
     edits: [
       {
@@ -25,7 +25,7 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'worker-has-it-for-ever',
-    mistake: 'Nothing wakes when the time of a worker is up: what it forgot comes to nobody.',
+    mistake: 'Visibility timeouts never fire, so a message that a worker abandons is never redelivered.',
     source: 'nats-server#7680: messages that are stuck',
     edits: [
       {
@@ -37,8 +37,9 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'extension-forgotten',
-    mistake: 'A worker is told that it has more time, and the message goes to another one when the first time is up.',
-    source: 'OptimalBits/bull: stalled jobs that are done twice',
+    mistake:
+      'An extension of the visibility timeout is acknowledged but ignored, so the message is redelivered at the original deadline.',
+    source: 'OptimalBits/bull: stalled jobs that are processed twice',
     edits: [
       {
         file: DISPATCH,
@@ -49,8 +50,9 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'late-acknowledgement-ignored',
-    mistake: 'A worker whose time was up is told that its message is done, and the next one gets it all the same.',
-    source: 'our own checklist: nothing is delivered after its acknowledgement',
+    mistake:
+      'An ack after the visibility timeout reports success but does not remove the message, so the message is redelivered.',
+    source: "Concord's checklist: no message is delivered after its acknowledgement",
     edits: [
       {
         file: ORDERS,
@@ -61,8 +63,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'released-message-lost',
-    mistake: 'What a worker gives back without a failure is gone.',
-    source: 'our own checklist: no worker takes a job along',
+    mistake: 'A message that a worker releases without a failure is deleted instead of requeued.',
+    source: "Concord's checklist: no worker can cause a job to be lost",
     edits: [
       {
         file: ORDERS,
@@ -73,8 +75,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'effects-without-their-acknowledgement',
-    mistake: 'A worker that has lost its message produces what was to come of it all the same.',
-    source: 'our own checklist: done as a whole or not at all',
+    mistake: 'A transactional ack with a stale receipt still produces its follow-up messages.',
+    source: "Concord's checklist: a transactional ack is atomic",
     edits: [
       {
         file: ORDERS,
@@ -85,14 +87,14 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'effects-of-what-was-done',
-    mistake: 'The acknowledgement of a message that is gone produces once more what has come of it.',
-    source: 'a bug of ours',
+    mistake: 'A transactional ack of an already completed message produces its follow-up messages again.',
+    source: 'a past Concord bug',
     edits: [{ file: ORDERS, before: '      if (judged.spot === undefined) return notFound(queue, id);\n', after: '' }],
   },
   {
     name: 'lowest-priority-first',
-    mistake: 'Messages of a low priority are given before those of a higher one.',
-    source: 'our own checklist: 9 comes first',
+    mistake: 'Messages with a low priority are delivered before messages with a higher priority.',
+    source: "Concord's checklist: priority 9 is delivered first",
     edits: [
       {
         file: QUEUE,
@@ -105,14 +107,14 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'delay-forgotten',
-    mistake: 'A message that nobody may get yet is given to whoever comes.',
-    source: 'our own checklist: a delay is kept',
+    mistake: 'A delayed message is delivered before its delay has elapsed.',
+    source: "Concord's checklist: no message is delivered before its delay has elapsed",
     edits: [{ file: STOCK, before: 'mortal(due > 0 ? withState(NEW, STATES.delayed) : NEW,', after: 'mortal(NEW,' }],
   },
   {
     name: 'dedup-id-forgotten',
-    mistake: 'The id of a producer is forgotten too early: what it sends again is another job.',
-    source: 'our own checklist: what was produced before is not produced again',
+    mistake: "A deduplication ID expires too early, so a producer's retry creates a second job.",
+    source: "Concord's checklist: a duplicate within the deduplication window is not produced again",
     edits: [
       {
         file: PRODUCING,
@@ -128,8 +130,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'limit-for-each-worker',
-    mistake: 'So many messages as may be taken at once by all workers are given to each of them.',
-    source: 'our own checklist: the limit is that of the queue',
+    mistake: "A queue's concurrency limit is applied to each worker instead of to all workers together.",
+    source: "Concord's checklist: the concurrency limit applies to the whole queue",
     edits: [
       {
         file: DISPATCH,
@@ -140,8 +142,9 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'unreceived-jobs-fail',
-    mistake: 'A job counts as failed that went to a worker which was dead already: after five of them it is given up.',
-    source: 'a bug of ours',
+    mistake:
+      'A delivery to an already dead worker counts as a failure, so the job is dead-lettered after five such deliveries.',
+    source: 'a past Concord bug',
     edits: [
       {
         file: SETTLEMENT,
@@ -152,8 +155,9 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'all-returned-jobs-fail',
-    mistake: 'All jobs have failed that a worker had when it died: one that kills workers takes its neighbours along.',
-    source: 'a bug of ours',
+    mistake:
+      'Every in-flight job of a dead worker counts as failed, so a poison message also dead-letters the jobs delivered with it.',
+    source: 'a past Concord bug',
     edits: [
       {
         file: SETTLEMENT,
@@ -164,8 +168,8 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'delays-are-counted',
-    mistake: 'The delay of a message stands still while the cluster does: it comes hours too late.',
-    source: 'a bug of ours',
+    mistake: "A message's delay does not elapse while the cluster is down, so the message can be delivered hours late.",
+    source: 'a past Concord bug',
     edits: [
       {
         file: STOCK,

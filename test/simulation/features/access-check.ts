@@ -46,7 +46,7 @@ export function checkAttempt(grants: readonly Grant[], attempt: Attempt): boolea
   if (!['ok', 'FORBIDDEN', 'LOGIN_FAILED'].includes(code)) return false;
   if (!verdicts.has(code))
     throw new BrokenPromise(
-      `Permissions: ${what} ended in ${code}, expected ${[...verdicts].join(' or ')} (entries ${from} to ${to} of c)`,
+      `Permissions: ${what} returned ${code}, expected ${[...verdicts].join(' or ')} (entries ${from} to ${to} of c)`,
     );
   return verdicts.size === 1;
 }

@@ -143,7 +143,7 @@ export class BackupWork implements Work {
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
       if (!BACKUP_ERRORS.has(error.code) && error.code !== 'UNKNOWN_NODE')
-        throw new BrokenPromise(`Backup: ${client.clientId} gets ${error.code}: ${error.message}`);
+        throw new BrokenPromise(`Backup: ${client.clientId} failed with ${error.code}: ${error.message}`);
       return cluster.note(`the backup of ${client.clientId} fails with ${error.code}`);
     }
     cluster.note(`${client.clientId} has a backup with at least ${acknowledged.size} writes`);
@@ -189,7 +189,7 @@ export class BackupWork implements Work {
             (error: ConcordError) => error.code,
           );
         if (code !== 'FENCED')
-          throw new BrokenPromise(`Backup: a write with the old token ${fence} ends in ${code}, expected FENCED`);
+          throw new BrokenPromise(`Backup: a write with the old token ${fence} returned ${code}, expected FENCED`);
         this.#context.exercised('fencing token from before a restore');
       }
     const { fence } = await client.lock(LOCK).acquire();

@@ -27,14 +27,14 @@ const deliver = (ms: number, ...ids: number[]) =>
 const finish = (ms: number, id: number, how: number = ACKED.done) =>
   answer(ms, 'queue.finish', [id, 1, encode(`result ${id}`)], [how, 1]);
 
-describe('the check of rate limits', () => {
+describe('rate limit checker', () => {
   const limit = answer(1, 'queue.rate', [10], 10);
 
-  it('accepts a burst of a tenth of a second plus one, followed by an even pace', () => {
+  it('accepts a burst of 100 ms worth of deliveries plus one, followed by an even pace', () => {
     expect(checkRate([limit, deliver(1000, 1, 2), deliver(1100, 3), deliver(1200, 4)])).to.equal(3);
   });
 
-  it('rejects a larger burst, and a faster pace', () => {
+  it('rejects a burst that is too large and a pace that is too fast', () => {
     expect(() => checkRate([limit, deliver(1000, 1, 2, 3)])).to.throw('job 3 of q exceeds 10 per second');
     expect(() => checkRate([limit, deliver(1000, 1, 2), deliver(1099, 3)])).to.throw('job 3 of q exceeds');
   });
@@ -47,20 +47,20 @@ describe('the check of rate limits', () => {
   });
 });
 
-describe('the check of message groups', () => {
+describe('message group checker', () => {
   const produced = [1, 2].map((id) => answer(id, 'queue.line', ['g', []], [[id, false]]));
 
-  it('accepts a redelivery, and the next job after a completion', () => {
+  it('accepts a redelivery, and delivery of the next job after a completion', () => {
     expect(checkGroups([...produced, deliver(3, 1), deliver(4, 1), finish(5, 1), deliver(6, 2)])).to.equal(2);
   });
 
-  it('rejects two jobs in flight, jobs out of order, and the next job after a stale acknowledgement', () => {
+  it('rejects two jobs of a group in flight, out-of-order delivery, and advancing after a stale ack', () => {
     for (const rest of [[deliver(3, 1, 2)], [deliver(3, 2)], [deliver(3, 1), finish(4, 1, ACKED.stale), deliver(5, 2)]])
       expect(() => checkGroups([...produced, ...rest])).to.throw('job 2 of q is delivered, but 1 is next');
   });
 });
 
-describe('the check of job events and results', () => {
+describe('job event and result checker', () => {
   const log = () => new EventLog('q', [deliver(5, 1, 2, 3), finish(10, 1), finish(20, 2), finish(30, 3)]);
   const completed = (id: number, value = `result ${id}`) => ({ kind: 'completed', id, ago_ms: 0, value }) as const;
   const receive =
@@ -68,31 +68,31 @@ describe('the check of job events and results', () => {
     () =>
       log().checkSubscription({ client: 'a', from, news });
 
-  it('accepts a listener that begins late, or whose gap is reported', () => {
+  it('accepts a listener that subscribes late or is notified of missed events', () => {
     expect(receive(10, completed(2), completed(3))).not.to.throw();
     expect(receive(0, completed(1), { kind: 'missed', count: 1 }, completed(3))).not.to.throw();
   });
 
-  it('rejects a repeated event, an invented event and a gap that is not fully reported', () => {
+  it('rejects a duplicate event, an event that is not in the log, and an underreported gap', () => {
     expect(receive(0, completed(1), completed(1))).to.throw('twice or out of order');
     expect(receive(0, completed(1, 'other'))).to.throw('not in the log');
     expect(receive(0, completed(1), completed(3))).to.throw('skipped 1 events');
     expect(receive(0, { kind: 'missed', count: 1 }, completed(3))).to.throw('skipped 2 events');
   });
 
-  it('accepts a missing result only after its retention', () => {
+  it('accepts a missing job result only after its retention period', () => {
     const lookup = { id: 1, from: 10, report: undefined };
     log().checkLookup({ ...lookup, date: 4010 }, 5000);
     expect(() => log().checkLookup({ ...lookup, date: 4009 }, 5000)).to.throw('expected "1 completed result 1"');
   });
 
-  it("rejects a result that is another job's, or not the handler's", () => {
+  it("rejects a result that belongs to another job or differs from the handler's return value", () => {
     expect(() => log().checkLookup({ id: 1, from: 0, date: 0, report: completed(2) }, 0)).to.throw('not in the log');
     expect(() => log().checkHandler(1, 1, 'other')).to.throw('returned "other"');
   });
 });
 
-describe('the check of schedules', () => {
+describe('schedule checker', () => {
   const play =
     (timing: Partial<Timing>, ...entries: (readonly [runs: number, date: number, made?: number])[]) =>
     () => {
@@ -101,7 +101,7 @@ describe('the check of schedules', () => {
       for (const [runs, date, made = date] of entries) check.applied(runs, { ...point(date), made });
     };
 
-  it('accepts one run for all that were missed, or none if the schedule skips them', () => {
+  it('accepts a single run in place of several missed runs, or none if the schedule skips missed runs', () => {
     expect(play({}, [0, 11_999], [1, 12_000], [1, 95_000], [0, 101_999], [1, 102_000])).not.to.throw();
     expect(play({ skipsMissed: true }, [0, 95_000], [1, 102_000])).not.to.throw();
     expect(play({ isCron: true }, [1, 9500], [1, 95_000], [1, 100_000])).not.to.throw();
@@ -113,19 +113,19 @@ describe('the check of schedules', () => {
     expect(play({ isCron: true }, [1, 9500], [1, 10_001])).to.throw('early, or twice');
   });
 
-  it('rejects a run that is more than a second early by the true date', () => {
+  it('rejects a run that is more than a second early in true wall-clock time', () => {
     expect(play({}, [1, 12_000, 10_999])).to.throw('1001 ms early');
     expect(play({ isCron: true }, [1, 8999])).to.throw('1001 ms early');
   });
 });
 
-describe('the check of batched enqueues', () => {
+describe('batched enqueue checker', () => {
   const calls = (...outcomes: Enqueue['outcome'][]) =>
     outcomes.map((outcome, body) => ({ client: 'a', body, outcome }));
   /** The bodies get the ids 1, 2 and so on. */
   const stored = (...bodies: number[]) => bodies.map((body, i) => [body, i + 1] as const);
 
-  it('accepts rejected calls and calls with an unknown outcome between ordered ones', () => {
+  it('accepts rejected calls and calls with an unknown outcome among correctly ordered calls', () => {
     checkEnqueues(calls(1, 'rejected', 'unknown', 3), stored(0, 2, 3));
   });
 
@@ -137,7 +137,7 @@ describe('the check of batched enqueues', () => {
   });
 });
 
-describe('the check of permissions', () => {
+describe('permission checker', () => {
   const need: Right = { level: 'write', kind: 'queue', names: 'q' };
   const grants = [
     { index: 1, rights: [need] },
@@ -151,20 +151,20 @@ describe('the check of permissions', () => {
     expect([check('ok', 9, 10)(), check('FORBIDDEN', 9, 10)()]).to.deep.equal([false, false]);
   });
 
-  it('rejects a success after a revocation or a removal, and a rejection before it', () => {
+  it('rejects a success after a revocation or user removal, and a FORBIDDEN before the revocation', () => {
     expect(check('ok', 10, 11)).to.throw('expected FORBIDDEN');
     expect(check('ok', 20, 21)).to.throw('expected LOGIN_FAILED');
     expect(check('FORBIDDEN', 1, 9)).to.throw('expected ok');
   });
 });
 
-describe('the check of a restored backup', () => {
+describe('restored backup checker', () => {
   const restore =
     (...restored: number[]) =>
     () =>
       checkPrefix('s0', [7, 5, 9, 6], new Set([5]), restored);
 
-  it('accepts any prefix that has the acknowledged writes', () => {
+  it('accepts any prefix of the log that contains the acknowledged writes', () => {
     expect(restore(5, 7)).not.to.throw();
     expect(restore(5, 6, 7, 9)).not.to.throw();
   });

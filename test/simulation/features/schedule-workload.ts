@@ -188,7 +188,7 @@ export class ScheduleWork implements Work {
 
   #checkDue(what: string, due: number): void {
     const early = due - this.#context.cluster.date;
-    if (early > EARLY_MS_MAX) throw new BrokenPromise(`Dates: ${what} ${early.toFixed(0)} ms early`);
+    if (early > EARLY_MS_MAX) throw new BrokenPromise(`Wall-clock time: ${what} ${early.toFixed(0)} ms early`);
   }
 }
 

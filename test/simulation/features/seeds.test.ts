@@ -46,7 +46,7 @@ const SEEDS: Readonly<Record<FeatureName, { readonly seeds: readonly number[]; r
     backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
   };
 
-describe('a simulated cluster under faults', function () {
+describe('feature workloads under faults', function () {
   this.timeout(LIMIT_MS);
   const { stackTraceLimit } = Error;
   before(() => {
@@ -58,20 +58,20 @@ describe('a simulated cluster under faults', function () {
   });
 
   for (const work of FEATURE_NAMES)
-    it(`keeps every guarantee that the workload "${work}" checks, and does what is due when idle`, async () => {
+    it(`passes and exercises every check of the "${work}" workload, including timers in an idle cluster`, async () => {
       const { seeds, checks } = SEEDS[work];
       const counted = new Set<string>();
       for (const seed of seeds) {
         expect(swarmOf(seed).workload).to.equal(work);
         const run = await explore(seed);
-        expect(run.void, `seed ${seed} is void`).to.equal(false);
+        expect(run.void, `seed ${seed} is inconclusive`).to.equal(false);
         for (const name of run.faults.keys()) counted.add(name);
       }
       const unexercised = [...checks, ...IDLE].filter((check) => !counted.has(`checked: ${check}`));
       expect(unexercised, 'never exercised').to.deep.equal([]);
     });
 
-  it('is tested with a slow clock and a fast clock, and with and without comparisons of replicas', () => {
+  it('includes seeds with a slow clock, with a fast clock, and with and without replica comparison', () => {
     const swarms = Object.values(SEEDS).flatMap(({ seeds }) => seeds.map((seed) => swarmOf(seed)));
     expect(swarms.map(({ skew_ms = 0 }) => Math.sign(skew_ms))).to.include.members([-1, 1]);
     expect(swarms.map(({ compare_ms = 0 }) => compare_ms > 0)).to.include.members([false, true]);

@@ -46,6 +46,6 @@ export function isIdle({ op }: HoldInput, output: HoldOutput | undefined): boole
 export function describeHold(input: HoldInput, output: HoldOutput | undefined): string {
   const { op, owner } = input;
   const mode = op === 'acquire' || op === 'convert' ? ` ${input.mode}` : '';
-  if (op === 'end') return `all that ${owner} has ends`;
+  if (op === 'end') return `all holds of ${owner} end`;
   return `${op}${mode} by ${owner} -> ${output === undefined ? '?' : output}`;
 }

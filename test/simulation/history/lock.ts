@@ -99,12 +99,12 @@ function settle(
   const contradictions: string[] = [];
   for (const { client, output } of operations.filter(isOk)) {
     if (typeof output !== 'number') continue;
-    if (tokens.has(output)) contradictions.push(`token ${output} was given twice, the second time to ${client}`);
+    if (tokens.has(output)) contradictions.push(`token ${output} was issued twice, the second time to ${client}`);
     tokens.add(output);
   }
   for (const { input } of operations)
     if (input.op === 'release' && !tokens.has(input.token))
-      throw new RangeError(`token ${input.token} is released, but no answer gave it`);
+      throw new RangeError(`token ${input.token} is released, but appears in no response`);
   const model = lockModel(
     options,
     [...tokens].sort((a, b) => a - b),
@@ -119,5 +119,5 @@ function describe(input: LockInput, output: LockOutput | undefined): string {
 
 function show({ granted, holder, seen }: LockState): string {
   const held = holder === FREE ? 'free' : holder === UNNAMED ? 'held by an unknown grant' : `held with token ${holder}`;
-  return `the lock is ${held}, tokens up to ${granted} were given and up to ${seen} seen`;
+  return `the lock is ${held}, the last issued token is ${granted}, and the highest presented token is ${seen}`;
 }

@@ -40,7 +40,7 @@ export const modes: ModesModel = modesModel(null);
 /** `tokens`: those in answers, ascending. */
 function modesModel(tokens: readonly number[] | null): ModesModel {
   return {
-    name: 'lock in modes',
+    name: 'multi-mode lock',
     init: { named: 0, holders: [], token: 0, told: true, wasX: true },
     step: (state, input, output) => {
       const tells = output !== undefined && (input.op === 'acquire' || input.op === 'convert');
@@ -107,6 +107,6 @@ function sorted(holders: readonly Holder[]): Holder[] {
 }
 
 function show({ holders, token, told }: ModesState): string {
-  const who = holders.map(({ owner, mode, count }) => `${owner} has it in ${mode} ${count} times`);
-  return `${who.length === 0 ? 'nobody has it' : who.join(', ')}; the last token is ${token}${told ? '' : ' or greater'}`;
+  const who = holders.map(({ owner, mode, count }) => `${owner} holds it in mode ${mode} ${count} times`);
+  return `${who.length === 0 ? 'the lock is free' : who.join(', ')}; the last token is ${token}${told ? '' : ' or greater'}`;
 }

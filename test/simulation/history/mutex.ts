@@ -113,5 +113,5 @@ function again({ fenced }: Rules, state: MutexState, output: HoldOutput | undefi
 
 function show({ owner, count, token, told }: MutexState): string {
   const tokens = told ? `the last token is ${token}` : `the last token is ${token} or greater`;
-  return owner === '' ? `nobody has it and ${tokens}` : `${owner} has it ${count} times and ${tokens}`;
+  return owner === '' ? `the mutex is free and ${tokens}` : `${owner} holds it ${count} times and ${tokens}`;
 }

@@ -29,7 +29,7 @@ export function acquiredPermits(limit: number): PermitsModel {
       return `${asked} -> ${output === undefined ? '?' : output}`;
     },
     show: (state) =>
-      `of ${limit} permits ${state.map(([owner, had]) => `${had} are with ${owner}`).join(', ') || 'all are free'}`,
+      `of ${limit} permits ${state.map(([owner, had]) => `${had} are held by ${owner}`).join(', ') || 'all are free'}`,
     settle: (operations) => ({ model, operations: seen(operations), contradictions: [] }),
   };
   return model;

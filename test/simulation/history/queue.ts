@@ -126,8 +126,8 @@ function describe(input: QueueInput, output: QueueOutput | undefined): string {
 }
 
 function show({ bodies }: QueueFacts, { first, next, lent }: QueueState): string {
-  const back = lent.length === 0 ? '' : `; ${lent} may be back`;
-  if (first === next) return `the queue is empty and the next id ${next}${back}`;
-  const body = bodies.get(first) ?? 'a body that nobody saw';
+  const back = lent.length === 0 ? '' : `; ${lent} may have been requeued`;
+  if (first === next) return `the queue is empty and the next id is ${next}${back}`;
+  const body = bodies.get(first) ?? 'an unobserved body';
   return `the queue holds ${next - first}, the first ${first} (${body}), and the next id is ${next}${back}`;
 }

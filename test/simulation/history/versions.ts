@@ -176,6 +176,6 @@ function describe(input: VersionsInput, output: Version | undefined): string {
     case 'cas':
       return `cas ${input.expected} to ${input.value} -> ${told}`;
     case 'reset':
-      return `back to ${input.value} (${input.former}) as ${input.version}`;
+      return `reset to ${input.value} (${input.former}) as ${input.version}`;
   }
 }

@@ -59,7 +59,7 @@ const COMMANDS: Readonly<Record<string, (world: World, words: string[]) => strin
   snapshot: (world, [from = '', to = '']) => each(world, [from], () => world.snapshot(from, to)),
   lose: (world, [id = '', what = '', from = '1']) => {
     const damage = DAMAGES.find((one) => one === what);
-    if (damage === undefined) throw new Error(`a disk loses one of ${DAMAGES.join(', ')}`);
+    if (damage === undefined) throw new Error(`the kind of disk loss must be one of ${DAMAGES.join(', ')}`);
     return each(world, [id], () => world.lose(id, damage, Number(from)));
   },
   terms: (world, words) => each(world, words, (id) => world.terms(id)),
@@ -79,7 +79,7 @@ export function perform(script: string): string {
     const [command = '', ...words] = line.split(' ');
     try {
       if (command === 'nodes') world = worldOf(words);
-      if (world === null) throw new Error('a script begins with nodes');
+      if (world === null) throw new Error('a script must begin with the nodes command');
       const output = command === 'nodes' ? world.state() : commandNamed(command)(world, words);
       const came = output ?? world.take();
       for (const text of came.length > 0 ? came : ['(nothing)']) lines.push(`    ${text}`);
@@ -92,7 +92,7 @@ export function perform(script: string): string {
 
 function commandNamed(name: string): (typeof COMMANDS)[string] {
   const command = COMMANDS[name];
-  if (command === undefined) throw new Error(`there is no command ${name}`);
+  if (command === undefined) throw new Error(`unknown command ${name}`);
   return command;
 }
 
@@ -111,7 +111,8 @@ function deliver(world: World, words: readonly string[]): undefined {
 function pickerOf(words: readonly string[]): (flight: Flight) => boolean {
   const links = words.filter((one) => one.includes('->')).map((one) => one.split('->'));
   const kinds = words.filter((one) => !one.includes('->'));
-  for (const one of kinds) if (!(one in KINDS)) throw new Error(`${one} is no link, kind of message or fate`);
+  for (const one of kinds)
+    if (!(one in KINDS)) throw new Error(`${one} is not a link, a message kind or a delivery action`);
   return ({ from, to, message }) =>
     (kinds.length === 0 || kinds.includes(message.kind)) &&
     (links.length === 0 || links.some(([a, b]) => (a === '' || a === from) && (b === '' || b === to)));
@@ -135,7 +136,7 @@ function membersIn(words: readonly string[]): {
   for (const one of words) {
     const [name = '', value] = one.split('=');
     if (value !== undefined) {
-      if (!(name in DEFAULT_RAFT_SETTINGS)) throw new Error(`there is no setting ${name}`);
+      if (!(name in DEFAULT_RAFT_SETTINGS)) throw new Error(`unknown setting ${name}`);
       settings[name] = Number(value);
     } else if (one === 'outgoing' || one === 'learners' || one === 'outside') half = named[one];
     else half.push(one);
@@ -145,6 +146,7 @@ function membersIn(words: readonly string[]): {
 
 function milliseconds(text: string): number {
   const ms = Number(text.replace(/ms$/, ''));
-  if (!text.endsWith('ms') || !Number.isInteger(ms)) throw new Error(`${text} is no time; say 100ms`);
+  if (!text.endsWith('ms') || !Number.isInteger(ms))
+    throw new Error(`invalid duration ${text}; expected a value such as 100ms`);
   return ms;
 }

@@ -69,7 +69,7 @@ export class World {
   campaign(id: NodeId): void {
     const now = this.#now(id);
     const due = this.#group(id).deadline();
-    if (this.#group(id).leads) throw new Error(`${id} leads: it waits for no election`);
+    if (this.#group(id).leads) throw new Error(`${id} is the leader and has no election timeout`);
     this.#clocks.set(id, due);
     this.#happen(id, `${id} has waited ${due - now} ms`, (multi) => multi.tick(due));
   }
@@ -81,7 +81,7 @@ export class World {
     const deadline = () =>
       Math.min(multi?.beatAt ?? Number.POSITIVE_INFINITY, multi?.tickAt ?? Number.POSITIVE_INFINITY);
     for (let steps = 0; multi !== null && !this.#paused.has(id) && deadline() <= begin + ms; steps++) {
-      if (steps > SETTLE_STEPS_MAX) throw new Error(`the timers of ${id} do not come to rest`);
+      if (steps > SETTLE_STEPS_MAX) throw new Error(`the timers of ${id} keep firing`);
       const due = Math.max(this.#now(id), deadline());
       this.#clocks.set(id, due);
       this.#happen(id, `${id} after ${due - begin} ms`, () => multi.tick(due), true);
@@ -118,7 +118,7 @@ export class World {
       else if (writing.length > 0) for (const id of writing) this.save(id);
       else return;
     }
-    throw new Error('it does not settle');
+    throw new Error('the cluster does not settle');
   }
 
   /** From now on messages between two nodes are lost, and neither notices. */
@@ -137,7 +137,7 @@ export class World {
   /** A disk confirms what it is writing; the next write begins. */
   save(id: NodeId): void {
     const text = this.#writing.get(id);
-    if (text === undefined) throw new Error(`${id} is writing nothing`);
+    if (text === undefined) throw new Error(`${id} has no disk write in progress`);
     this.#writing.delete(id);
     this.#happen(id, `${id} has saved ${text}`, () => this.#machine(id).saved(this.#now(id)));
   }
@@ -161,7 +161,7 @@ export class World {
 
   /** A process starts from what is on its disk, and everyone who is up connects with it. */
   start(id: NodeId): void {
-    if (this.#isUp(id)) throw new Error(`${id} is up`);
+    if (this.#isUp(id)) throw new Error(`${id} is already running`);
     this.#clocks.set(id, this.#clocks.get(id) ?? 0);
     this.#machine(id).start(this.#now(id));
     this.#lines.push(this.#stateOf(id));
@@ -174,7 +174,7 @@ export class World {
   checkpoint(id: NodeId, tail: number): void {
     const machine = this.#machine(id);
     const checkpoint = machine.cut(this.#group(id));
-    if (checkpoint === null) throw new Error(`${id} has nothing to write down, or its term is not durable`);
+    if (checkpoint === null) throw new Error(`${id} has nothing to checkpoint, or its term is not durable`);
     machine.flush(GROUP, checkpoint);
     this.#happen(id, `${id} has written a checkpoint as of ${checkpoint.index}/${checkpoint.term}`, () =>
       machine.flushed(this.#group(id), tail),
@@ -203,7 +203,7 @@ export class World {
 
   /** The disk of a node that is down loses something. */
   lose(id: NodeId, what: Damage, from: number): void {
-    if (this.#isUp(id)) throw new Error(`${id} is up`);
+    if (this.#isUp(id)) throw new Error(`${id} must be down to lose data`);
     this.#machine(id).diskOf(GROUP).damage(what, from);
     this.#lines.push(`${id} has left: ${onDisk(this.#machine(id)) || 'nothing'}`);
   }
@@ -376,7 +376,7 @@ export class World {
 
   #machine(id: NodeId): Machine {
     const machine = this.#machines.find((one) => one.id === id);
-    if (machine === undefined) throw new Error(`there is no ${id}`);
+    if (machine === undefined) throw new Error(`unknown node ${id}`);
     return machine;
   }
 }
