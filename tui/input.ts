@@ -29,245 +29,245 @@ export interface InputPorts {
 
 /** Applies keys to the screen. */
 export class Input {
-  private readonly ports: InputPorts;
+  readonly #ports: InputPorts;
   /** ^C on an empty line, times in a row. */
-  private interrupts = 0;
+  #interrupts = 0;
 
   constructor(ports: InputPorts) {
-    this.ports = ports;
+    this.#ports = ports;
   }
 
   /** Applies events in order. */
   readonly keys = (events: readonly KeyEvent[]): void => {
-    for (const event of events) this.key(event);
+    for (const event of events) this.#key(event);
   };
 
-  private key(event: KeyEvent): void {
-    if (!(event.kind === 'key' && event.name === 'ctrl+c')) this.interrupts = 0;
-    if (event.kind === 'paste') this.paste(event.text, event.cut);
-    else if (event.kind === 'text') this.text(event.text);
-    else this.act(actionOf(event.name, placesOf(this.state)), event.name);
+  #key(event: KeyEvent): void {
+    if (!(event.kind === 'key' && event.name === 'ctrl+c')) this.#interrupts = 0;
+    if (event.kind === 'paste') this.#paste(event.text, event.cut);
+    else if (event.kind === 'text') this.#text(event.text);
+    else this.#act(actionOf(event.name, placesOf(this.#state)), event.name);
   }
 
-  private get state(): ScreenState {
-    return this.ports.store.get();
+  get #state(): ScreenState {
+    return this.#ports.store.get();
   }
 
-  private text(text: string): void {
-    const { question, help, editor } = this.state;
+  #text(text: string): void {
+    const { question, help, editor } = this.#state;
     if (question) {
-      this.typeAnswer(text);
+      this.#typeAnswer(text);
     } else if (help) {
-      this.act(actionOf(text, ['help']), text);
+      this.#act(actionOf(text, ['help']), text);
     } else if (text === '?' && editor.line.text === '' && !editor.search) {
-      this.help(true);
-    } else if (this.state.past !== null && editor.line.text === '' && actionOf(text, ['past']) !== undefined) {
-      this.act(actionOf(text, ['past']), text);
+      this.#help(true);
+    } else if (this.#state.past !== null && editor.line.text === '' && actionOf(text, ['past']) !== undefined) {
+      this.#act(actionOf(text, ['past']), text);
     } else {
-      this.edit({ do: 'type', text });
-      this.refreshList();
+      this.#edit({ do: 'type', text });
+      this.#refreshList();
     }
   }
 
-  private act(action: KeyAction | undefined, name: string): void {
+  #act(action: KeyAction | undefined, name: string): void {
     if (action === undefined) return;
-    if (action === 'history.back' && this.takeBack()) return;
-    if (isDeed(this.deeds, action)) {
-      this.deeds[action](name);
+    if (action === 'history.back' && this.#takeBack()) return;
+    if (isDeed(this.#deeds, action)) {
+      this.#deeds[action](name);
     } else {
-      const wasListed = this.state.editor.completion !== null;
-      this.edit({ do: action });
-      if (wasListed && action === 'delete.left' && this.state.editor.line.text !== '') this.complete(true);
+      const wasListed = this.#state.editor.completion !== null;
+      this.#edit({ do: action });
+      if (wasListed && action === 'delete.left' && this.#state.editor.line.text !== '') this.#complete(true);
     }
   }
 
   /** Up on an empty line takes back what waits, before it goes through what was run. */
-  private takeBack(): boolean {
-    const line = this.state.editor.line.text === '' ? this.ports.runner.takeBack() : null;
-    if (line !== null) this.edit({ do: 'type', text: line });
+  #takeBack(): boolean {
+    const line = this.#state.editor.line.text === '' ? this.#ports.runner.takeBack() : null;
+    if (line !== null) this.#edit({ do: 'type', text: line });
     return line !== null;
   }
 
-  private readonly deeds: Readonly<Record<ScreenDeed, (name: string) => void>> = {
-    run: () => this.run(),
-    complete: () => this.complete(false),
-    'complete.accept': () => this.acceptCandidate(),
-    help: () => this.help(true),
-    'help.close': () => this.help(false),
-    'output.up': (name) => this.scroll(1, name),
-    'output.down': (name) => this.scroll(-1, name),
-    stand: () => this.stand(this.state.past === null ? this.state.now : null),
-    'step.tenth': (name) => this.step(100, name),
-    'step.seconds': (name) => this.step(10_000, name),
-    'step.event': (name) => this.step('event', name),
-    'step.news': (name) => this.step('news', name),
-    'step.end': (name) => this.step('end', name),
-    open: (name) => this.open(name),
-    back: () => this.back(),
-    copy: () => this.copy(),
-    repaint: () => this.ports.repaint(),
-    cancel: () => this.cancel(),
-    leave: () => this.leave(),
-    suspend: () => this.ports.suspend(),
-    'question.cancel': () => this.settle(false),
+  readonly #deeds: Readonly<Record<ScreenDeed, (name: string) => void>> = {
+    run: () => this.#run(),
+    complete: () => this.#complete(false),
+    'complete.accept': () => this.#acceptCandidate(),
+    help: () => this.#help(true),
+    'help.close': () => this.#help(false),
+    'output.up': (name) => this.#scroll(1, name),
+    'output.down': (name) => this.#scroll(-1, name),
+    stand: () => this.#stand(this.#state.past === null ? this.#state.now : null),
+    'step.tenth': (name) => this.#step(100, name),
+    'step.seconds': (name) => this.#step(10_000, name),
+    'step.event': (name) => this.#step('event', name),
+    'step.news': (name) => this.#step('news', name),
+    'step.end': (name) => this.#step('end', name),
+    open: (name) => this.#open(name),
+    back: () => this.#back(),
+    copy: () => this.#copy(),
+    repaint: () => this.#ports.repaint(),
+    cancel: () => this.#cancel(),
+    leave: () => this.#leave(),
+    suspend: () => this.#ports.suspend(),
+    'question.cancel': () => this.#settle(false),
   };
 
-  private edit(command: EditorCommand): void {
-    this.ports.store.dispatch({ kind: 'edit', command });
+  #edit(command: EditorCommand): void {
+    this.#ports.store.dispatch({ kind: 'edit', command });
   }
 
-  private run(): void {
-    const line = this.state.editor.line.text;
-    if (line.trim() !== '') this.ports.context.history.add(line);
-    this.edit({ do: 'submitted' });
-    this.ports.runner.submit([line]);
+  #run(): void {
+    const line = this.#state.editor.line.text;
+    if (line.trim() !== '') this.#ports.context.history.add(line);
+    this.#edit({ do: 'submitted' });
+    this.#ports.runner.submit([line]);
   }
 
   /** ^C: the command that runs, else the line; on an empty line the second one says how to leave. */
-  private cancel(): void {
-    const { runner } = this.ports;
+  #cancel(): void {
+    const { runner } = this.#ports;
     if (runner.busy) {
       runner.giveUp();
-    } else if (this.state.editor.line.text !== '') {
-      this.edit({ do: 'clear' });
+    } else if (this.#state.editor.line.text !== '') {
+      this.#edit({ do: 'clear' });
     } else {
-      this.interrupts += 1;
-      if (this.interrupts >= 2) this.note('To quit, press ^D or type exit.', 'plain');
+      this.#interrupts += 1;
+      if (this.#interrupts >= 2) this.#note('To quit, press ^D or type exit.', 'plain');
     }
   }
 
-  private leave(): void {
-    if (this.state.editor.line.text === '') this.ports.runner.askToLeave();
-    else this.edit({ do: 'delete.right' });
+  #leave(): void {
+    if (this.#state.editor.line.text === '') this.#ports.runner.askToLeave();
+    else this.#edit({ do: 'delete.right' });
   }
 
   /** While nothing was chosen from the list the key means what it means without one. */
-  private acceptCandidate(): void {
-    if (this.state.editor.completion?.selected === -1) this.run();
-    else this.edit({ do: 'complete.close' });
+  #acceptCandidate(): void {
+    if (this.#state.editor.completion?.selected === -1) this.#run();
+    else this.#edit({ do: 'complete.close' });
   }
 
-  private complete(refresh: boolean): void {
-    const { context } = this.ports;
-    const { text, cursor } = this.state.editor.line;
+  #complete(refresh: boolean): void {
+    const { context } = this.#ports;
+    const { text, cursor } = this.#state.editor.line;
     const names = {
       ...context.names(),
-      queues: Object.keys(this.state.queues).sort(),
-      keys: keysOf(this.state).map(({ key }) => key),
-      files: filesOf(this.state).map(({ path }) => path),
-      receipts: receiptsIn(this.state.output),
+      queues: Object.keys(this.#state.queues).sort(),
+      keys: keysOf(this.#state).map(({ key }) => key),
+      files: filesOf(this.#state).map(({ path }) => path),
+      receipts: receiptsIn(this.#state.output),
     };
-    this.edit({ do: 'complete', completion: context.grammar.complete(text, cursor, names), refresh });
+    this.#edit({ do: 'complete', completion: context.grammar.complete(text, cursor, names), refresh });
   }
 
-  private refreshList(): void {
-    if (this.state.editor.completion) this.complete(true);
+  #refreshList(): void {
+    if (this.#state.editor.completion) this.#complete(true);
   }
 
-  private help(open: boolean): void {
-    this.ports.store.dispatch({ kind: 'help', open });
+  #help(open: boolean): void {
+    this.#ports.store.dispatch({ kind: 'help', open });
   }
 
   /** The key that opened a panel closes it, too. */
-  private open(key: string): void {
+  #open(key: string): void {
     const panel = PANELS_OF_KEYS.get(key) ?? null;
-    this.ports.store.dispatch({ kind: 'open', panel: panel === this.state.open ? null : panel });
+    this.#ports.store.dispatch({ kind: 'open', panel: panel === this.#state.open ? null : panel });
   }
 
   /** The newest answer, as it can be pasted. */
-  private copy(): void {
-    const answered = this.state.output.findLast((entry) => entry.form === 'done');
+  #copy(): void {
+    const answered = this.#state.output.findLast((entry) => entry.form === 'done');
     if (answered?.form !== 'done') return;
     const { result, error } = answered.reply;
     const text = error?.message ?? (typeof result === 'string' ? result : write(result));
-    const copied = this.ports.copy(text);
+    const copied = this.#ports.copy(text);
     const note = copied
       ? `sent ${size(Buffer.byteLength(text))} to the clipboard (your terminal must allow OSC 52)`
       : 'not copied: the result is too large for the terminal clipboard';
-    this.note(note, copied ? 'plain' : 'warn');
+    this.#note(note, copied ? 'plain' : 'warn');
   }
 
-  private back(): void {
-    const { open, past, scroll } = this.state;
-    if (open !== null) this.ports.store.dispatch({ kind: 'open', panel: null });
-    else if (past !== null && scroll === 0) this.stand(null);
-    else this.ports.store.dispatch({ kind: 'scroll', to: 0 });
+  #back(): void {
+    const { open, past, scroll } = this.#state;
+    if (open !== null) this.#ports.store.dispatch({ kind: 'open', panel: null });
+    else if (past !== null && scroll === 0) this.#stand(null);
+    else this.#ports.store.dispatch({ kind: 'scroll', to: 0 });
   }
 
   /** Shows a moment, or with null goes on; in a recording to its end. */
-  private stand(at: number | null): void {
-    const { over, recording } = this.ports.context;
+  #stand(at: number | null): void {
+    const { over, recording } = this.#ports.context;
     const moment = at ?? (over ? recording.to : null);
     recording.opens = moment;
-    this.ports.store.dispatch({ kind: 'stand', at: moment });
+    this.#ports.store.dispatch({ kind: 'stand', at: moment });
   }
 
   /** Up, left, home and what stands left on the keyboard go back. Whoever comes to the present stays in it. */
-  private step(step: Step, name: string): void {
-    const { past, now } = this.state;
+  #step(step: Step, name: string): void {
+    const { past, now } = this.#state;
     if (past === null) return;
     const way = BACK.test(name) ? -1 : 1;
-    const at = stepped(this.state, this.ports.context.recording, past.at, step, way);
-    this.stand(way === 1 && at >= now ? null : at);
+    const at = stepped(this.#state, this.#ports.context.recording, past.at, step, way);
+    this.#stand(way === 1 && at >= now ? null : at);
   }
 
   /** Help and panels begin at their top, output at its end: up and down turn round. */
-  private scroll(pages: 1 | -1, name: string): void {
-    const { page, most } = this.ports.scrollRange(this.state);
+  #scroll(pages: 1 | -1, name: string): void {
+    const { page, most } = this.#ports.scrollRange(this.#state);
     const rows = name.startsWith('page') ? page : 1;
-    const direction = this.state.help || this.state.open !== null ? -pages : pages;
-    const to = Math.min(most, Math.max(0, Math.min(most, this.state.scroll) + direction * rows));
-    this.ports.store.dispatch({ kind: 'scroll', to });
+    const direction = this.#state.help || this.#state.open !== null ? -pages : pages;
+    const to = Math.min(most, Math.max(0, Math.min(most, this.#state.scroll) + direction * rows));
+    this.#ports.store.dispatch({ kind: 'scroll', to });
   }
 
   /** One line goes into the line; several are asked about and then run one after the other. */
-  private paste(text: string, cut: boolean): void {
-    const { question, help, editor } = this.state;
+  #paste(text: string, cut: boolean): void {
+    const { question, help, editor } = this.#state;
     if (question || help) return;
     const lines = text.split('\n').map((line) => line.replace(/\p{Cc}+/gu, ' '));
     while (lines.length > 1 && lines.at(-1)?.trim() === '') lines.pop();
-    if (cut) this.note('The pasted text was too long and has been truncated.', 'warn');
-    if (lines.length === 1 || editor.search) this.pasteLine(lines[0] ?? '');
-    else this.askPaste([editor.line.text + lines[0], ...lines.slice(1)].filter((line) => line.trim() !== ''));
+    if (cut) this.#note('The pasted text was too long and has been truncated.', 'warn');
+    if (lines.length === 1 || editor.search) this.#pasteLine(lines[0] ?? '');
+    else this.#askPaste([editor.line.text + lines[0], ...lines.slice(1)].filter((line) => line.trim() !== ''));
   }
 
-  private pasteLine(line: string): void {
-    const isTooLong = this.state.editor.line.text.length + line.length > LINE_LENGTH_MAX;
-    if (isTooLong) this.note(`Input truncated: a line can have at most ${LINE_LENGTH_MAX} characters.`, 'warn');
-    this.edit({ do: 'type', text: line });
-    this.refreshList();
+  #pasteLine(line: string): void {
+    const isTooLong = this.#state.editor.line.text.length + line.length > LINE_LENGTH_MAX;
+    if (isTooLong) this.#note(`Input truncated: a line can have at most ${LINE_LENGTH_MAX} characters.`, 'warn');
+    this.#edit({ do: 'type', text: line });
+    this.#refreshList();
   }
 
-  private askPaste(lines: readonly string[]): void {
+  #askPaste(lines: readonly string[]): void {
     const text = `Run ${lines.length} pasted lines?`;
     const question: OpenQuestion = { purpose: 'paste', text, line: '', lines };
-    this.ports.store.dispatch({ kind: 'question', question });
+    this.#ports.store.dispatch({ kind: 'question', question });
   }
 
   /** A question is answered with a single key. */
-  private typeAnswer(text: string): void {
-    if (text.toLowerCase() === 'y') this.settle(true);
-    else if (text.toLowerCase() === 'n') this.settle(false);
+  #typeAnswer(text: string): void {
+    if (text.toLowerCase() === 'y') this.#settle(true);
+    else if (text.toLowerCase() === 'n') this.#settle(false);
   }
 
-  private settle(yes: boolean): void {
-    const { question } = this.state;
-    const { runner } = this.ports;
+  #settle(yes: boolean): void {
+    const { question } = this.#state;
+    const { runner } = this.#ports;
     if (!question) return;
     if (yes && question.purpose === 'leave') {
-      this.ports.store.dispatch({ kind: 'question', question: null });
-      this.ports.leave();
+      this.#ports.store.dispatch({ kind: 'question', question: null });
+      this.#ports.leave();
       return;
     }
     runner.answer(yes && question.purpose === 'run' ? question.line : null);
     if (!yes || question.purpose !== 'paste') return;
-    this.edit({ do: 'clear' });
-    for (const line of question.lines) this.ports.context.history.add(line);
+    this.#edit({ do: 'clear' });
+    for (const line of question.lines) this.#ports.context.history.add(line);
     runner.submit(question.lines);
   }
 
-  private note(text: string, tone: 'plain' | 'warn'): void {
-    this.ports.store.dispatch({ kind: 'output', change: { do: 'note', text, tone } });
+  #note(text: string, tone: 'plain' | 'warn'): void {
+    this.#ports.store.dispatch({ kind: 'output', change: { do: 'note', text, tone } });
   }
 }
 

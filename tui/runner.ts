@@ -20,57 +20,57 @@ export type ScreenStore = Store<ScreenState, ScreenAction>;
 
 /** Runs the lines of one screen. */
 export class Runner {
-  private readonly context: ScreenContext;
-  private readonly store: ScreenStore;
-  private readonly leave: () => void;
-  private readonly answered: (id: number) => void;
-  private queue: Waiting[] = [];
-  private running: { readonly id: number; readonly abort: AbortController } | null = null;
+  readonly #context: ScreenContext;
+  readonly #store: ScreenStore;
+  readonly #leave: () => void;
+  readonly #answered: (id: number) => void;
+  #queue: Waiting[] = [];
+  #running: { readonly id: number; readonly abort: AbortController } | null = null;
   /** The line whose question is open. */
-  private asked: Waiting | null = null;
+  #asked: Waiting | null = null;
 
   /** `answered` is told the entry of a reply that nothing else follows at once. */
   constructor(context: ScreenContext, store: ScreenStore, leave: () => void, answered: (id: number) => void) {
-    this.context = context;
-    this.store = store;
-    this.leave = leave;
-    this.answered = answered;
+    this.#context = context;
+    this.#store = store;
+    this.#leave = leave;
+    this.#answered = answered;
   }
 
   /** True while a command runs. */
   get busy(): boolean {
-    return this.running !== null;
+    return this.#running !== null;
   }
 
   /** Puts lines behind those that wait. Blank ones and comments are passed over; when there is no room for all, none is taken. */
   submit(lines: readonly string[]): void {
     const filled = lines.filter((line) => !isBlank(line));
-    if (filled.length + this.queue.length > SCREEN_LIMITS.queued_lines_max) {
-      this.note(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
+    if (filled.length + this.#queue.length > SCREEN_LIMITS.queued_lines_max) {
+      this.#note(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
       return;
     }
     for (const line of filled) {
-      const id = this.store.get().nextId;
-      this.store.dispatch({ kind: 'output', change: { do: 'queued', id, line } });
-      this.queue.push({ id, line, confirmed: false });
+      const id = this.#store.get().nextId;
+      this.#store.dispatch({ kind: 'output', change: { do: 'queued', id, line } });
+      this.#queue.push({ id, line, confirmed: false });
     }
-    this.next();
+    this.#next();
   }
 
   /** Takes back the line that was typed last and waits; null when none does. */
   takeBack(): string | null {
-    const last = this.queue.pop();
+    const last = this.#queue.pop();
     if (last === undefined) return null;
-    this.store.dispatch({ kind: 'output', change: { do: 'taken-back', id: last.id } });
+    this.#store.dispatch({ kind: 'output', change: { do: 'taken-back', id: last.id } });
     return last.line;
   }
 
   /** Gives up the command that runs and forgets those that wait. Its reply still comes and says what became of it. */
   giveUp(): void {
-    this.forgetWaiting();
-    if (!this.running) return;
-    this.store.dispatch({ kind: 'output', change: { do: 'given-up', id: this.running.id } });
-    this.running.abort.abort();
+    this.#forgetWaiting();
+    if (!this.#running) return;
+    this.#store.dispatch({ kind: 'output', change: { do: 'given-up', id: this.#running.id } });
+    this.#running.abort.abort();
   }
 
   /**
@@ -78,74 +78,74 @@ export class Runner {
    * question of another kind the queue only goes on.
    */
   answer(line: string | null): void {
-    const asked = this.asked;
-    this.asked = null;
-    this.store.dispatch({ kind: 'question', question: null });
+    const asked = this.#asked;
+    this.#asked = null;
+    this.#store.dispatch({ kind: 'question', question: null });
     if (asked && line === null) {
-      this.forgetWaiting();
-      this.drop([asked.id]);
+      this.#forgetWaiting();
+      this.#drop([asked.id]);
     } else if (asked && line !== null) {
-      this.queue.unshift({ id: asked.id, line, confirmed: true });
+      this.#queue.unshift({ id: asked.id, line, confirmed: true });
     }
-    this.next();
+    this.#next();
   }
 
   /** Leaves, and asks before that where it stops the nodes under other programs. `line` is the one that leaves, if it is one. */
   askToLeave(line: Waiting | null = null): void {
-    const text = leavingQuestion(this.store.get(), this.context.stops());
+    const text = leavingQuestion(this.#store.get(), this.#context.stops());
     if (text === null) {
-      this.leave();
+      this.#leave();
       return;
     }
-    this.asked = line;
+    this.#asked = line;
     const question = { purpose: 'leave', text, line: '', lines: [] } as const;
-    this.store.dispatch({ kind: 'question', question });
+    this.#store.dispatch({ kind: 'question', question });
   }
 
-  private next(): void {
+  #next(): void {
     // While anything is asked nothing new begins: the answer comes back here.
-    if (this.running || this.store.get().question) return;
-    const waiting = this.queue.shift();
+    if (this.#running || this.#store.get().question) return;
+    const waiting = this.#queue.shift();
     if (!waiting) return;
-    if (this.context.leaves(waiting.line)) {
+    if (this.#context.leaves(waiting.line)) {
       this.askToLeave(waiting);
       return;
     }
-    const question = waiting.confirmed ? null : this.context.confirm(waiting.line);
+    const question = waiting.confirmed ? null : this.#context.confirm(waiting.line);
     if (question) {
-      this.asked = waiting;
-      this.store.dispatch({ kind: 'output', change: { do: 'asked', id: waiting.id } });
-      this.store.dispatch({ kind: 'question', question: { ...question, purpose: 'run', lines: [] } });
+      this.#asked = waiting;
+      this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: waiting.id } });
+      this.#store.dispatch({ kind: 'question', question: { ...question, purpose: 'run', lines: [] } });
       return;
     }
-    void this.run(waiting);
+    void this.#run(waiting);
   }
 
-  private async run({ id, line }: Waiting): Promise<void> {
+  async #run({ id, line }: Waiting): Promise<void> {
     const abort = new AbortController();
-    this.running = { id, abort };
-    this.store.dispatch({ kind: 'output', change: { do: 'started', id } });
+    this.#running = { id, abort };
+    this.#store.dispatch({ kind: 'output', change: { do: 'started', id } });
     const progress = (text: string) =>
-      this.store.dispatch({ kind: 'output', change: { do: 'progress', id, text } }, 'soon');
-    const reply = await this.context.execute(line, abort.signal, progress).catch((error) => defect(line, error));
-    this.running = null;
-    this.store.dispatch({ kind: 'output', change: { do: 'replied', id, reply } });
-    this.store.dispatch({ kind: 'session', session: this.context.session(), heldLocks: this.context.heldLocks() });
-    if (this.queue.length === 0) this.answered(id);
-    this.next();
+      this.#store.dispatch({ kind: 'output', change: { do: 'progress', id, text } }, 'soon');
+    const reply = await this.#context.execute(line, abort.signal, progress).catch((error) => defect(line, error));
+    this.#running = null;
+    this.#store.dispatch({ kind: 'output', change: { do: 'replied', id, reply } });
+    this.#store.dispatch({ kind: 'session', session: this.#context.session(), heldLocks: this.#context.heldLocks() });
+    if (this.#queue.length === 0) this.#answered(id);
+    this.#next();
   }
 
-  private forgetWaiting(): void {
-    this.drop(this.queue.map(({ id }) => id));
-    this.queue = [];
+  #forgetWaiting(): void {
+    this.#drop(this.#queue.map(({ id }) => id));
+    this.#queue = [];
   }
 
-  private drop(ids: readonly number[]): void {
-    if (ids.length > 0) this.store.dispatch({ kind: 'output', change: { do: 'dropped', ids } });
+  #drop(ids: readonly number[]): void {
+    if (ids.length > 0) this.#store.dispatch({ kind: 'output', change: { do: 'dropped', ids } });
   }
 
-  private note(text: string): void {
-    this.store.dispatch({ kind: 'output', change: { do: 'note', text, tone: 'warn' } });
+  #note(text: string): void {
+    this.#store.dispatch({ kind: 'output', change: { do: 'note', text, tone: 'warn' } });
   }
 }
 

@@ -27,21 +27,20 @@ export class Blocks<K, V> {
   block: Block<K, V> | undefined;
   at = 0;
   row = 0;
-  private readonly compare: Compare<K>;
+  readonly #compare: Compare<K>;
 
   constructor(compare: Compare<K>) {
-    this.compare = compare;
+    this.#compare = compare;
   }
 
   /** Finds the row with that key; false when there is none. */
   find(key: K): boolean {
-    const { compare } = this;
-    this.at = this.blockOf(key);
+    this.at = this.#blockOf(key);
     const block = this.list[this.at];
     this.block = block;
     if (block === undefined) return false;
-    this.row = this.rowOf(block, key);
-    return this.row < block.keys.length && compare(block.keys[this.row] as K, key) === 0;
+    this.row = this.#rowOf(block, key);
+    return this.row < block.keys.length && this.#compare(block.keys[this.row] as K, key) === 0;
   }
 
   /** Adds a row at the place that `find` returned for its key. */
@@ -49,7 +48,7 @@ export class Blocks<K, V> {
     this.size++;
     this.moves++;
     if (this.block === undefined) this.list.push({ keys: [key], values: [value], marks: [mark], mark_max: mark });
-    else this.add(this.block, key, value, mark);
+    else this.#add(this.block, key, value, mark);
   }
 
   /** Removes the row that `find` returned. */
@@ -57,7 +56,7 @@ export class Blocks<K, V> {
     const { block, at, row } = this;
     if (block === undefined) return;
     removeAt(block, row);
-    this.tidy(at, block);
+    this.#tidy(at, block);
     this.size--;
     this.moves++;
   }
@@ -70,9 +69,9 @@ export class Blocks<K, V> {
 
   /** As `Table.scan`. */
   *scan(from?: K, to?: K): IterableIterator<[K, V]> {
-    let at = from === undefined ? 0 : this.blockOf(from);
+    let at = from === undefined ? 0 : this.#blockOf(from);
     const start = this.list[at];
-    let row = start === undefined || from === undefined ? 0 : this.rowOf(start, from);
+    let row = start === undefined || from === undefined ? 0 : this.#rowOf(start, from);
     for (;;) {
       const block = this.list[at];
       if (block === undefined) return;
@@ -82,7 +81,7 @@ export class Blocks<K, V> {
         continue;
       }
       const key = block.keys[row] as K;
-      if (to !== undefined && this.compare(key, to) >= 0) return;
+      if (to !== undefined && this.#compare(key, to) >= 0) return;
       const { moves } = this;
       yield rowAt(block, row);
       row++;
@@ -96,33 +95,33 @@ export class Blocks<K, V> {
   }
 
   /** The block that has or would have `key`: the last one that starts at or before it, else the first. */
-  private blockOf(key: K): number {
+  #blockOf(key: K): number {
     let low = 0;
     let high = this.list.length - 1;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
-      if (this.compare((this.list[middle] as Block<K, V>).keys[0] as K, key) <= 0) low = middle;
+      if (this.#compare((this.list[middle] as Block<K, V>).keys[0] as K, key) <= 0) low = middle;
       else high = middle - 1;
     }
     return low;
   }
 
   /** The first row of `block` whose key is not before `key`. */
-  private rowOf(block: Block<K, V>, key: K): number {
+  #rowOf(block: Block<K, V>, key: K): number {
     const { keys } = block;
     // Most new rows come behind all others.
-    if (this.compare(keys[keys.length - 1] as K, key) < 0) return keys.length;
+    if (this.#compare(keys[keys.length - 1] as K, key) < 0) return keys.length;
     let low = 0;
     let high = keys.length - 1;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.compare(keys[middle] as K, key) < 0) low = middle + 1;
+      if (this.#compare(keys[middle] as K, key) < 0) low = middle + 1;
       else high = middle;
     }
     return low;
   }
 
-  private add(block: Block<K, V>, key: K, value: V, mark: number): void {
+  #add(block: Block<K, V>, key: K, value: V, mark: number): void {
     const { at, row } = this;
     if (block.keys.length < BLOCK_ROWS_MAX) {
       insertAt(block, row, key, value, mark);
@@ -139,16 +138,16 @@ export class Blocks<K, V> {
   }
 
   /** Keeps blocks few and large: removes an empty one, and joins a small one with a small neighbour. */
-  private tidy(at: number, block: Block<K, V>): void {
+  #tidy(at: number, block: Block<K, V>): void {
     if (block.keys.length === 0) {
       this.list.splice(at, 1);
     } else {
-      this.join(at);
-      if (at > 0) this.join(at - 1);
+      this.#join(at);
+      if (at > 0) this.#join(at - 1);
     }
   }
 
-  private join(at: number): void {
+  #join(at: number): void {
     if (at + 1 >= this.list.length) return;
     const block = this.list[at] as Block<K, V>;
     const next = this.list[at + 1] as Block<K, V>;

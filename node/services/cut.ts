@@ -9,14 +9,14 @@ export function prefixOf(name: string): Buffer {
 
 /** A running cut. Its rows are ordered by the names of their parts and by their keys, and are as they were when it began. */
 export class Cut {
-  private readonly parts: readonly (readonly [name: string, part: Part])[];
-  private readonly done: () => void;
+  readonly #parts: readonly (readonly [name: string, part: Part])[];
+  readonly #done: () => void;
   /** Number of parts that are completely written. */
-  private told = 0;
+  #told = 0;
 
   constructor(parts: readonly (readonly [name: string, part: Part])[], done: () => void) {
-    this.parts = parts;
-    this.done = done;
+    this.#parts = parts;
+    this.#done = done;
   }
 
   /**
@@ -25,8 +25,8 @@ export class Cut {
    */
   next(bytes_max: number, memory?: Buffer): Buffer | null {
     const slice = new RowPacker(bytes_max, memory);
-    for (; this.told < this.parts.length; this.told++) {
-      const [name, part] = this.parts[this.told] as (typeof this.parts)[number];
+    for (; this.#told < this.#parts.length; this.#told++) {
+      const [name, part] = this.#parts[this.#told] as readonly [string, Part];
       slice.prefix = prefixOf(name);
       if (!part.write(slice)) return slice.take();
     }
@@ -36,8 +36,8 @@ export class Cut {
 
   /** All rows are durable in the state store. To be called once, after `next` has returned null. */
   flushed(): void {
-    if (this.told < this.parts.length) throw new Error('a checkpoint view was flushed before all its rows were read');
-    for (const [, part] of this.parts) part.flushed();
-    this.done();
+    if (this.#told < this.#parts.length) throw new Error('a checkpoint view was flushed before all its rows were read');
+    for (const [, part] of this.#parts) part.flushed();
+    this.#done();
   }
 }

@@ -23,9 +23,9 @@ type Line = readonly [counted: number, date: number, wall: number, ahead: number
 const KEY = 0;
 
 export class Dates {
-  private readonly table: Table<number, Line>;
+  readonly #table: Table<number, Line>;
   /** The only row of the table. */
-  private line: Line | undefined;
+  #line: Line | undefined;
   /** The spread of the last date entry, ms. */
   spread = 0;
   /** Has a row only while the spread is not 0. */
@@ -36,32 +36,32 @@ export class Dates {
   readonly #estimates: Table<number, number>;
 
   constructor(tables: Tables) {
-    this.table = tables.open('dates', numberKey, { ...plainRow(ROW), since: 4 });
+    this.#table = tables.open('dates', numberKey, { ...plainRow(ROW), since: 4 });
     this.#spreads = tables.open('dates.spread', numberKey, { ...numberRow, since: 5 });
     this.#estimates = tables.open('dates.estimate', numberKey, { ...numberRow, since: 5 });
   }
 
   /** Reads the row back, if there is one. */
   restored(): void {
-    this.line = this.table.get(KEY);
+    this.#line = this.#table.get(KEY);
     this.spread = this.#spreads.get(KEY) ?? 0;
     this.#estimate = this.#estimates.get(KEY) ?? 0;
   }
 
   /** True when an entry has told a date. */
   get dated(): boolean {
-    return this.line !== undefined;
+    return this.#line !== undefined;
   }
 
   /** Index of the last entry that set dates forward, beyond the counted time, or 0. */
   get moved(): number {
-    const [, , , , moved = 0] = this.line ?? [];
+    const [, , , , moved = 0] = this.#line ?? [];
     return moved;
   }
 
   /** The date at a counted time, ms, which must not be before that of the last entry. */
   at(time: number): number {
-    const { line } = this;
+    const line = this.#line;
     if (line === undefined) return time;
     const [counted, date, , ahead] = line;
     return date + Math.max(slowed(time - counted), time - counted - ahead);
@@ -69,7 +69,7 @@ export class Dates {
 
   /** The wall time at a counted time, ms since 1970, continued from the last one that was logged; 0 if there is none. */
   wallAt(time: number): number {
-    const { line } = this;
+    const line = this.#line;
     if (line === undefined) return 0;
     const [counted, , wall] = line;
     const known = wall || this.#estimate;
@@ -78,7 +78,7 @@ export class Dates {
 
   /** The counted time at which that date is reached if no further entry tells the clocks, ms; Infinity for never. */
   when(date: number): number {
-    const { line } = this;
+    const line = this.#line;
     if (line === undefined) return date;
     const [counted, since, , ahead] = line;
     const left = date - since;
@@ -87,7 +87,7 @@ export class Dates {
 
   /** The date at a counted time when the clocks of a majority say `wall` (0: not known). `last`: counted time of the last entry, as in `tell`. */
   now(time: number, last: number, wall: number, spread = 0): number {
-    const [date] = this.next(wall, spread, false, time, last);
+    const [date] = this.#next(wall, spread, false, time, last);
     return date;
   }
 
@@ -101,10 +101,10 @@ export class Dates {
     if (estimate > 0) this.#estimates.put(KEY, estimate);
     else if (this.#estimate > 0) this.#estimates.delete(KEY);
     this.#estimate = estimate;
-    const [date, ahead] = this.next(wall, spread, set, time, last);
+    const [date, ahead] = this.#next(wall, spread, set, time, last);
     const moved = date > this.at(time) ? index : this.moved;
-    this.line = [time, date, wall, ahead, moved];
-    this.table.put(KEY, this.line);
+    this.#line = [time, date, wall, ahead, moved];
+    this.#table.put(KEY, this.#line);
     if (spread > 0) this.#spreads.put(KEY, spread);
     else if (this.spread > 0) this.#spreads.delete(KEY);
     this.spread = spread;
@@ -114,14 +114,14 @@ export class Dates {
    * The next date, and how far it is ahead of the clocks. The clocks may be behind the counted time, if that ran fast. Since dates never go backwards, they
    * then advance more slowly than time until the clocks have caught up.
    */
-  private next(
+  #next(
     wall: number,
     spread: number,
     set: boolean,
     time: number,
     last: number,
   ): readonly [date: number, ahead: number] {
-    const [counted, date, before, ahead] = this.line ?? [0, 0, 0, 0];
+    const [counted, date, before, ahead] = this.#line ?? [0, 0, 0, 0];
     if (before === 0 || wall === 0 || set) return [this.at(time), 0];
     const byClocks = date - ahead + elapsed(wall - before, this.spread, spread, time - counted);
     const least = this.at(last) + slowed(time - last);

@@ -30,50 +30,50 @@ const FENCE = tuple(text(LIMITS.name_length_max), u53);
 /** The fenced commands of a group that were answered PENDING and have no outcome yet. There are no more than pending commands. */
 export class FencedWaits {
   /** (session, lane) -> [lock, token]. */
-  private readonly byCommand: Table<readonly [number, number], readonly [string, number]>;
+  readonly #byCommand: Table<readonly [number, number], readonly [string, number]>;
   /** Derived from `byCommand`. */
-  private readonly byFence: Index<Key, true> = makeIndex(waitKey.compare);
+  readonly #byFence: Index<Key, true> = makeIndex(waitKey.compare);
 
   constructor(tables: Tables) {
-    this.byCommand = tables.open('fences.waits', pairKey, plainRow(FENCE));
+    this.#byCommand = tables.open('fences.waits', pairKey, plainRow(FENCE));
   }
 
   /** Rebuilds the index after the commands were read back. */
   restored(): void {
-    for (const [command, fence] of this.byCommand.scan()) this.byFence.put([...fence, ...command], true);
+    for (const [command, fence] of this.#byCommand.scan()) this.#byFence.put([...fence, ...command], true);
   }
 
   /** A fenced command has begun to wait. */
   add({ lock, token, session, lane }: FencedWait): void {
-    this.byFence.put([lock, token, session, lane], true);
-    this.byCommand.put([session, lane], [lock, token]);
+    this.#byFence.put([lock, token, session, lane], true);
+    this.#byCommand.put([session, lane], [lock, token]);
   }
 
   /** The waiting commands with a smaller token of the same lock, the smallest first. */
   overtaken(by: Fence): FencedWait[] {
-    if (this.byFence.size === 0) return [];
-    const rows = this.byFence.scan([by.lock, 0, 0, 0], [by.lock, by.token, 0, 0]);
+    if (this.#byFence.size === 0) return [];
+    const rows = this.#byFence.scan([by.lock, 0, 0, 0], [by.lock, by.token, 0, 0]);
     return [...rows].map(([[lock, token, session, lane]]) => ({ lock, token, session, lane }));
   }
 
   /** A fenced command needs the permission for the lock of its fence, besides its own. */
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const [[, lane], [lock]] of this.byCommand.scan([session, 0], [session + 1, 0]))
+      for (const [[, lane], [lock]] of this.#byCommand.scan([session, 0], [session + 1, 0]))
         yield { session, lane, need: writes('lock', lock) };
   }
 
   /** A command has its outcome. */
   remove(session: number, lane: number): void {
-    if (this.byCommand.size === 0) return;
-    const fence = this.byCommand.get([session, lane]);
+    if (this.#byCommand.size === 0) return;
+    const fence = this.#byCommand.get([session, lane]);
     if (fence === undefined) return;
-    this.byFence.delete([...fence, session, lane]);
-    this.byCommand.delete([session, lane]);
+    this.#byFence.delete([...fence, session, lane]);
+    this.#byCommand.delete([session, lane]);
   }
 
   /** All commands of a session have ended. */
   endSession(session: number): void {
-    for (const [[, lane]] of this.byCommand.scan([session, 0], [session + 1, 0])) this.remove(session, lane);
+    for (const [[, lane]] of this.#byCommand.scan([session, 0], [session + 1, 0])) this.remove(session, lane);
   }
 }

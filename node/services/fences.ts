@@ -29,81 +29,81 @@ export type Floor = (index: number) => number;
 /** The tokens that one group has seen. */
 export class Fences {
   /** lock -> its greatest token so far, called its mark. */
-  private readonly seen: Table<string, number>;
+  readonly #seen: Table<string, number>;
   /** Derived from `seen`: the marks by token. */
-  private readonly byToken: Index<Mark, true> = makeIndex(markKey.compare);
-  private readonly numbers: Table<string, number>;
-  private readonly marks_max: number;
-  private readonly ownFloor: Floor | undefined;
+  readonly #byToken: Index<Mark, true> = makeIndex(markKey.compare);
+  readonly #numbers: Table<string, number>;
+  readonly #marks_max: number;
+  readonly #ownFloor: Floor | undefined;
 
   /** `ownFloor`: only in the group that keeps the locks. All others get their floor by `raise`. */
   constructor(tables: Tables, marks_max: number = FENCE_MARKS_MAX, ownFloor?: Floor) {
-    this.seen = tables.open('fences.seen', stringKey, numberRow);
-    this.numbers = tables.open('fences.numbers', stringKey, numberRow);
-    this.marks_max = marks_max;
-    this.ownFloor = ownFloor;
+    this.#seen = tables.open('fences.seen', stringKey, numberRow);
+    this.#numbers = tables.open('fences.numbers', stringKey, numberRow);
+    this.#marks_max = marks_max;
+    this.#ownFloor = ownFloor;
   }
 
   /** Rebuilds the index after the marks were read back. */
   restored(): void {
-    for (const [lock, token] of this.seen.scan()) this.byToken.put([token, lock], true);
+    for (const [lock, token] of this.#seen.scan()) this.#byToken.put([token, lock], true);
   }
 
   /** Number of locks whose tokens are remembered. */
   get size(): number {
-    return this.seen.size;
+    return this.#seen.size;
   }
 
   /** The lowest remembered token, or Infinity. */
   get lowest(): number {
-    return earliest(this.byToken);
+    return earliest(this.#byToken);
   }
 
   /** Lower tokens than this are refused for every lock. */
   floor(index: number): number {
-    return this.ownFloor?.(index) ?? this.numbers.get(FLOOR) ?? 0;
+    return this.#ownFloor?.(index) ?? this.#numbers.get(FLOOR) ?? 0;
   }
 
   /** Checks the fence of a command in the entry at `index`. Returns a refusal, or undefined when the command may be executed: then its token is remembered. */
   see(fence: Fence, index: number): Outcome | undefined {
     const { lock, token } = fence;
-    const mark = this.seen.get(lock) ?? 0;
+    const mark = this.#seen.get(lock) ?? 0;
     const floor = this.floor(index);
     if (token < mark || token < floor) return fenced(fence, mark, floor);
     if (token === mark) return undefined;
     if (mark > 0) {
-      this.byToken.delete([mark, lock]);
+      this.#byToken.delete([mark, lock]);
     } else {
-      this.forget(floor, FORGOTTEN_PER_NEW);
-      if (this.seen.size >= this.marks_max)
+      this.#forget(floor, FORGOTTEN_PER_NEW);
+      if (this.#seen.size >= this.#marks_max)
         return refusal(
           'LOCK_LIMIT',
-          `fencing limit reached: this Raft group already tracks the tokens of ${this.marks_max} locks`,
+          `fencing limit reached: this Raft group already tracks the tokens of ${this.#marks_max} locks`,
         );
     }
-    this.seen.put(lock, token);
-    this.byToken.put([token, lock], true);
+    this.#seen.put(lock, token);
+    this.#byToken.put([token, lock], true);
     return undefined;
   }
 
   /** Raises the floor, and forgets lower marks. They are not missed, because the floor refuses every token that such a mark would refuse. */
   raise(floor: number): void {
-    if (floor > this.floor(0)) this.numbers.put(FLOOR, floor);
-    this.forget(this.floor(0), FORGOTTEN_MAX);
+    if (floor > this.floor(0)) this.#numbers.put(FLOOR, floor);
+    this.#forget(this.floor(0), FORGOTTEN_MAX);
   }
 
   holdings(): Holdings {
-    return { fence_marks: { held: this.seen.size, limit: this.marks_max } };
+    return { fence_marks: { held: this.#seen.size, limit: this.#marks_max } };
   }
 
-  private forget(floor: number, count_max: number): void {
+  #forget(floor: number, count_max: number): void {
     for (let count = 0; count < count_max; count++) {
-      const [mark] = this.byToken.first() ?? [];
+      const [mark] = this.#byToken.first() ?? [];
       if (mark === undefined) return;
       const [token, lock] = mark;
       if (token >= floor) return;
-      this.byToken.delete(mark);
-      this.seen.delete(lock);
+      this.#byToken.delete(mark);
+      this.#seen.delete(lock);
     }
   }
 }

@@ -81,34 +81,34 @@ export class GroupMachine {
   afterOperation: ((operation: number) => void) | undefined;
   /** The fencing tokens that this group has seen. */
   readonly fences: Fences;
-  private readonly fencedWaits: FencedWaits;
-  private readonly tables: Tables;
-  private readonly services: readonly (Service & ClaimSource)[];
-  private readonly operations: Operations;
-  private readonly lender: Lender | undefined;
+  readonly #fencedWaits: FencedWaits;
+  readonly #tables: Tables;
+  readonly #services: readonly (Service & ClaimSource)[];
+  readonly #operations: Operations;
+  readonly #lender: Lender | undefined;
   /** The table of sessions, in the group that keeps it. */
-  private readonly directory: Sessions | undefined;
-  private readonly lanes: Lanes;
-  private readonly marks: Table<string, number>;
+  readonly #directory: Sessions | undefined;
+  readonly #lanes: Lanes;
+  readonly #marks: Table<string, number>;
   /** The dates of the group. */
   readonly dates: Dates;
   readonly rules: Rules;
-  private readonly effects: Effects;
-  private readonly laneOperations: Serving<typeof LANES> = {
+  readonly #effects: Effects;
+  readonly #laneOperations: Serving<typeof LANES> = {
     declaration: LANES,
     // A command that is being given up is never refused for its argument.
     readers: { 'lane.void': () => [] },
     handlers: {
       'lane.void': () => VOIDED,
-      'lane.confirm': ([numbers], { session }, at) => this.confirm(session, numbers, at),
+      'lane.confirm': ([numbers], { session }, at) => this.#confirm(session, numbers, at),
     },
   };
   /** Cluster time of the last entry, ms. */
   time = 0;
   /** What the present entry brings about. */
-  private settled: Settled[] = [];
-  private ended: number[] = [];
-  private notices: Notice[] = [];
+  #settled: Settled[] = [];
+  #ended: number[] = [];
+  #notices: Notice[] = [];
 
   constructor(
     group: string,
@@ -119,34 +119,34 @@ export class GroupMachine {
     fences = new Fences(tables),
   ) {
     this.group = group;
-    this.tables = tables;
-    this.services = services;
-    this.operations = new Operations([this.laneOperations, ...services]);
-    this.lender = services.find(({ lender }) => lender !== undefined)?.lender;
-    this.directory = directory;
-    this.lanes = new Lanes(tables, limits, () => this.rules.version);
+    this.#tables = tables;
+    this.#services = services;
+    this.#operations = new Operations([this.#laneOperations, ...services]);
+    this.#lender = services.find(({ lender }) => lender !== undefined)?.lender;
+    this.#directory = directory;
+    this.#lanes = new Lanes(tables, limits, () => this.rules.version);
     this.fences = fences;
-    this.fencedWaits = new FencedWaits(tables);
-    this.marks = tables.open('marks', stringKey, numberRow);
+    this.#fencedWaits = new FencedWaits(tables);
+    this.#marks = tables.open('marks', stringKey, numberRow);
     this.dates = new Dates(tables);
     this.rules = new Rules(tables);
-    this.effects = {
-      settle: (session, lane, outcome) => this.settle(session, lane, outcome),
-      end: (session) => this.end(session),
-      notify: (notice) => this.notices.push(notice),
-      mayWait: (session) => this.lanes.mayWait(session),
-      hasRoom: (session) => this.lanes.hasRoom(session),
+    this.#effects = {
+      settle: (session, lane, outcome) => this.#settle(session, lane, outcome),
+      end: (session) => this.#end(session),
+      notify: (notice) => this.#notices.push(notice),
+      mayWait: (session) => this.#lanes.mayWait(session),
+      hasRoom: (session) => this.#lanes.hasRoom(session),
     };
   }
 
   /** The service of that class, for code that reads its state. */
   service<S extends Service>(kind: abstract new (...given: never) => S): S | undefined {
-    return this.services.find((service) => service instanceof kind) as S | undefined;
+    return this.#services.find((service) => service instanceof kind) as S | undefined;
   }
 
   /** Loads a row of a state store into its table, before anything is applied. See `Tables.feed`. @throws BadRow */
   feed(key: Buffer, value: Buffer): Buffer | undefined {
-    return this.tables.feed(key, value);
+    return this.#tables.feed(key, value);
   }
 
   /**
@@ -157,10 +157,10 @@ export class GroupMachine {
     this.time = time;
     this.dates.restored();
     this.rules.restored();
-    this.lanes.restored();
+    this.#lanes.restored();
     this.fences.restored();
-    this.fencedWaits.restored();
-    for (const service of this.services) service.restored?.(time);
+    this.#fencedWaits.restored();
+    for (const service of this.#services) service.restored?.(time);
   }
 
   /**
@@ -168,9 +168,9 @@ export class GroupMachine {
    * An exception is a bug, and leaves the state unusable.
    */
   applyEntry(bytes: Buffer, position: LogPosition): Applied {
-    this.settled = [];
-    this.ended = [];
-    this.notices = [];
+    this.#settled = [];
+    this.#ended = [];
+    this.#notices = [];
     const last = this.time;
     this.time = position.time;
     const entry = decodeEntry(bytes);
@@ -195,20 +195,20 @@ export class GroupMachine {
     // Before time passes, because a message or a lock that is due now must not go to a forbidden wait.
     if (entry?.kind === 'revoke' && rules >= RULES_V4) this.#endWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
-    if (!isDeferred) for (const service of this.services) if (isDue(service, at)) service.advance?.(at, this.effects);
+    if (!isDeferred) for (const service of this.#services) if (isDue(service, at)) service.advance?.(at, this.#effects);
     let session = 0;
     let lane = 0;
     let outcome: Outcome | undefined;
     if (entry?.kind === 'command' || entry?.kind === 'firstCommand') {
       ({ session, lane } = entry.envelope);
-      outcome = this.command(entry.envelope, entry.kind === 'command' ? undefined : entry.alive, at);
-    } else if (entry === undefined || !this.housekeeping(entry, at)) {
+      outcome = this.#command(entry.envelope, entry.kind === 'command' ? undefined : entry.alive, at);
+    } else if (entry === undefined || !this.#housekeeping(entry, at)) {
       this.ignored++;
     }
-    if (this.ended.length > 0) {
-      for (const service of this.services) service.sessionsEnded?.(this.ended, at, this.effects);
+    if (this.#ended.length > 0) {
+      for (const service of this.#services) service.sessionsEnded?.(this.#ended, at, this.#effects);
     }
-    return { session, lane, outcome, settled: this.settled, ended: this.ended, notices: this.notices };
+    return { session, lane, outcome, settled: this.#settled, ended: this.#ended, notices: this.#notices };
   }
 
   /**
@@ -223,12 +223,12 @@ export class GroupMachine {
     if (entry === undefined || !('envelope' in entry)) return nothing;
     const { session, lane: number, confirmed } = entry.envelope;
     if (session === 0 || number === 0) return { ...nothing, outcome: SKIPPED };
-    const known = this.lanes.find(session);
-    const refused = known ? undefined : this.whyNoLane(session, entry.kind === 'command' ? undefined : entry.alive);
+    const known = this.#lanes.find(session);
+    const refused = known ? undefined : this.#whyNoLane(session, entry.kind === 'command' ? undefined : entry.alive);
     if (refused !== undefined) return { ...nothing, session, lane: number, outcome: refused };
-    const lane = known ?? this.lanes.start(session);
-    const recorded = this.lanes.admit(lane, number, confirmed, true);
-    if (recorded === undefined) this.lanes.record(lane, SKIPPED);
+    const lane = known ?? this.#lanes.start(session);
+    const recorded = this.#lanes.admit(lane, number, confirmed, true);
+    if (recorded === undefined) this.#lanes.record(lane, SKIPPED);
     // The cached response of a retried delivery is not in the lane, so the client must retry once more to get it.
     const outcome =
       recorded === undefined ? SKIPPED : refusal('RETRY', 'an operator skipped this attempt of the command: retry it');
@@ -237,7 +237,7 @@ export class GroupMachine {
 
   /** What caches will be told because of a command that is not applied yet. */
   foresee(command: Coming): readonly Notice[] {
-    for (const service of this.services) {
+    for (const service of this.#services) {
       const notices = service.foresee?.(command);
       if (notices !== undefined) return notices;
     }
@@ -252,7 +252,7 @@ export class GroupMachine {
     const { dated } = this.dates;
     const date = this.dates.now(time, this.time, wall, spread);
     const now = { time, date, wall: wall || this.dates.wallAt(time), dated, rules: this.rules.version };
-    const outcome = this.operations.read({ operation, body, name }, now, this.effects);
+    const outcome = this.#operations.read({ operation, body, name }, now, this.#effects);
     this.afterOperation?.(operation);
     return outcome;
   }
@@ -260,23 +260,23 @@ export class GroupMachine {
   /** The outcome of a command that was applied, so that a repeat can be answered without a new entry; undefined when the command was not applied. */
   outcome(session: number, lane: number): Outcome | undefined {
     if (lane === 0) return undefined;
-    return this.lender?.lentTo(session, lane) ?? this.lanes.outcome(session, lane);
+    return this.#lender?.lentTo(session, lane) ?? this.#lanes.outcome(session, lane);
   }
 
   /** True when a command of the session needs no `firstCommand` entry in this group. */
   hasLane(session: number): boolean {
-    return this.directory?.alive(session) ?? this.lanes.find(session) !== undefined;
+    return this.#directory?.alive(session) ?? this.#lanes.find(session) !== undefined;
   }
 
   /** Number of commands of the session that are pending here, or whose outcome it has not confirmed. */
   pending(session: number): number {
-    return this.lanes.find(session)?.pending ?? 0;
+    return this.#lanes.find(session)?.pending ?? 0;
   }
 
   /** Sessions that have a lane in this group, or whose end a service waits for. In a shard, these have to be swept when they end. */
   *sessions(): IterableIterator<number> {
-    yield* this.lanes.sessions();
-    for (const session of this.awaited()) if (this.lanes.find(session) === undefined) yield session;
+    yield* this.#lanes.sessions();
+    for (const session of this.#awaited()) if (this.#lanes.find(session) === undefined) yield session;
   }
 
   /** The revocations that would end a wait or a hold here. */
@@ -289,13 +289,13 @@ export class GroupMachine {
 
   /** The index of `c` up to which ended sessions were swept from this shard. */
   get horizon(): number {
-    return this.marks.get('horizon') ?? 0;
+    return this.#marks.get('horizon') ?? 0;
   }
 
   /** The number of requests that wait for lines, by the session of each cache that has to give them back. */
   waitedFor(): Map<number, number> {
     const requests = new Map<number, number>();
-    for (const service of this.services)
+    for (const service of this.#services)
       for (const [session, waiting] of service.waitedFor?.() ?? [])
         requests.set(session, (requests.get(session) ?? 0) + waiting);
     return requests;
@@ -303,7 +303,7 @@ export class GroupMachine {
 
   /** Everything that a cache has to give back here, or to answer for as a backup. */
   noticesOf(session: number): Notices {
-    for (const service of this.services) {
+    for (const service of this.#services) {
       const notices = service.noticesOf?.(session);
       if (notices !== undefined) return notices;
     }
@@ -318,7 +318,7 @@ export class GroupMachine {
     let counted = Number.POSITIVE_INFINITY;
     let date = Number.POSITIVE_INFINITY;
     const present = wall || this.dates.wallAt(time);
-    for (const service of this.services) {
+    for (const service of this.#services) {
       counted = Math.min(counted, timeDue(service));
       date = Math.min(date, dateDue(service));
       if (present > 0) counted = Math.min(counted, time + wallDue(service) - present);
@@ -330,229 +330,235 @@ export class GroupMachine {
 
   /** Schedules whose next time the leader has to compute. */
   *unplanned(): IterableIterator<Unplanned> {
-    for (const service of this.services) yield* service.unplanned?.() ?? [];
+    for (const service of this.#services) yield* service.unplanned?.() ?? [];
   }
 
   /** Something is going to be due by its date. */
   get waitsForDate(): boolean {
-    return this.services.some((service) => dateDue(service) < Number.POSITIVE_INFINITY);
+    return this.#services.some((service) => dateDue(service) < Number.POSITIVE_INFINITY);
   }
 
   /** The cluster time, ms, at which an entry is wanted even if nothing is due, or Infinity. */
   quietUntil(): number {
     let quiet_ms = Number.POSITIVE_INFINITY;
-    for (const service of this.services) quiet_ms = Math.min(quiet_ms, service.quiet_ms ?? quiet_ms);
+    for (const service of this.#services) quiet_ms = Math.min(quiet_ms, service.quiet_ms ?? quiet_ms);
     return this.time + quiet_ms;
   }
 
   /** Everything in the group that has a limit, with its present size. */
   holdings(): Holdings {
-    const { lanes, fences, services } = this;
-    return Object.assign({}, lanes.holdings(), fences.holdings(), ...services.map((service) => service.holdings()));
+    const { fences } = this;
+    return Object.assign(
+      {},
+      this.#lanes.holdings(),
+      fences.holdings(),
+      ...this.#services.map((service) => service.holdings()),
+    );
   }
 
   /** Begins a cut: the rows that have changed since the last one, to be written while entries go on being applied. See `Tables.cut`. */
   cut(): Cut {
-    return this.tables.cut();
+    return this.#tables.cut();
   }
 
   /** See `Tables.countRows`. */
   countRows(): void {
-    this.tables.countRows();
+    this.#tables.countRows();
   }
 
   /** The oldest version of rows (part.ts) in which the present state can be stored. */
   get rowsVersion(): number {
-    return this.tables.version;
+    return this.#tables.version;
   }
 
   /** Bytes that have changed since the last cut, roughly. */
   get dirty(): number {
-    return this.tables.dirty;
+    return this.#tables.dirty;
   }
 
   /** A hash of the whole state. It is the same on all replicas that have applied the same entries. Takes time in proportion to the state. */
   fingerprint(): string {
-    return this.tables.fingerprint();
+    return this.#tables.fingerprint();
   }
 
   /** An empty digest, to be fed with the stored rows of a checkpoint of this group. */
   newDigest(): StateDigest {
-    return new StateDigest(this.tables);
+    return new StateDigest(this.#tables);
   }
 
   /** Applies an entry that no client has sent; false when the entry has no meaning here. */
-  private housekeeping(entry: Housekeeping, at: Position): boolean {
+  #housekeeping(entry: Housekeeping, at: Position): boolean {
     switch (entry.kind) {
       case 'tick':
       case 'digest':
       case 'date':
         return true;
       case 'sweep':
-        if (this.directory !== undefined) return false;
-        this.sweep(entry.horizon, entry.sessions);
+        if (this.#directory !== undefined) return false;
+        this.#sweep(entry.horizon, entry.sessions);
         return true;
       case 'revoke':
         if (at.rules < RULES_V4) return false;
-        for (const hold of this.#forbiddenHolds(new RevocationCheck(entry.revocations))) hold.end(at, this.effects);
+        for (const hold of this.#forbiddenHolds(new RevocationCheck(entry.revocations))) hold.end(at, this.#effects);
         return true;
       case 'fences':
-        if (this.directory !== undefined) return false;
+        if (this.#directory !== undefined) return false;
         this.fences.raise(entry.floor);
         return true;
       default:
-        return this.services.some((service) => service.housekeep?.(entry, at, this.effects));
+        return this.#services.some((service) => service.housekeep?.(entry, at, this.#effects));
     }
   }
 
-  private command(envelope: Envelope, alive: number | undefined, at: Position): Outcome {
+  #command(envelope: Envelope, alive: number | undefined, at: Position): Outcome {
     const { session, lane: number, operation } = envelope;
     if (envelope.group !== this.group)
       return refusal('INVALID', `the command was sent to Raft group ${this.group}, but names another group`);
-    if (session === 0) return this.open(envelope, at);
+    if (session === 0) return this.#open(envelope, at);
     if (number === 0) return refusal('INVALID', "a command's sequence number must be at least 1");
-    let lane = this.lanes.find(session);
+    let lane = this.#lanes.find(session);
     if (lane === undefined) {
-      const reason = this.whyNoLane(session, alive);
+      const reason = this.#whyNoLane(session, alive);
       if (reason !== undefined) return reason;
-      lane = this.lanes.start(session);
+      lane = this.#lanes.start(session);
     }
     const frees = operation === VOID || operation === CONFIRM || operation === CLOSE;
-    const known = this.lanes.admit(lane, number, envelope.confirmed, frees);
-    this.lender?.confirmUpTo(session, lane.replies.confirmed, at);
-    if (known !== undefined) return this.again(session, number, operation === VOID, known, at);
-    const outcome = this.run(envelope, at);
+    const known = this.#lanes.admit(lane, number, envelope.confirmed, frees);
+    this.#lender?.confirmUpTo(session, lane.replies.confirmed, at);
+    if (known !== undefined) return this.#again(session, number, operation === VOID, known, at);
+    const outcome = this.#run(envelope, at);
     // When a session closes itself, its lane is gone.
-    if (!this.ended.includes(session)) this.lanes.record(lane, outcome);
+    if (!this.#ended.includes(session)) this.#lanes.record(lane, outcome);
     return outcome;
   }
 
   /** Answers a command that cannot run now, mostly because it has run already: a repeat, or a `lane.void` with its number. */
-  private again(session: number, number: number, isVoid: boolean, known: Outcome, at: Position): Outcome {
-    const lent = this.lender?.lentTo(session, number);
-    if (lent === undefined) return isVoid && known.form === 'pending' ? this.abandon(session, number, at) : known;
+  #again(session: number, number: number, isVoid: boolean, known: Outcome, at: Position): Outcome {
+    const lent = this.#lender?.lentTo(session, number);
+    if (lent === undefined) return isVoid && known.form === 'pending' ? this.#abandon(session, number, at) : known;
     if (!isVoid || lent.form !== 'result') return lent;
-    this.lender?.takeBack(session, number, at, this.effects);
-    this.lanes.settle(session, number, VOIDED);
+    this.#lender?.takeBack(session, number, at, this.#effects);
+    this.#lanes.settle(session, number, VOIDED);
     return VOIDED;
   }
 
   /** Why a session without a lane gets none; undefined when it gets one. */
-  private whyNoLane(session: number, alive: number | undefined): Outcome | undefined {
-    if (this.directory !== undefined) {
-      if (!this.directory.alive(session)) return EXPIRED;
+  #whyNoLane(session: number, alive: number | undefined): Outcome | undefined {
+    if (this.#directory !== undefined) {
+      if (!this.#directory.alive(session)) return EXPIRED;
     } else {
       // A session without a lane may be new or dead. Only `c` knows, and `alive` tells how far the leader knew `c`: that has to be newer than the last sweep here.
       if (alive === undefined) return EXPIRED;
       if (alive < this.horizon)
         return refusal('RETRY', 'the shard must check again that the session is still open: retry the command');
-      if (this.lanes.full) return refusal('RETRY', 'this Raft group has reached its limit of sessions: retry later');
+      if (this.#lanes.full) return refusal('RETRY', 'this Raft group has reached its limit of sessions: retry later');
     }
     return undefined;
   }
 
   /** `session.open` is the only command without a session. Nothing records it, so sent again it opens another session. */
-  private open(envelope: Envelope, at: Position): Outcome {
-    if (this.directory === undefined || envelope.operation !== OPEN || envelope.lane !== 0) {
+  #open(envelope: Envelope, at: Position): Outcome {
+    if (this.#directory === undefined || envelope.operation !== OPEN || envelope.lane !== 0) {
       return refusal('INVALID', 'a command must be sent in a session: open one first');
     }
-    const fence = this.fenceOf(envelope, at);
-    return isOutcome(fence) ? fence : this.execute(envelope, at, false);
+    const fence = this.#fenceOf(envelope, at);
+    return isOutcome(fence) ? fence : this.#execute(envelope, at, false);
   }
 
-  private run(envelope: Envelope, at: Position): Outcome {
-    const fence = this.fenceOf(envelope, at);
+  #run(envelope: Envelope, at: Position): Outcome {
+    const fence = this.#fenceOf(envelope, at);
     if (isOutcome(fence)) return fence;
-    const outcome = this.execute(envelope, at, fence !== undefined);
+    const outcome = this.#execute(envelope, at, fence !== undefined);
     if (fence !== undefined && outcome.form === 'pending')
-      this.fencedWaits.add({ ...fence, session: envelope.session, lane: envelope.lane });
+      this.#fencedWaits.add({ ...fence, session: envelope.session, lane: envelope.lane });
     return outcome;
   }
 
-  private execute(envelope: Envelope, at: Position, isFenced: boolean): Outcome {
-    const { since = 1, form = 'command' } = this.operations.find(envelope.operation) ?? {};
+  #execute(envelope: Envelope, at: Position, isFenced: boolean): Outcome {
+    const { since = 1, form = 'command' } = this.#operations.find(envelope.operation) ?? {};
     if (at.version !== undefined && since > at.version) return refusal('UNKNOWN_COMMAND');
     // A value that is read before a token was seen could still change. So a fenced read takes its place in the log, like a write.
-    const outcome = this.operations.run(isFenced ? form : 'command', envelope, at, this.effects, at.dated);
+    const outcome = this.#operations.run(isFenced ? form : 'command', envelope, at, this.#effects, at.dated);
     this.afterOperation?.(envelope.operation);
     return outcome;
   }
 
   /** The session has received the outcomes of these commands. */
-  private confirm(session: number, numbers: readonly number[], at: Position): Outcome {
-    const lane = this.lanes.find(session);
+  #confirm(session: number, numbers: readonly number[], at: Position): Outcome {
+    const lane = this.#lanes.find(session);
     if (lane !== undefined) {
-      for (const number of numbers) if (this.lender?.confirm(session, number, at)) this.lanes.confirmLent(lane, number);
-      this.lanes.confirm(lane, numbers);
+      for (const number of numbers)
+        if (this.#lender?.confirm(session, number, at)) this.#lanes.confirmLent(lane, number);
+      this.#lanes.confirm(lane, numbers);
     }
     return result(NULL_VALUE);
   }
 
   /** The fence of a command, whose token counts as seen from now on; undefined when the command has none. Or the refusal of the command. */
-  private fenceOf({ fence: text }: Envelope, at: Position): Fence | Outcome | undefined {
+  #fenceOf({ fence: text }: Envelope, at: Position): Fence | Outcome | undefined {
     if (text === '') return undefined;
     const fence = readFence(text);
     if (fence === undefined) return refusal('INVALID', FENCE_RULE);
     const refused = this.fences.see(fence, at.index);
     if (refused !== undefined) return refused;
-    const overtaken = this.fencedWaits.overtaken(fence);
-    if (overtaken.length > 0) this.leave(overtaken, at);
-    for (const wait of overtaken) this.settle(wait.session, wait.lane, fenced(wait, fence.token));
+    const overtaken = this.#fencedWaits.overtaken(fence);
+    if (overtaken.length > 0) this.#leave(overtaken, at);
+    for (const wait of overtaken) this.#settle(wait.session, wait.lane, fenced(wait, fence.token));
     return fence;
   }
 
   /** Gives up a wait. VOID is then its outcome and is kept until it is confirmed, because a `lane.void` may be repeated too. */
-  private abandon(session: number, number: number, at: Position): Outcome {
-    this.leave([{ session, lane: number }], at);
-    this.fencedWaits.remove(session, number);
-    this.lanes.settle(session, number, VOIDED);
+  #abandon(session: number, number: number, at: Position): Outcome {
+    this.#leave([{ session, lane: number }], at);
+    this.#fencedWaits.remove(session, number);
+    this.#lanes.settle(session, number, VOIDED);
     return VOIDED;
   }
 
   /** Removes commands from the lines in which they wait. */
-  private leave(commands: readonly CommandId[], at: Position): void {
-    for (const service of this.services) service.abandon?.(commands, at, this.effects);
+  #leave(commands: readonly CommandId[], at: Position): void {
+    for (const service of this.#services) service.abandon?.(commands, at, this.#effects);
   }
 
   #forbiddenWaits(check: RevocationCheck): WaitClaim[] {
-    return [...this.services, this.fencedWaits].flatMap((one) => check.forbidden(one.waitClaims?.(check.sessions)));
+    return [...this.#services, this.#fencedWaits].flatMap((one) => check.forbidden(one.waitClaims?.(check.sessions)));
   }
 
   #forbiddenHolds(check: RevocationCheck): HoldClaim[] {
-    return this.services.flatMap((one) => check.forbidden(one.holdClaims?.(check.sessions)));
+    return this.#services.flatMap((one) => check.forbidden(one.holdClaims?.(check.sessions)));
   }
 
   #endWaits(check: RevocationCheck, at: Position): void {
     const byCommand = new Map(this.#forbiddenWaits(check).map((wait) => [`${wait.session} ${wait.lane}`, wait]));
     const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.lane - b.lane);
-    if (waits.length > 0) this.leave(waits, at);
-    for (const wait of waits) this.settle(wait.session, wait.lane, revokedWait(wait));
+    if (waits.length > 0) this.#leave(waits, at);
+    for (const wait of waits) this.#settle(wait.session, wait.lane, revokedWait(wait));
   }
 
-  private sweep(horizon: number, sessions: readonly number[]): void {
-    const awaited = new Set(this.awaited());
+  #sweep(horizon: number, sessions: readonly number[]): void {
+    const awaited = new Set(this.#awaited());
     for (const session of sessions) {
       // A session that ended by `horizon` was opened before it.
-      if (session >= horizon || (this.lanes.find(session) === undefined && !awaited.delete(session))) continue;
+      if (session >= horizon || (this.#lanes.find(session) === undefined && !awaited.delete(session))) continue;
       awaited.delete(session);
-      this.end(session);
+      this.#end(session);
     }
-    if (horizon > this.horizon) this.marks.put('horizon', horizon);
+    if (horizon > this.horizon) this.#marks.put('horizon', horizon);
   }
 
-  private *awaited(): IterableIterator<number> {
-    for (const service of this.services) yield* service.awaited?.() ?? [];
+  *#awaited(): IterableIterator<number> {
+    for (const service of this.#services) yield* service.awaited?.() ?? [];
   }
 
-  private settle(session: number, lane: number, outcome: Outcome): void {
-    this.fencedWaits.remove(session, lane);
-    if (this.lanes.settle(session, lane, outcome)) this.settled.push({ session, lane, outcome });
+  #settle(session: number, lane: number, outcome: Outcome): void {
+    this.#fencedWaits.remove(session, lane);
+    if (this.#lanes.settle(session, lane, outcome)) this.#settled.push({ session, lane, outcome });
   }
 
-  private end(session: number): void {
-    this.lanes.drop(session);
-    this.fencedWaits.endSession(session);
-    this.ended.push(session);
+  #end(session: number): void {
+    this.#lanes.drop(session);
+    this.#fencedWaits.endSession(session);
+    this.#ended.push(session);
   }
 }
 

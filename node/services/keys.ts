@@ -132,52 +132,52 @@ function decodeAll(bytes: Buffer, elements: readonly Element[]): (number | strin
 
 /** Reads one element after the other. Accepts only what `encodeAll` writes, so that no two byte strings are the same key. */
 class Reader {
-  private readonly bytes: Buffer;
-  private at = 0;
+  readonly #bytes: Buffer;
+  #at = 0;
 
   constructor(bytes: Buffer) {
-    this.bytes = bytes;
+    this.#bytes = bytes;
   }
 
   number(): number {
     let value = 0;
-    for (let i = 0; i < NUMBER_BYTES; i++) value = value * 256 + this.next();
-    return Number.isSafeInteger(value) ? value : this.fail();
+    for (let i = 0; i < NUMBER_BYTES; i++) value = value * 256 + this.#next();
+    return Number.isSafeInteger(value) ? value : this.#fail();
   }
 
   string(): string {
     const units: number[] = [];
-    for (let byte = this.next(); byte !== END; byte = this.next()) units.push(this.unit(byte));
+    for (let byte = this.#next(); byte !== END; byte = this.#next()) units.push(this.#unit(byte));
     return textOf(units);
   }
 
   end(): void {
-    if (this.at !== this.bytes.length) this.fail();
+    if (this.#at !== this.#bytes.length) this.#fail();
   }
 
-  private unit(first: number): number {
+  #unit(first: number): number {
     if (first === ESCAPE) {
-      const unit = this.next() - 1;
-      return unit === 0 || unit === 1 ? unit : this.fail();
+      const unit = this.#next() - 1;
+      return unit === 0 || unit === 1 ? unit : this.#fail();
     }
     if (first < 0x80) return first;
-    if (first >= 0xc2 && first < 0xe0) return ((first & 0x1f) << 6) | this.more();
-    if (first < 0xe0 || first > 0xef) return this.fail();
-    const unit = ((first & 0x0f) << 12) | (this.more() << 6) | this.more();
-    return unit >= 0x800 ? unit : this.fail();
+    if (first >= 0xc2 && first < 0xe0) return ((first & 0x1f) << 6) | this.#more();
+    if (first < 0xe0 || first > 0xef) return this.#fail();
+    const unit = ((first & 0x0f) << 12) | (this.#more() << 6) | this.#more();
+    return unit >= 0x800 ? unit : this.#fail();
   }
 
-  private more(): number {
-    const byte = this.next();
-    return (byte & 0xc0) === 0x80 ? byte & 0x3f : this.fail();
+  #more(): number {
+    const byte = this.#next();
+    return (byte & 0xc0) === 0x80 ? byte & 0x3f : this.#fail();
   }
 
-  private next(): number {
-    return this.bytes[this.at++] ?? this.fail();
+  #next(): number {
+    return this.#bytes[this.#at++] ?? this.#fail();
   }
 
-  private fail(): never {
-    throw new RangeError(`invalid encoding of a table key: ${this.bytes.toString('hex')}`);
+  #fail(): never {
+    throw new RangeError(`invalid encoding of a table key: ${this.#bytes.toString('hex')}`);
   }
 }
 

@@ -78,12 +78,12 @@ const WINDOW_FULL = refusal('WINDOW_FULL');
 
 /** The lanes of one group. */
 export class Lanes {
-  private readonly lanes: Table<number, Lane>;
+  readonly #lanes: Table<number, Lane>;
   /** (session, number) -> the outcome of a command that was answered PENDING; `pending` until it has one. */
-  private readonly outcomes: Table<readonly [number, number], Outcome>;
-  private readonly limits: LaneLimits;
+  readonly #outcomes: Table<readonly [number, number], Outcome>;
+  readonly #limits: LaneLimits;
   /** Bytes that all lanes hold: the sum of `held`. */
-  private bytes = 0;
+  #bytes = 0;
   /** The sum of `wordingBytes` over all lanes. */
   #wordingBytes = 0;
   readonly #rules: () => number;
@@ -91,28 +91,28 @@ export class Lanes {
   /** `rules` returns the version of the active apply behaviour. */
   constructor(tables: Tables, limits: LaneLimits = LANE_LIMITS, rules = () => RULES_V3) {
     this.#rules = rules;
-    this.lanes = tables.open('lanes', numberKey, LANE_ROW);
-    this.outcomes = tables.open('outcomes', pairKey, OUTCOME_ROW);
-    this.limits = limits;
+    this.#lanes = tables.open('lanes', numberKey, LANE_ROW);
+    this.#outcomes = tables.open('outcomes', pairKey, OUTCOME_ROW);
+    this.#limits = limits;
   }
 
   /** Rebuilds the counts after lanes and outcomes were read back. */
   restored(): void {
-    for (const [[session], outcome] of this.outcomes.scan()) {
-      const lane = this.lanes.get(session);
+    for (const [[session], outcome] of this.#outcomes.scan()) {
+      const lane = this.#lanes.get(session);
       if (lane === undefined) continue;
       lane.pending++;
       lane.outcomeBytes += outcomeBytes(outcome);
     }
-    for (const [, lane] of this.lanes.scan()) {
-      this.bytes += held(lane);
+    for (const [, lane] of this.#lanes.scan()) {
+      this.#bytes += held(lane);
       for (let n = lane.replies.confirmed + 1; n <= lane.replies.last; n++) this.#countWording(lane, n, 1);
     }
   }
 
   /** The lane of a session that has run a command here. */
   find(session: number): Lane | undefined {
-    return this.lanes.get(session);
+    return this.#lanes.get(session);
   }
 
   /** An empty lane. It gets a row with its first record. */
@@ -122,20 +122,20 @@ export class Lanes {
 
   /** True when no other session can get a lane. */
   get full(): boolean {
-    return this.lanes.size >= this.limits.lanes_max;
+    return this.#lanes.size >= this.#limits.lanes_max;
   }
 
   holdings(): Holdings {
-    const { lanes_max, lane_bytes_max } = this.limits;
+    const { lanes_max, lane_bytes_max } = this.#limits;
     return {
-      lanes: { held: this.lanes.size, limit: lanes_max },
-      lane_bytes: { held: this.#counted(this.bytes, this.#wordingBytes), limit: lane_bytes_max },
+      lanes: { held: this.#lanes.size, limit: lanes_max },
+      lane_bytes: { held: this.#counted(this.#bytes, this.#wordingBytes), limit: lane_bytes_max },
     };
   }
 
   /** Sessions with a lane, ascending. */
   *sessions(): IterableIterator<number> {
-    for (const [session] of this.lanes.scan()) yield session;
+    for (const [session] of this.#lanes.scan()) yield session;
   }
 
   /**
@@ -144,16 +144,16 @@ export class Lanes {
    */
   admit(lane: Lane, number: number, confirmed: number, frees: boolean): Outcome | undefined {
     const { replies } = lane;
-    this.forget(lane, confirmed);
-    if (number <= replies.last) return this.recorded(lane, number);
+    this.#forget(lane, confirmed);
+    if (number <= replies.last) return this.#recorded(lane, number);
     if (number > replies.last + 1) return refusal('LANE_GAP', undefined, { expected: replies.last + 1 });
     if (replies.size >= LIMITS.window_max) return WINDOW_FULL;
-    return frees || this.roomIn(lane) ? undefined : WINDOW_FULL;
+    return frees || this.#roomIn(lane) ? undefined : WINDOW_FULL;
   }
 
   /** Records the outcome of the admitted command, under the next number. */
   record(lane: Lane, outcome: Outcome): void {
-    this.touch(lane);
+    this.#touch(lane);
     const before = held(lane);
     switch (outcome.form) {
       case 'result':
@@ -167,70 +167,70 @@ export class Lanes {
       case 'pending':
         lane.replies.append(WAITED, NO_BYTES);
         lane.pending++;
-        this.outcomes.put([lane.session, lane.replies.last], PENDING);
+        this.#outcomes.put([lane.session, lane.replies.last], PENDING);
         break;
     }
-    this.bytes += held(lane) - before;
+    this.#bytes += held(lane) - before;
     this.#countWording(lane, lane.replies.last, 1);
   }
 
   /** The outcome of a command that has run, to answer a repeat; undefined when it has not run. */
   outcome(session: number, number: number): Outcome | undefined {
-    const lane = this.lanes.get(session);
-    return lane === undefined || number > lane.replies.last ? undefined : this.recorded(lane, number);
+    const lane = this.#lanes.get(session);
+    return lane === undefined || number > lane.replies.last ? undefined : this.#recorded(lane, number);
   }
 
   /** Sets the outcome of a pending command; false when it is not pending. A lent result is kept by its service, and the command stays pending here. */
   settle(session: number, number: number, outcome: Outcome): boolean {
-    const lane = this.lanes.get(session);
-    if (lane === undefined || this.outcomes.get([session, number])?.form !== 'pending') return false;
+    const lane = this.#lanes.get(session);
+    if (lane === undefined || this.#outcomes.get([session, number])?.form !== 'pending') return false;
     if (outcome.form === 'result' && outcome.lent) return true;
-    this.outcomes.put([session, number], outcome);
-    this.count(lane, outcomeBytes(outcome));
+    this.#outcomes.put([session, number], outcome);
+    this.#count(lane, outcomeBytes(outcome));
     return true;
   }
 
   /** Forgets the outcomes of commands that were pending. */
   confirm(lane: Lane, numbers: readonly number[]): void {
     for (const number of numbers) {
-      const outcome = this.outcomes.get([lane.session, number]);
+      const outcome = this.#outcomes.get([lane.session, number]);
       if (outcome === undefined || outcome.form === 'pending') continue;
-      this.outcomes.delete([lane.session, number]);
-      this.count(lane, -outcomeBytes(outcome));
+      this.#outcomes.delete([lane.session, number]);
+      this.#count(lane, -outcomeBytes(outcome));
       lane.pending--;
     }
   }
 
   /** Forgets a pending command whose lent result is confirmed. */
   confirmLent(lane: Lane, number: number): void {
-    if (this.outcomes.delete([lane.session, number])) lane.pending--;
+    if (this.#outcomes.delete([lane.session, number])) lane.pending--;
   }
 
   /** True while the session may have another pending command. */
   mayWait(session: number): boolean {
-    return (this.lanes.get(session)?.pending ?? 0) < LIMITS.window_max;
+    return (this.#lanes.get(session)?.pending ?? 0) < LIMITS.window_max;
   }
 
   /** True while another outcome can be kept for the session. */
   hasRoom(session: number): boolean {
-    const lane = this.lanes.get(session);
-    return lane === undefined || this.roomIn(lane);
+    const lane = this.#lanes.get(session);
+    return lane === undefined || this.#roomIn(lane);
   }
 
   /** Removes the lane of a session with all its records; false when there was none. */
   drop(session: number): boolean {
-    const lane = this.lanes.get(session);
+    const lane = this.#lanes.get(session);
     if (lane === undefined) return false;
-    this.bytes -= held(lane);
+    this.#bytes -= held(lane);
     this.#wordingBytes -= wordingBytes(lane);
-    this.lanes.delete(session);
-    for (const [key] of this.outcomes.scan([session, 0], [session + 1, 0])) this.outcomes.delete(key);
+    this.#lanes.delete(session);
+    for (const [key] of this.#outcomes.scan([session, 0], [session + 1, 0])) this.#outcomes.delete(key);
     return true;
   }
 
-  private recorded(lane: Lane, number: number): Outcome {
+  #recorded(lane: Lane, number: number): Outcome {
     const { replies } = lane;
-    const waited = lane.pending > 0 ? this.outcomes.get([lane.session, number]) : undefined;
+    const waited = lane.pending > 0 ? this.#outcomes.get([lane.session, number]) : undefined;
     if (waited !== undefined) return waited;
     if (!replies.has(number)) return FORGOTTEN;
     switch (replies.kindOf(number)) {
@@ -243,10 +243,10 @@ export class Lanes {
     }
   }
 
-  private roomIn(lane: Lane): boolean {
+  #roomIn(lane: Lane): boolean {
     return (
-      this.#counted(held(lane), wordingBytes(lane)) < this.limits.session_bytes_max &&
-      this.#counted(this.bytes, this.#wordingBytes) < this.limits.lane_bytes_max
+      this.#counted(held(lane), wordingBytes(lane)) < this.#limits.session_bytes_max &&
+      this.#counted(this.#bytes, this.#wordingBytes) < this.#limits.lane_bytes_max
     );
   }
 
@@ -267,27 +267,27 @@ export class Lanes {
     this.#wordingBytes += sign * (bytes - REFUSAL_BYTES);
   }
 
-  private forget(lane: Lane, confirmed: number): void {
+  #forget(lane: Lane, confirmed: number): void {
     if (confirmed <= lane.replies.confirmed || lane.replies.size === 0) return;
-    this.touch(lane);
+    this.#touch(lane);
     const before = held(lane);
     const last = Math.min(confirmed, lane.replies.last);
     for (let n = lane.replies.confirmed + 1; n <= last && lane.refusals > 0; n++) this.#countWording(lane, n, -1);
     lane.replies.forget(confirmed);
-    this.bytes += held(lane) - before;
+    this.#bytes += held(lane) - before;
   }
 
-  private count(lane: Lane, bytes: number): void {
+  #count(lane: Lane, bytes: number): void {
     lane.outcomeBytes += bytes;
-    this.bytes += bytes;
+    this.#bytes += bytes;
   }
 
   /** Called before the replies of a lane change in place, for every command. A new lane gets its row. Once in a generation is enough. */
-  private touch(lane: Lane): void {
-    const { generation } = this.lanes;
+  #touch(lane: Lane): void {
+    const { generation } = this.#lanes;
     if (lane.touched === generation) return;
     lane.touched = generation;
-    this.lanes.put(lane.session, lane);
+    this.#lanes.put(lane.session, lane);
   }
 }
 

@@ -12,37 +12,37 @@ const COUNTER_BITS = 12;
 
 /** Where counters begin that have no row. It is 0, but in a cluster that began with a backup: there the old cluster may have used them since. */
 export class Floor {
-  private readonly table: Table<string, number>;
+  readonly #table: Table<string, number>;
 
   constructor(tables: Tables) {
-    this.table = tables.open('floor', stringKey, { ...numberRow, since: 4 });
+    this.#table = tables.open('floor', stringKey, { ...numberRow, since: 4 });
   }
 
   get value(): number {
-    return this.table.get('floor') ?? 0;
+    return this.#table.get('floor') ?? 0;
   }
 }
 
 export class MessageIds {
   /** counter -> the last id that it gave. */
-  private readonly counters: Table<number, number>;
-  private readonly floor: Floor;
+  readonly #counters: Table<number, number>;
+  readonly #floor: Floor;
 
   constructor(tables: Tables) {
-    this.counters = tables.open('queues.ids', numberKey, numberRow);
-    this.floor = new Floor(tables);
+    this.#counters = tables.open('queues.ids', numberKey, numberRow);
+    this.#floor = new Floor(tables);
   }
 
   /** The greatest id that a message of the queue can have had. */
   last(queue: string): number {
-    return this.counters.get(counterOf(queue)) ?? this.floor.value;
+    return this.#counters.get(counterOf(queue)) ?? this.#floor.value;
   }
 
   /** The id of the next message of a queue. */
   next(queue: string): number {
     const counter = counterOf(queue);
-    const id = (this.counters.get(counter) ?? this.floor.value) + 1;
-    this.counters.put(counter, id);
+    const id = (this.#counters.get(counter) ?? this.#floor.value) + 1;
+    this.#counters.put(counter, id);
     return id;
   }
 }

@@ -29,12 +29,12 @@ const WRONG_FORM = {
 };
 
 export class Operations {
-  private readonly served = new Map<number, Served>();
+  readonly #served = new Map<number, Served>();
 
   constructor(services: readonly Serving[]) {
     for (const { declaration, handlers, readers = {} } of services)
       for (const [name, operation] of Object.entries(declaration.operations))
-        this.served.set(operation.number, {
+        this.#served.set(operation.number, {
           name,
           operation,
           handle: handlers[name] as Served['handle'],
@@ -44,7 +44,7 @@ export class Operations {
 
   /** The operation with that number; undefined when no service of this group has it. */
   find(number: number): Operation<unknown, unknown> | undefined {
-    return this.served.get(number)?.operation;
+    return this.#served.get(number)?.operation;
   }
 
   /** Answers a read that did not come through the log, so that the declared bounds apply to it. */
@@ -58,7 +58,7 @@ export class Operations {
    * so commands do as well until all members are of this release.
    */
   run(form: Form, asked: Asked, at: Instant, effects: Effects, precisely: boolean): Outcome {
-    const served = this.served.get(asked.operation);
+    const served = this.#served.get(asked.operation);
     if (served === undefined) return refusal('UNKNOWN_COMMAND');
     const { name, operation, read, handle } = served;
     const { about, argument: field } = operation;

@@ -58,96 +58,97 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, Part {
   size = 0;
   /** True when the state store had the number of rows, so that no other row has to be loaded. */
   counted = false;
-  private readonly key: KeyForm<K>;
-  private readonly row: PagedRow<K, V>;
-  private readonly below: RowsBelow;
-  private recent: Layer<K, V>;
-  private frozen: Layer<K, V>;
-  private readonly read: ReadCache<K, V | typeof GONE>;
+  readonly #key: KeyForm<K>;
+  readonly #row: PagedRow<K, V>;
+  readonly #below: RowsBelow;
+  #recent: Layer<K, V>;
+  #frozen: Layer<K, V>;
+  readonly #read: ReadCache<K, V | typeof GONE>;
   /** Sum of `bytes` in `recent`. */
-  private recentBytes = 0;
+  #recentBytes = 0;
   /** True when the number of rows is to be stored. */
-  private counts = false;
+  #counts = false;
   /** The number of rows in the state store, or that it will have when the current cut is flushed; -1: it has none. */
-  private countBelow = -1;
+  #countBelow = -1;
   /** True when the state store has no row of this table, and need not be asked. */
-  private isBare = true;
-  private telling: IterableIterator<[K, Change<V>]> | undefined;
-  private countTold = true;
-  private sizeAtCut = 0;
+  #isBare = true;
+  #telling: IterableIterator<[K, Change<V>]> | undefined;
+  #countTold = true;
+  #sizeAtCut = 0;
   /** Rises with each change, so that a scan knows when to start anew. */
-  private changes = 0;
+  #changes = 0;
   /** The first row, while it is known. */
-  private top: { readonly row: [K, V] | undefined } | undefined;
+  #top: { readonly row: [K, V] | undefined } | undefined;
   /** No row is before this key. A table that is consumed from the front would otherwise rescan all deleted rows. */
-  private floor: K | undefined;
+  #floor: K | undefined;
 
   /** `derived`: the rows can be derived from those of other tables, as in earlier releases. They are stored only once rows are counted. */
   constructor(key: KeyForm<K>, row: PagedRow<K, V>, below: RowsBelow, derived = false) {
-    this.key = key;
-    this.row = row;
+    this.#key = key;
+    this.#row = row;
     this.derived = derived;
-    this.below = below;
-    this.recent = makeIndex(key.compare);
-    this.frozen = makeIndex(key.compare);
-    this.read = new ReadCache(key.compare, below.budget ?? new ReadBudget(READ_BYTES_DEFAULT));
+    this.#below = below;
+    this.#recent = makeIndex(key.compare);
+    this.#frozen = makeIndex(key.compare);
+    this.#read = new ReadCache(key.compare, below.budget ?? new ReadBudget(READ_BYTES_DEFAULT));
   }
 
   get(key: K): V | undefined {
-    const change = this.recent.get(key);
-    const value = change === undefined ? this.older(key, true) : change.value;
+    const change = this.#recent.get(key);
+    const value = change === undefined ? this.#older(key, true) : change.value;
     return value === GONE ? undefined : value;
   }
 
   put(key: K, value: V, isNew = false): void {
-    const change = this.recent.get(key) ?? this.track(key, isNew ? GONE : this.older(key, false));
+    const change = this.#recent.get(key) ?? this.#track(key, isNew ? GONE : this.#older(key, false));
     if (change.value === GONE) this.size++;
     change.value = value;
-    this.weigh(change, this.bytesOf(key, value));
-    this.changes++;
-    const { top, floor } = this;
-    if (floor !== undefined && this.key.compare(key, floor) < 0) this.floor = key;
-    if (top !== undefined && (top.row === undefined || this.key.compare(key, top.row[0]) <= 0))
-      this.top = { row: [key, value] };
+    this.#weigh(change, this.#bytesOf(key, value));
+    this.#changes++;
+    const top = this.#top;
+    const floor = this.#floor;
+    if (floor !== undefined && this.#key.compare(key, floor) < 0) this.#floor = key;
+    if (top !== undefined && (top.row === undefined || this.#key.compare(key, top.row[0]) <= 0))
+      this.#top = { row: [key, value] };
   }
 
   delete(key: K): boolean {
-    const known = this.recent.get(key);
-    const value = known === undefined ? this.older(key, false) : known.value;
+    const known = this.#recent.get(key);
+    const value = known === undefined ? this.#older(key, false) : known.value;
     if (value === GONE) return false;
     this.size--;
-    const change = known ?? this.track(key, value);
+    const change = known ?? this.#track(key, value);
     change.value = GONE;
     // Scans must read past a deleted row until a checkpoint removes it, so it counts with its full size.
-    this.weigh(change, change.isBelow ? this.bytesOf(key, value) : 0);
+    this.#weigh(change, change.isBelow ? this.#bytesOf(key, value) : 0);
     // The state store never hears of a row that was added and deleted between two cuts.
-    if (!change.isBelow) this.recent.delete(key);
-    this.changes++;
-    if (this.top?.row !== undefined && this.key.compare(key, this.top.row[0]) === 0) {
-      this.top = undefined;
-      this.floor = key;
+    if (!change.isBelow) this.#recent.delete(key);
+    this.#changes++;
+    if (this.#top?.row !== undefined && this.#key.compare(key, this.#top.row[0]) === 0) {
+      this.#top = undefined;
+      this.#floor = key;
     }
     return true;
   }
 
   first(): [K, V] | undefined {
-    if (this.top === undefined) {
-      const [row] = this.size === 0 ? [] : this.merged(this.floor, undefined);
-      this.top = { row };
+    if (this.#top === undefined) {
+      const [row] = this.size === 0 ? [] : this.#merged(this.#floor, undefined);
+      this.#top = { row };
     }
-    return this.top.row;
+    return this.#top.row;
   }
 
   *scan(from?: K, to?: K): IterableIterator<[K, V]> {
     let last: K | undefined;
     for (let isOver = false; !isOver; ) {
       isOver = true;
-      const { changes } = this;
-      for (const row of this.merged(last ?? from ?? this.floor, to)) {
-        if (last !== undefined && this.key.compare(row[0], last) === 0) continue;
+      const changes = this.#changes;
+      for (const row of this.#merged(last ?? from ?? this.#floor, to)) {
+        if (last !== undefined && this.#key.compare(row[0], last) === 0) continue;
         last = row[0];
         yield row;
-        isOver = changes === this.changes;
+        isOver = changes === this.#changes;
         if (!isOver) break;
       }
     }
@@ -155,123 +156,123 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, Part {
 
   get dirty(): number {
     // Rows that are held back cannot be written, so they count only once the next checkpoint will release them.
-    const isWaiting = this.recentBytes > 0 && this.isHeldBack && this.row.counting?.isAllowed() !== true;
-    return isWaiting ? 0 : this.recentBytes;
+    const isWaiting = this.#recentBytes > 0 && this.#isHeldBack && this.#row.counting?.isAllowed() !== true;
+    return isWaiting ? 0 : this.#recentBytes;
   }
 
   get version(): number {
-    if (this.counts) return this.row.counting?.since ?? COUNTED_SINCE;
-    return this.size === 0 || this.derived ? ROWS_VERSION.oldest : (this.row.since ?? ROWS_VERSION.oldest);
+    if (this.#counts) return this.#row.counting?.since ?? COUNTED_SINCE;
+    return this.size === 0 || this.derived ? ROWS_VERSION.oldest : (this.#row.since ?? ROWS_VERSION.oldest);
   }
 
   /** All members understand the row with the number of rows, so it is stored from now on. */
   countRows(): void {
-    this.counts ||= this.row.counting?.isAllowed() ?? true;
+    this.#counts ||= this.#row.counting?.isAllowed() ?? true;
   }
 
   *rows(): IterableIterator<[Buffer, Buffer]> {
-    for (const [key, value] of this.scan()) yield [this.key.encode(key), encode(this.row.pack(value))];
+    for (const [key, value] of this.scan()) yield [this.#key.encode(key), encode(this.#row.pack(value))];
   }
 
   cut(): void {
-    if (this.telling !== undefined) throw new Error('a checkpoint view began while another was in progress');
-    if (!this.isHeldBack) {
-      this.frozen = this.recent;
-      this.recent = makeIndex(this.key.compare);
-      this.recentBytes = 0;
+    if (this.#telling !== undefined) throw new Error('a checkpoint view began while another was in progress');
+    if (!this.#isHeldBack) {
+      this.#frozen = this.#recent;
+      this.#recent = makeIndex(this.#key.compare);
+      this.#recentBytes = 0;
     }
-    this.sizeAtCut = this.size;
-    this.countTold = !this.counts || this.size === this.countBelow;
-    this.telling = this.frozen.scan();
+    this.#sizeAtCut = this.size;
+    this.#countTold = !this.#counts || this.size === this.#countBelow;
+    this.#telling = this.#frozen.scan();
   }
 
   write(out: RowSink): boolean {
-    if (!this.countTold) {
+    if (!this.#countTold) {
       if (out.full) return false;
-      out.put(COUNT_KEY, encode(this.sizeAtCut));
-      this.countBelow = this.sizeAtCut;
-      this.countTold = true;
+      out.put(COUNT_KEY, encode(this.#sizeAtCut));
+      this.#countBelow = this.#sizeAtCut;
+      this.#countTold = true;
     }
     while (!out.full) {
-      const next = this.telling?.next();
+      const next = this.#telling?.next();
       if (next === undefined || next.done === true) return true;
       const [key, { value }] = next.value;
-      if (value === GONE) out.delete(this.key.encode(key));
-      else out.put(this.key.encode(key), encodeBorrowed(this.row.pack(value)));
+      if (value === GONE) out.delete(this.#key.encode(key));
+      else out.put(this.#key.encode(key), encodeBorrowed(this.#row.pack(value)));
     }
     return false;
   }
 
   flushed(): void {
-    const { below, frozen } = this;
-    if (below.keep !== undefined)
+    const frozen = this.#frozen;
+    if (this.#below.keep !== undefined)
       for (const [key, { value }] of frozen.scan())
-        below.keep(this.key.encode(key), value === GONE ? null : encode(this.row.pack(value)));
+        this.#below.keep(this.#key.encode(key), value === GONE ? null : encode(this.#row.pack(value)));
     if (frozen.size > 0) {
-      this.isBare = this.sizeAtCut === 0;
-      this.frozen = makeIndex(this.key.compare);
-      this.read.clear();
+      this.#isBare = this.#sizeAtCut === 0;
+      this.#frozen = makeIndex(this.#key.compare);
+      this.#read.clear();
     }
-    this.telling = undefined;
+    this.#telling = undefined;
   }
 
   load(key: Buffer, value: Buffer): void {
-    this.top = undefined;
+    this.#top = undefined;
     if (key.length === 0) {
-      this.size = this.countBelow = u53.check(decode(value));
-      this.counts = this.counted = true;
-      this.isBare = this.size === 0;
+      this.size = this.#countBelow = u53.check(decode(value));
+      this.#counts = this.counted = true;
+      this.#isBare = this.size === 0;
       return;
     }
-    this.isBare = false;
+    this.#isBare = false;
     // Decode the value once, so that damage shows at the start.
-    const decoded = this.key.decode(key);
-    const unpacked = this.row.unpack(decode(value), decoded);
-    this.below.keep?.(key, value);
+    const decoded = this.#key.decode(key);
+    const unpacked = this.#row.unpack(decode(value), decoded);
+    this.#below.keep?.(key, value);
     if (this.counted) return;
     this.size++;
-    this.row.index?.(decoded, unpacked);
+    this.#row.index?.(decoded, unpacked);
   }
 
   /** True while the rows cannot be stored yet: they are derived from other rows at the next start. */
-  private get isHeldBack(): boolean {
-    return this.derived && !this.counts;
+  get #isHeldBack(): boolean {
+    return this.derived && !this.#counts;
   }
 
   /** Adds a row to `recent`, with the value that it has below. */
-  private track(key: K, value: V | typeof GONE): Change<V> {
+  #track(key: K, value: V | typeof GONE): Change<V> {
     const change: Change<V> = { value, isBelow: value !== GONE, bytes: 0 };
-    this.recent.put(key, change);
+    this.#recent.put(key, change);
     return change;
   }
 
-  private weigh(change: Change<V>, bytes: number): void {
-    this.recentBytes += bytes - change.bytes;
+  #weigh(change: Change<V>, bytes: number): void {
+    this.#recentBytes += bytes - change.bytes;
     change.bytes = bytes;
   }
 
-  private bytesOf(key: K, value: V): number {
-    return ROW_BYTES + (this.row.bytesOf?.(key, value) ?? 0);
+  #bytesOf(key: K, value: V): number {
+    return ROW_BYTES + (this.#row.bytesOf?.(key, value) ?? 0);
   }
 
   /** What the layers below `recent` have for a key. `caches`: false if the row is about to change anyway. */
-  private older(key: K, caches: boolean): V | typeof GONE {
-    const change = this.frozen.get(key);
+  #older(key: K, caches: boolean): V | typeof GONE {
+    const change = this.#frozen.get(key);
     if (change !== undefined) return change.value;
-    if (this.isBare) return GONE;
-    const cached = this.read.get(key);
+    if (this.#isBare) return GONE;
+    const cached = this.#read.get(key);
     if (cached !== undefined) return cached;
-    const encoded = this.key.encode(key);
-    const bytes = this.below.get(encoded);
-    const value = bytes === undefined ? GONE : this.row.unpack(decode(bytes), key);
-    if (caches) this.read.add(key, value, value === GONE ? ROW_BYTES + encoded.length : this.bytesOf(key, value));
+    const encoded = this.#key.encode(key);
+    const bytes = this.#below.get(encoded);
+    const value = bytes === undefined ? GONE : this.#row.unpack(decode(bytes), key);
+    if (caches) this.#read.add(key, value, value === GONE ? ROW_BYTES + encoded.length : this.#bytesOf(key, value));
     return value;
   }
 
   /** All rows from `from` up to `to`, merged from all layers. Nothing may change meanwhile. */
-  private *merged(from: K | undefined, to: K | undefined): IterableIterator<[K, V]> {
-    const { compare } = this.key;
-    const layers = [valuesIn(this.recent, from, to), valuesIn(this.frozen, from, to), this.stored(from, to)];
+  *#merged(from: K | undefined, to: K | undefined): IterableIterator<[K, V]> {
+    const { compare } = this.#key;
+    const layers = [valuesIn(this.#recent, from, to), valuesIn(this.#frozen, from, to), this.#stored(from, to)];
     const heads = layers.map((layer) => layer.next());
     try {
       for (;;) {
@@ -292,15 +293,15 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, Part {
     }
   }
 
-  private *stored(from: K | undefined, to: K | undefined): IterableIterator<[K, V]> {
-    if (this.isBare) return;
-    const start = from === undefined ? COUNT_KEY : this.key.encode(from);
-    const first = from === undefined ? undefined : this.below.get(start);
-    if (first !== undefined) yield [from as K, this.row.unpack(decode(first), from as K)];
-    for (const [bytes, value] of this.below.behind(start)) {
-      const key = this.key.decode(bytes);
-      if (to !== undefined && this.key.compare(key, to) >= 0) return;
-      yield [key, this.row.unpack(decode(value), key)];
+  *#stored(from: K | undefined, to: K | undefined): IterableIterator<[K, V]> {
+    if (this.#isBare) return;
+    const start = from === undefined ? COUNT_KEY : this.#key.encode(from);
+    const first = from === undefined ? undefined : this.#below.get(start);
+    if (first !== undefined) yield [from as K, this.#row.unpack(decode(first), from as K)];
+    for (const [bytes, value] of this.#below.behind(start)) {
+      const key = this.#key.decode(bytes);
+      if (to !== undefined && this.#key.compare(key, to) >= 0) return;
+      yield [key, this.#row.unpack(decode(value), key)];
     }
   }
 }

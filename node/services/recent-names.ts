@@ -4,10 +4,10 @@
 const NAMES_MAX = 8;
 
 export class RecentNames {
-  private readonly names: string[] = [];
+  readonly #names: string[] = [];
 
   touch(name: string): void {
-    const { names } = this;
+    const names = this.#names;
     let at = names.indexOf(name);
     if (at < 0) at = names.length < NAMES_MAX ? names.length : 0;
     for (; at < names.length - 1; at++) names[at] = names[at + 1] as string;
@@ -16,6 +16,6 @@ export class RecentNames {
 
   /** The names, the one that was used last at the end. */
   all(): IterableIterator<string> {
-    return this.names.values();
+    return this.#names.values();
   }
 }

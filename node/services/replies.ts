@@ -27,12 +27,12 @@ export class Replies {
   /** Records up to this number are forgotten. */
   confirmed = 0;
   /** The end of record n is at n modulo the length, which is a power of 2. Offsets count all bytes since the lane began. */
-  private ends = new Float64Array(ENDS_MIN);
+  #ends = new Float64Array(ENDS_MIN);
   /** The bytes from offset `base` on. Those before offset `start` are no longer used. */
-  private arena: Buffer = NOTHING;
-  private base = 0;
-  private start = 0;
-  private end = 0;
+  #arena: Buffer = NOTHING;
+  #base = 0;
+  #start = 0;
+  #end = 0;
 
   /** Number of records. */
   get size(): number {
@@ -41,32 +41,32 @@ export class Replies {
 
   /** Bytes of all records. */
   get bytes(): number {
-    return this.end - this.start;
+    return this.#end - this.#start;
   }
 
   /** Adds the record with the number `last` + 1. The bytes are copied. */
   append(kind: number, bytes: Buffer): void {
-    if (this.size === this.ends.length) this.widen();
-    this.makeRoom(1 + bytes.length);
-    let to = this.end - this.base;
-    this.arena[to++] = kind;
-    if (bytes.length > LOOP_BYTES_MAX) bytes.copy(this.arena, to);
-    else for (let i = 0; i < bytes.length; i++) this.arena[to + i] = bytes[i] as number;
-    this.end += 1 + bytes.length;
+    if (this.size === this.#ends.length) this.#widen();
+    this.#makeRoom(1 + bytes.length);
+    let to = this.#end - this.#base;
+    this.#arena[to++] = kind;
+    if (bytes.length > LOOP_BYTES_MAX) bytes.copy(this.#arena, to);
+    else for (let i = 0; i < bytes.length; i++) this.#arena[to + i] = bytes[i] as number;
+    this.#end += 1 + bytes.length;
     this.last++;
-    this.ends[this.slot(this.last)] = this.end;
+    this.#ends[this.#slot(this.last)] = this.#end;
   }
 
   /** Forgets the records up to `number`. */
   forget(number: number): void {
     const upTo = Math.min(number, this.last);
     if (upTo <= this.confirmed) return;
-    this.start = this.ends[this.slot(upTo)] as number;
+    this.#start = this.#ends[this.#slot(upTo)] as number;
     this.confirmed = upTo;
     if (this.size > 0) return;
-    this.base = this.end;
-    if (this.arena.length > KEPT_BYTES_MAX) this.arena = NOTHING;
-    if (this.ends.length > KEPT_ENDS_MAX) this.ends = new Float64Array(ENDS_MIN);
+    this.#base = this.#end;
+    if (this.#arena.length > KEPT_BYTES_MAX) this.#arena = NOTHING;
+    if (this.#ends.length > KEPT_ENDS_MAX) this.#ends = new Float64Array(ENDS_MIN);
   }
 
   /** True while the record with that number is remembered. */
@@ -76,24 +76,24 @@ export class Replies {
 
   /** The kind of a remembered record. */
   kindOf(number: number): number {
-    return this.arena[this.startOf(number) - this.base] as number;
+    return this.#arena[this.#startOf(number) - this.#base] as number;
   }
 
   /** One byte of a remembered record, without a copy. */
   byteAt(number: number, offset: number): number {
-    return this.arena[this.startOf(number) + 1 + offset - this.base] as number;
+    return this.#arena[this.#startOf(number) + 1 + offset - this.#base] as number;
   }
 
   /** The bytes of a remembered record, as a copy. */
   bytesOf(number: number): Buffer {
-    return Buffer.from(this.arena.subarray(this.startOf(number) + 1 - this.base, this.endOf(number) - this.base));
+    return Buffer.from(this.#arena.subarray(this.#startOf(number) + 1 - this.#base, this.#endOf(number) - this.#base));
   }
 
   /** All records as a MessagePack value: [last, confirmed, lengths, bytes]. */
   pack(): unknown[] {
     const lengths: number[] = [];
-    for (let n = this.confirmed + 1; n <= this.last; n++) lengths.push(this.endOf(n) - this.startOf(n));
-    return [this.last, this.confirmed, lengths, this.arena.subarray(this.start - this.base, this.end - this.base)];
+    for (let n = this.confirmed + 1; n <= this.last; n++) lengths.push(this.#endOf(n) - this.#startOf(n));
+    return [this.last, this.confirmed, lengths, this.#arena.subarray(this.#start - this.#base, this.#end - this.#base)];
   }
 
   /** Reads what `pack` returned. @throws FieldError when the value is invalid */
@@ -102,44 +102,44 @@ export class Replies {
     const replies = new Replies();
     replies.confirmed = confirmed;
     replies.last = last;
-    while (replies.ends.length < lengths.length) replies.ends = new Float64Array(replies.ends.length * 2);
+    while (replies.#ends.length < lengths.length) replies.#ends = new Float64Array(replies.#ends.length * 2);
     for (const [i, length] of lengths.entries()) {
-      replies.end += length;
-      replies.ends[replies.slot(confirmed + 1 + i)] = replies.end;
+      replies.#end += length;
+      replies.#ends[replies.#slot(confirmed + 1 + i)] = replies.#end;
     }
-    if (last - confirmed !== lengths.length || replies.end !== records.length || lengths.includes(0))
+    if (last - confirmed !== lengths.length || replies.#end !== records.length || lengths.includes(0))
       throw new FieldError('the cached responses do not match their sequence numbers or lengths');
-    replies.arena = records;
+    replies.#arena = records;
     return replies;
   }
 
-  private startOf(number: number): number {
-    return number === this.confirmed + 1 ? this.start : this.endOf(number - 1);
+  #startOf(number: number): number {
+    return number === this.confirmed + 1 ? this.#start : this.#endOf(number - 1);
   }
 
-  private endOf(number: number): number {
-    return this.ends[this.slot(number)] as number;
+  #endOf(number: number): number {
+    return this.#ends[this.#slot(number)] as number;
   }
 
   /** Lane numbers may exceed 2^32, but only the low bits matter here. */
-  private slot(number: number): number {
-    return number & (this.ends.length - 1);
+  #slot(number: number): number {
+    return number & (this.#ends.length - 1);
   }
 
-  private widen(): void {
-    const wider = new Float64Array(this.ends.length * 2);
-    for (let n = this.confirmed + 1; n <= this.last; n++) wider[n & (wider.length - 1)] = this.endOf(n);
-    this.ends = wider;
+  #widen(): void {
+    const wider = new Float64Array(this.#ends.length * 2);
+    for (let n = this.confirmed + 1; n <= this.last; n++) wider[n & (wider.length - 1)] = this.#endOf(n);
+    this.#ends = wider;
   }
 
   /** Makes room for `size` bytes behind the last record: moves the used bytes to the front when they are the smaller part, else takes a larger buffer. */
-  private makeRoom(size: number): void {
-    if (this.end - this.base + size <= this.arena.length) return;
-    const live = this.arena.subarray(this.start - this.base, this.end - this.base);
+  #makeRoom(size: number): void {
+    if (this.#end - this.#base + size <= this.#arena.length) return;
+    const live = this.#arena.subarray(this.#start - this.#base, this.#end - this.#base);
     const wanted = 2 * (live.length + size);
-    const target = wanted <= this.arena.length ? this.arena : Buffer.allocUnsafeSlow(Math.max(BYTES_MIN, wanted));
+    const target = wanted <= this.#arena.length ? this.#arena : Buffer.allocUnsafeSlow(Math.max(BYTES_MIN, wanted));
     live.copy(target);
-    this.arena = target;
-    this.base = this.start;
+    this.#arena = target;
+    this.#base = this.#start;
   }
 }

@@ -15,18 +15,18 @@ export interface RowsBelow {
 
 /** Keeps the rows in memory, for replicas without a state store that are built to be compared. */
 export class RowsInMemory implements RowsBelow {
-  private readonly rows: Index<Buffer, Buffer> = makeIndex((a, b) => Buffer.compare(a, b));
+  readonly #rows: Index<Buffer, Buffer> = makeIndex((a, b) => Buffer.compare(a, b));
 
   get(key: Buffer): Buffer | undefined {
-    return this.rows.get(key);
+    return this.#rows.get(key);
   }
 
   *behind(after: Buffer): IterableIterator<readonly [Buffer, Buffer]> {
-    for (const [key, value] of this.rows.scan(after)) if (!key.equals(after)) yield [key, value];
+    for (const [key, value] of this.#rows.scan(after)) if (!key.equals(after)) yield [key, value];
   }
 
   keep(key: Buffer, value: Buffer | null): void {
-    if (value === null) this.rows.delete(key);
-    else this.rows.put(Buffer.from(key), Buffer.from(value));
+    if (value === null) this.#rows.delete(key);
+    else this.#rows.put(Buffer.from(key), Buffer.from(value));
   }
 }

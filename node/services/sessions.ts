@@ -63,20 +63,20 @@ export interface Directory {
 /** The table of open sessions. Renewals make no entries: the leader counts TTLs, and proposes the end of expired sessions. */
 export class Sessions implements Service<typeof SESSIONS> {
   readonly declaration = SESSIONS;
-  private readonly table: Table<number, Session>;
+  readonly #table: Table<number, Session>;
   /** Closed caches and sessions of removed users, with the index of that entry. They can no longer be renewed. */
-  private readonly leaving: Table<number, number>;
+  readonly #leaving: Table<number, number>;
   /** Clients that only have the name of a node's cache, with the index of the entry that opened them. */
-  private readonly namesakes: Table<number, number>;
+  readonly #namesakes: Table<number, number>;
   /** The user of each session, where a login is needed: numbers of foreign sessions could be guessed. */
-  private readonly users: Table<number, string>;
+  readonly #users: Table<number, string>;
   /** Derived from `users`: the sessions of each user, ascending. */
   readonly #byUser = new Map<string, Set<number>>();
-  private readonly sessions_max: number;
+  readonly #sessions_max: number;
   readonly handlers: Handlers<typeof SESSIONS> = {
-    'session.open': (argument, command, at) => this.open(argument, command, at),
+    'session.open': (argument, command, at) => this.#open(argument, command, at),
     'session.close': ([id], { session }, at, effects) =>
-      result(this.close(id, session, at, effects) ? TRUE_VALUE : FALSE_VALUE),
+      result(this.#close(id, session, at, effects) ? TRUE_VALUE : FALSE_VALUE),
     'session.list': () => {
       const first = [...this.all()].slice(0, limits.session_rows_max.value);
       return result(encode(first.map(({ id, client, ttl_ms }) => [id, client, ttl_ms, id])));
@@ -84,29 +84,29 @@ export class Sessions implements Service<typeof SESSIONS> {
   };
 
   constructor(tables: Tables, sessions_max: number = limits.sessions_max.value) {
-    this.table = tables.open('sessions', numberKey, SESSION_ROW);
-    this.leaving = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
-    this.namesakes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
-    this.users = tables.open('sessions.users', numberKey, USER_ROW);
-    this.sessions_max = sessions_max;
+    this.#table = tables.open('sessions', numberKey, SESSION_ROW);
+    this.#leaving = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
+    this.#namesakes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
+    this.#users = tables.open('sessions.users', numberKey, USER_ROW);
+    this.#sessions_max = sessions_max;
   }
 
   restored(): void {
-    for (const [id, user] of this.users.scan()) this.#index(id, user);
+    for (const [id, user] of this.#users.scan()) this.#index(id, user);
   }
 
   get size(): number {
-    return this.table.size;
+    return this.#table.size;
   }
 
   /** True while the session is open. */
   alive(id: number): boolean {
-    return this.table.get(id) !== undefined;
+    return this.#table.get(id) !== undefined;
   }
 
   /** The user who opened the session; '' when no login was needed. */
   userOf(id: number): string {
-    return this.users.get(id) ?? '';
+    return this.#users.get(id) ?? '';
   }
 
   /** The open sessions of a user, ascending. */
@@ -119,12 +119,12 @@ export class Sessions implements Service<typeof SESSIONS> {
    * clients would not be notified of if the sessions ended here (leader/session-expiry.ts).
    */
   dismiss(user: string, at: Position): void {
-    for (const id of this.ofUser(user)) if (!this.isLeaving(id)) this.leaving.put(id, at.index);
+    for (const id of this.ofUser(user)) if (!this.isLeaving(id)) this.#leaving.put(id, at.index);
   }
 
   /** True when the session is no longer kept alive. */
   isLeaving(id: number): boolean {
-    return this.leaving.get(id) !== undefined;
+    return this.#leaving.get(id) !== undefined;
   }
 
   /**
@@ -132,9 +132,9 @@ export class Sessions implements Service<typeof SESSIONS> {
    * same name may end it at once, because it knows that the other one is gone.
    */
   isCacheOfOther(id: number, by: number): boolean {
-    const client = this.table.get(id)?.client ?? '';
-    const isCache = isCacheClient(client) && !this.isNamesake(id);
-    return isCache && id !== by && (this.table.get(by)?.client !== client || this.isNamesake(by));
+    const client = this.#table.get(id)?.client ?? '';
+    const isCache = isCacheClient(client) && !this.#isNamesake(id);
+    return isCache && id !== by && (this.#table.get(by)?.client !== client || this.#isNamesake(by));
   }
 
   /** Like `all`, with the node whose cache has the session; undefined for all other sessions. */
@@ -144,47 +144,47 @@ export class Sessions implements Service<typeof SESSIONS> {
 
   /** The node whose cache has that session; undefined when the session has ended, or belongs to no node's cache. */
   nodeOf(id: number): string | undefined {
-    return this.isNamesake(id) ? undefined : nodeOfCache(this.table.get(id)?.client ?? '');
+    return this.#isNamesake(id) ? undefined : nodeOfCache(this.#table.get(id)?.client ?? '');
   }
 
   /** The open session with that id. */
   find(id: number): Session | undefined {
-    return this.table.get(id);
+    return this.#table.get(id);
   }
 
   /** Open sessions, by id. */
   *all(from = 0): IterableIterator<Session> {
-    for (const [, session] of this.table.scan(from)) yield session;
+    for (const [, session] of this.#table.scan(from)) yield session;
   }
 
   /** Ends sessions whose TTL is over. Some may have been closed since that was proposed. */
   housekeep(entry: Housekeeping, _at: Position, effects: Effects): boolean {
     if (entry.kind !== 'expire') return false;
-    for (const id of entry.sessions) this.end(id, effects);
+    for (const id of entry.sessions) this.#end(id, effects);
     return true;
   }
 
   holdings(): Holdings {
-    return { sessions: { held: this.table.size, limit: this.sessions_max } };
+    return { sessions: { held: this.#table.size, limit: this.#sessions_max } };
   }
 
-  private open([client, ttl_ms]: ArgumentOf<'session.open'>, command: Command, at: Position): Outcome {
+  #open([client, ttl_ms]: ArgumentOf<'session.open'>, command: Command, at: Position): Outcome {
     if (command.session !== 0) return refusal('INVALID', 'session.open must not be sent within a session');
     const { ttl_ms_min, ttl_ms_max } = LIMITS;
     if (ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max) {
       return refusal('INVALID', `the session TTL must be ${ttl_ms_min} to ${ttl_ms_max} ms`);
     }
     if (client.length === 0 || !isPrintable(client)) return refusal('INVALID', CLIENT_NAME_RULE);
-    if (this.table.size >= this.sessions_max) {
-      return refusal('OVERLOADED', `session limit reached (${this.sessions_max} per cluster): close unused clients`);
+    if (this.#table.size >= this.#sessions_max) {
+      return refusal('OVERLOADED', `session limit reached (${this.#sessions_max} per cluster): close unused clients`);
     }
-    this.table.put(at.index, { id: at.index, client, ttl_ms, opened: at.time });
+    this.#table.put(at.index, { id: at.index, client, ttl_ms, opened: at.time });
     // Caches of earlier releases do not name OF_CACHE.
     if (at.dated && command.name !== OF_CACHE && nodeOfCache(client) !== undefined)
-      this.namesakes.put(at.index, at.index);
+      this.#namesakes.put(at.index, at.index);
     const { principal = '' } = command;
     if (principal !== '' && (at.version === undefined || at.version >= OWNED_SINCE)) {
-      this.users.put(at.index, principal);
+      this.#users.put(at.index, principal);
       this.#index(at.index, principal);
     }
     return result(writeInteger(at.index));
@@ -194,26 +194,26 @@ export class Sessions implements Service<typeof SESSIONS> {
     this.#byUser.set(user, (this.#byUser.get(user) ?? new Set<number>()).add(id));
   }
 
-  private isNamesake(id: number): boolean {
-    return this.namesakes.size > 0 && this.namesakes.get(id) !== undefined;
+  #isNamesake(id: number): boolean {
+    return this.#namesakes.size > 0 && this.#namesakes.get(id) !== undefined;
   }
 
-  private close(id: number, by: number, at: Position, effects: Effects): boolean {
+  #close(id: number, by: number, at: Position, effects: Effects): boolean {
     // The first release had no caches, and ended every session at once.
     const isKnown = at.version === undefined || at.version >= LEAVING_SINCE;
-    if (!isKnown || !this.isCacheOfOther(id, by)) return this.end(id, effects);
-    if (!this.isLeaving(id)) this.leaving.put(id, at.index);
+    if (!isKnown || !this.isCacheOfOther(id, by)) return this.#end(id, effects);
+    if (!this.isLeaving(id)) this.#leaving.put(id, at.index);
     return true;
   }
 
-  private end(id: number, effects: Effects): boolean {
-    this.leaving.delete(id);
-    this.namesakes.delete(id);
+  #end(id: number, effects: Effects): boolean {
+    this.#leaving.delete(id);
+    this.#namesakes.delete(id);
     const user = this.userOf(id);
     const ofUser = this.#byUser.get(user);
     if (ofUser?.delete(id) && ofUser.size === 0) this.#byUser.delete(user);
-    this.users.delete(id);
-    if (!this.table.delete(id)) return false;
+    this.#users.delete(id);
+    if (!this.#table.delete(id)) return false;
     effects.end(id);
     return true;
   }

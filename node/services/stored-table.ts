@@ -51,123 +51,121 @@ const NO_CUT = -1;
 
 export class StoredTable<K, V> implements Table<K, V>, Part {
   generation = 1;
-  private readonly key: KeyForm<K>;
-  private readonly row: RowForm<K, V>;
-  private readonly blocks: Blocks<K, V>;
+  readonly #key: KeyForm<K>;
+  readonly #row: RowForm<K, V>;
+  readonly #blocks: Blocks<K, V>;
   /** The least mark of rows that have changed in this generation. */
-  private fresh = 2;
+  #fresh = 2;
   /** Number of rows that have changed in this generation, those in `gone` among them. */
-  private changed = 0;
+  #changed = 0;
   /** Keys of rows that the state store has, and that were deleted since the last cut. */
-  private gone: Index<K, null>;
+  #gone: Index<K, null>;
   /** The least mark of the running cut's rows. Every row with such a mark is still to be written. */
-  private frozen = NO_CUT;
+  #frozen = NO_CUT;
   /** Rows of the cut that have changed since, and are still to be written: the bytes of their old values, null for deleted rows. */
-  private apart: Index<K, Buffer | null>;
+  #apart: Index<K, Buffer | null>;
   /** Rows up to this key are written, except those in `apart`. */
-  private passed: K | undefined;
+  #passed: K | undefined;
   /** Number and bytes of all rows that were packed so far. */
-  private packedRows = 0;
-  private packedBytes = 0;
+  #packedRows = 0;
+  #packedBytes = 0;
 
   constructor(key: KeyForm<K>, row: RowForm<K, V>) {
-    this.key = key;
-    this.row = row;
-    this.blocks = new Blocks(key.compare);
-    this.gone = makeIndex(key.compare);
-    this.apart = makeIndex(key.compare);
+    this.#key = key;
+    this.#row = row;
+    this.#blocks = new Blocks(key.compare);
+    this.#gone = makeIndex(key.compare);
+    this.#apart = makeIndex(key.compare);
   }
 
   get size(): number {
-    return this.blocks.size;
+    return this.#blocks.size;
   }
 
   get(key: K): V | undefined {
-    const { blocks } = this;
-    return blocks.find(key) ? blocks.block?.values[blocks.row] : undefined;
+    return this.#blocks.find(key) ? this.#blocks.block?.values[this.#blocks.row] : undefined;
   }
 
   put(key: K, value: V): void {
-    const { blocks } = this;
+    const blocks = this.#blocks;
     if (blocks.find(key) && blocks.block !== undefined) {
-      this.change(blocks.block, blocks.row);
+      this.#change(blocks.block, blocks.row);
       blocks.block.values[blocks.row] = value;
       return;
     }
-    const inBase = this.gone.size > 0 && this.gone.delete(key) ? IN_STORE : 0;
-    blocks.insert(key, value, this.fresh + inBase);
-    if (inBase === 0) this.changed++;
+    const inBase = this.#gone.size > 0 && this.#gone.delete(key) ? IN_STORE : 0;
+    blocks.insert(key, value, this.#fresh + inBase);
+    if (inBase === 0) this.#changed++;
   }
 
   touch(key: K): void {
-    const { blocks } = this;
-    if (blocks.find(key) && blocks.block !== undefined) this.change(blocks.block, blocks.row);
+    if (this.#blocks.find(key) && this.#blocks.block !== undefined) this.#change(this.#blocks.block, this.#blocks.row);
   }
 
   delete(key: K): boolean {
-    const { blocks } = this;
+    const blocks = this.#blocks;
     if (!blocks.find(key) || blocks.block === undefined) return false;
-    if ((blocks.block.marks[blocks.row] as number) >= this.fresh) this.changed--;
-    if (this.keep(blocks.block, blocks.row) === IN_STORE) {
-      this.gone.put(key, null);
-      this.changed++;
+    if ((blocks.block.marks[blocks.row] as number) >= this.#fresh) this.#changed--;
+    if (this.#keep(blocks.block, blocks.row) === IN_STORE) {
+      this.#gone.put(key, null);
+      this.#changed++;
     }
     blocks.remove();
     return true;
   }
 
   first(): [K, V] | undefined {
-    return this.blocks.first();
+    return this.#blocks.first();
   }
 
   scan(from?: K, to?: K): IterableIterator<[K, V]> {
-    return this.blocks.scan(from, to);
+    return this.#blocks.scan(from, to);
   }
 
   get dirty(): number {
-    if (this.changed === 0) return 0;
-    const average = this.packedRows === 0 ? ROW_BYTES : this.packedBytes / this.packedRows;
-    return Math.ceil(this.changed * average);
+    if (this.#changed === 0) return 0;
+    const average = this.#packedRows === 0 ? ROW_BYTES : this.#packedBytes / this.#packedRows;
+    return Math.ceil(this.#changed * average);
   }
 
   get version(): number {
-    return this.size === 0 ? ROWS_VERSION.oldest : (this.row.since ?? ROWS_VERSION.oldest);
+    return this.size === 0 ? ROWS_VERSION.oldest : (this.#row.since ?? ROWS_VERSION.oldest);
   }
 
   *rows(): IterableIterator<[Buffer, Buffer]> {
-    for (const [key, value] of this.blocks.scan()) yield [this.key.encode(key), encode(this.row.pack(value))];
+    for (const [key, value] of this.#blocks.scan()) yield [this.#key.encode(key), encode(this.#row.pack(value))];
   }
 
   cut(): void {
-    if (this.frozen !== NO_CUT) throw new Error('a checkpoint view began while another was in progress');
-    this.frozen = this.fresh;
-    this.fresh += 2;
+    if (this.#frozen !== NO_CUT) throw new Error('a checkpoint view began while another was in progress');
+    this.#frozen = this.#fresh;
+    this.#fresh += 2;
     this.generation++;
-    this.changed = 0;
-    this.apart = this.gone;
-    this.gone = makeIndex(this.key.compare);
-    this.passed = undefined;
+    this.#changed = 0;
+    this.#apart = this.#gone;
+    this.#gone = makeIndex(this.#key.compare);
+    this.#passed = undefined;
   }
 
   write(out: RowSink): boolean {
-    const { blocks, frozen } = this;
-    let [at, row] = this.passed === undefined ? [0, 0] : blocks.behind(this.passed);
+    const frozen = this.#frozen;
+    let [at, row] = this.#passed === undefined ? [0, 0] : this.#blocks.behind(this.#passed);
     for (let looked = 0; looked < LOOKED_AT_MAX && !out.full; looked++) {
-      const block = blocks.list[at];
-      if (block === undefined) return this.writeApart(out);
+      const block = this.#blocks.list[at];
+      if (block === undefined) return this.#writeApart(out);
       if (row === 0 && block.mark_max < frozen) row = block.keys.length;
       if (row < block.keys.length) {
         const key = block.keys[row] as K;
         if (isOf(frozen, block.marks[row])) {
-          if (!this.writeApart(out, key)) return false;
-          out.put(this.key.encode(key), this.packBorrowed(block.values[row] as V));
+          if (!this.#writeApart(out, key)) return false;
+          out.put(this.#key.encode(key), this.#packBorrowed(block.values[row] as V));
           block.marks[row] = CLEAN;
           looked += TOLD_COUNTS;
         }
-        this.passed = key;
+        this.#passed = key;
         row++;
       } else {
-        this.passed = block.keys[row - 1];
+        this.#passed = block.keys[row - 1];
         at++;
         row = 0;
       }
@@ -176,56 +174,56 @@ export class StoredTable<K, V> implements Table<K, V>, Part {
   }
 
   flushed(): void {
-    this.frozen = NO_CUT;
+    this.#frozen = NO_CUT;
   }
 
   load(key: Buffer, value: Buffer): void {
-    const { blocks } = this;
-    const decoded = this.key.decode(key);
-    const unpacked = this.row.unpack(decode(value), decoded);
-    if (blocks.find(decoded) && blocks.block !== undefined) blocks.block.values[blocks.row] = unpacked;
-    else blocks.insert(decoded, unpacked, CLEAN);
+    const decoded = this.#key.decode(key);
+    const unpacked = this.#row.unpack(decode(value), decoded);
+    if (this.#blocks.find(decoded) && this.#blocks.block !== undefined)
+      this.#blocks.block.values[this.#blocks.row] = unpacked;
+    else this.#blocks.insert(decoded, unpacked, CLEAN);
   }
 
   /** Called before a row changes. */
-  private change(block: Block<K, V>, row: number): void {
-    if ((block.marks[row] as number) >= this.fresh) return;
-    const mark = this.fresh + this.keep(block, row);
+  #change(block: Block<K, V>, row: number): void {
+    if ((block.marks[row] as number) >= this.#fresh) return;
+    const mark = this.#fresh + this.#keep(block, row);
     block.marks[row] = mark;
     if (mark > block.mark_max) block.mark_max = mark;
-    this.changed++;
+    this.#changed++;
   }
 
   /** Packs a row if the cut still has to write it. Returns IN_STORE when the state store has the row, or will have it by this cut; else 0. */
-  private keep(block: Block<K, V>, row: number): number {
+  #keep(block: Block<K, V>, row: number): number {
     const mark = block.marks[row] as number;
-    if (!isOf(this.frozen, mark)) return mark & IN_STORE;
-    this.apart.put(block.keys[row] as K, this.pack(block.values[row] as V));
+    if (!isOf(this.#frozen, mark)) return mark & IN_STORE;
+    this.#apart.put(block.keys[row] as K, this.#pack(block.values[row] as V));
     return IN_STORE;
   }
 
   /** Writes the rows in `apart` before `to`; false when `out` was full first. */
-  private writeApart(out: RowSink, to?: K): boolean {
-    for (let first = this.apart.first(); first !== undefined; first = this.apart.first()) {
+  #writeApart(out: RowSink, to?: K): boolean {
+    for (let first = this.#apart.first(); first !== undefined; first = this.#apart.first()) {
       const [key, value] = first;
-      if (to !== undefined && this.key.compare(key, to) >= 0) return true;
+      if (to !== undefined && this.#key.compare(key, to) >= 0) return true;
       if (out.full) return false;
-      if (value === null) out.delete(this.key.encode(key));
-      else out.put(this.key.encode(key), value);
-      this.apart.delete(key);
+      if (value === null) out.delete(this.#key.encode(key));
+      else out.put(this.#key.encode(key), value);
+      this.#apart.delete(key);
     }
     return true;
   }
 
-  private pack(value: V): Buffer {
-    return Buffer.from(this.packBorrowed(value));
+  #pack(value: V): Buffer {
+    return Buffer.from(this.#packBorrowed(value));
   }
 
   /** Uses memory that the next call overwrites. */
-  private packBorrowed(value: V): Buffer {
-    const bytes = encodeBorrowed(this.row.pack(value));
-    this.packedRows++;
-    this.packedBytes += bytes.length;
+  #packBorrowed(value: V): Buffer {
+    const bytes = encodeBorrowed(this.#row.pack(value));
+    this.#packedRows++;
+    this.#packedBytes += bytes.length;
     return bytes;
   }
 }

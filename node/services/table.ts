@@ -37,39 +37,37 @@ export function makeIndex<K, V>(compare: Compare<K>): Index<K, V> {
 }
 
 class MemoryIndex<K, V> implements Index<K, V> {
-  private readonly rows: Blocks<K, V>;
+  readonly #rows: Blocks<K, V>;
 
   constructor(compare: Compare<K>) {
-    this.rows = new Blocks(compare);
+    this.#rows = new Blocks(compare);
   }
 
   get size(): number {
-    return this.rows.size;
+    return this.#rows.size;
   }
 
   get(key: K): V | undefined {
-    const { rows } = this;
-    return rows.find(key) ? rows.block?.values[rows.row] : undefined;
+    return this.#rows.find(key) ? this.#rows.block?.values[this.#rows.row] : undefined;
   }
 
   put(key: K, value: V): void {
-    const { rows } = this;
-    if (rows.find(key) && rows.block !== undefined) rows.block.values[rows.row] = value;
-    else rows.insert(key, value, 0);
+    if (this.#rows.find(key) && this.#rows.block !== undefined) this.#rows.block.values[this.#rows.row] = value;
+    else this.#rows.insert(key, value, 0);
   }
 
   delete(key: K): boolean {
-    if (!this.rows.find(key)) return false;
-    this.rows.remove();
+    if (!this.#rows.find(key)) return false;
+    this.#rows.remove();
     return true;
   }
 
   first(): [K, V] | undefined {
-    return this.rows.first();
+    return this.#rows.first();
   }
 
   scan(from?: K, to?: K): IterableIterator<[K, V]> {
-    return this.rows.scan(from, to);
+    return this.#rows.scan(from, to);
   }
 }
 

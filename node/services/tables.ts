@@ -35,29 +35,29 @@ const READ_AT_START_MAX = 5000;
 const END_OF_ROWS = Buffer.from([0xff]);
 
 export class Tables {
-  private readonly parts = new Map<string, Part>();
-  private readonly forms = new Map<string, TableForm>();
-  private readonly make: MakeTable;
-  private readonly below: (name: string) => RowsBelow;
+  readonly #parts = new Map<string, Part>();
+  readonly #forms = new Map<string, TableForm>();
+  readonly #make: MakeTable;
+  readonly #below: (name: string) => RowsBelow;
   /** The cut that is not flushed yet. */
-  private underWay: Cut | undefined;
+  #underWay: Cut | undefined;
 
   /** `below`: returns the rows that the state store has of a table. Default: there is no state store. */
   constructor(
     make: MakeTable = (key, row) => new StoredTable(key, row),
     below: (name: string) => RowsBelow = () => new RowsInMemory(),
   ) {
-    this.make = make;
-    this.below = below;
+    this.#make = make;
+    this.#below = below;
   }
 
   /** The table with that name. It is made by the first call; further calls return the same one. All tables have to be opened before any row is loaded. */
   open<K, V>(name: string, key: KeyForm<K>, row: RowForm<NoInfer<K>, V>): Table<K, V> {
-    const known = this.parts.get(name);
+    const known = this.#parts.get(name);
     if (known !== undefined) return known as Part & Table<K, V>;
-    const table = this.make(key, row);
+    const table = this.#make(key, row);
     this.add(name, table);
-    this.forms.set(name, { key, row } as TableForm);
+    this.#forms.set(name, { key, row } as TableForm);
     return table;
   }
 
@@ -68,45 +68,45 @@ export class Tables {
     row: RowForm<NoInfer<K>, V>,
     derived = false,
   ): Index<K, V> & { readonly counted: boolean } {
-    const table = new PagedTable(key, row, this.below(name), derived);
+    const table = new PagedTable(key, row, this.#below(name), derived);
     this.add(name, table);
-    this.forms.set(name, { key, row } as TableForm);
+    this.#forms.set(name, { key, row } as TableForm);
     return table;
   }
 
   /** Adds a store that writes its rows in a format of its own. A name must not have a zero character, and belongs to one part only. */
   add(name: string, part: Part): void {
-    if (this.parts.has(name) || name.includes('\0')) throw new Error(`duplicate or invalid table name ${name}`);
-    this.parts.set(name, part);
+    if (this.#parts.has(name) || name.includes('\0')) throw new Error(`duplicate or invalid table name ${name}`);
+    this.#parts.set(name, part);
   }
 
   /** The part with that name. `form` is undefined for a store with a row format of its own. */
   describe(name: string): { readonly part: Part | undefined; readonly form: TableForm | undefined } {
-    return { part: this.parts.get(name), form: this.forms.get(name) };
+    return { part: this.#parts.get(name), form: this.#forms.get(name) };
   }
 
   /** Bytes changed since the last cut, roughly. */
   get dirty(): number {
     let dirty = 0;
-    for (const part of this.parts.values()) dirty += part.dirty;
+    for (const part of this.#parts.values()) dirty += part.dirty;
     return dirty;
   }
 
   /** The oldest version of rows in which the present rows can be stored. */
   get version(): number {
     let version: number = ROWS_VERSION.oldest;
-    for (const part of this.parts.values()) version = Math.max(version, part.version);
+    for (const part of this.#parts.values()) version = Math.max(version, part.version);
     return version;
   }
 
   /** Begins a cut: the rows that have changed since the last one, as they are now. They are written bit by bit. The last cut has to be flushed before. */
   cut(): Cut {
-    if (this.underWay !== undefined) throw new Error('a checkpoint view began before the previous one was flushed');
-    for (const part of this.parts.values()) part.cut();
-    this.underWay = new Cut(this.named(), () => {
-      this.underWay = undefined;
+    if (this.#underWay !== undefined) throw new Error('a checkpoint view began before the previous one was flushed');
+    for (const part of this.#parts.values()) part.cut();
+    this.#underWay = new Cut(this.#named(), () => {
+      this.#underWay = undefined;
     });
-    return this.underWay;
+    return this.#underWay;
   }
 
   /**
@@ -114,7 +114,7 @@ export class Tables {
    * release before cannot read the rows anyway. Else it can, and one can go back to it.
    */
   countRows(): void {
-    const parts = [...this.parts.values()];
+    const parts = [...this.#parts.values()];
     const isMany = parts.some((part) => part.countRows !== undefined && part.size > READ_AT_START_MAX);
     if (isMany || this.version >= COUNTED_SINCE) for (const part of parts) part.countRows?.();
   }
@@ -127,7 +127,7 @@ export class Tables {
   feed(key: Buffer, value: Buffer): Buffer | undefined {
     const end = key.indexOf(END_OF_NAME);
     const name = key.toString('utf8', 0, Math.max(0, end));
-    const part = this.parts.get(name);
+    const part = this.#parts.get(name);
     if (part === undefined) throw new BadRow(`a row of the unknown table ${JSON.stringify(name)}`);
     try {
       part.load(key.subarray(end + 1), value);
@@ -139,7 +139,7 @@ export class Tables {
 
   /** Every row in the form of the state store, ascending by the bytes of the key. */
   *rows(): IterableIterator<[Buffer, Buffer]> {
-    for (const [name, part] of this.named()) {
+    for (const [name, part] of this.#named()) {
       if (part.derived === true) continue;
       const prefix = prefixOf(name);
       for (const [key, value] of part.rows()) yield [Buffer.concat([prefix, key]), value];
@@ -149,7 +149,7 @@ export class Tables {
   /** A hash of every row, ordered by names and keys. It is the same for the same state, whatever its history. */
   fingerprint(): string {
     const hash = createHash('sha256');
-    for (const [name, part] of this.named()) {
+    for (const [name, part] of this.#named()) {
       if (part.size === 0 || part.derived === true) continue;
       hash.update(encode([name, part.size]));
       for (const [key, value] of part.rows()) hash.update(encode([key, value]));
@@ -157,7 +157,7 @@ export class Tables {
     return hash.digest('hex').slice(0, 32);
   }
 
-  private named(): [string, Part][] {
-    return [...this.parts].sort(([a], [b]) => compareStrings(a, b));
+  #named(): [string, Part][] {
+    return [...this.#parts].sort(([a], [b]) => compareStrings(a, b));
   }
 }

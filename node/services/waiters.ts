@@ -28,59 +28,59 @@ export type WaiterRow<W> = RowForm<InLine, W>;
 /** The lines of all names. */
 export class Waiters<W extends Waiter = Waiter> {
   /** All lines, one after the other. */
-  private readonly lines: Table<InLine, W>;
+  readonly #lines: Table<InLine, W>;
   /** Made from the lines: waiters by (deadline, place) and by (session, lane), and the length of each line. */
-  private readonly byDeadline: Index<Pair, W> = makeIndex(comparePairs);
-  private readonly byCommand: Index<Pair, W> = makeIndex(comparePairs);
-  private readonly lengths = new Map<string, number>();
+  readonly #byDeadline: Index<Pair, W> = makeIndex(comparePairs);
+  readonly #byCommand: Index<Pair, W> = makeIndex(comparePairs);
+  readonly #lengths = new Map<string, number>();
 
   /** `table`: the name of its table. */
   constructor(tables: Tables, table: string, row: WaiterRow<W>) {
-    this.lines = tables.open(table, PLACE, row);
+    this.#lines = tables.open(table, PLACE, row);
   }
 
   /** Rebuilds the indexes after the lines were read back. */
   restored(): void {
-    for (const waiter of this.all()) this.note(waiter);
+    for (const waiter of this.all()) this.#note(waiter);
   }
 
   /** Number of commands in all lines. */
   get size(): number {
-    return this.lines.size;
+    return this.#lines.size;
   }
 
   /** Number of commands in the line of that name. */
   lengthOf(name: string): number {
-    return this.lengths.get(name) ?? 0;
+    return this.#lengths.get(name) ?? 0;
   }
 
   /** Names that have a line, in any order. */
   names(): IterableIterator<string> {
-    return this.lengths.keys();
+    return this.#lengths.keys();
   }
 
   /** Number of names that have a line. */
   get count(): number {
-    return this.lengths.size;
+    return this.#lengths.size;
   }
 
   /** Puts a waiter at the end of its line. */
   add(waiter: W): void {
-    this.lines.put([waiter.name, waiter.place], waiter);
-    this.note(waiter);
+    this.#lines.put([waiter.name, waiter.place], waiter);
+    this.#note(waiter);
   }
 
   /** Takes a waiter out of its line. */
   remove({ name, place, session, lane, deadline }: W): void {
-    this.lines.delete([name, place]);
-    this.byDeadline.delete([deadline, place]);
-    this.byCommand.delete([session, lane]);
-    addCount(this.lengths, name, -1);
+    this.#lines.delete([name, place]);
+    this.#byDeadline.delete([deadline, place]);
+    this.#byCommand.delete([session, lane]);
+    addCount(this.#lengths, name, -1);
   }
 
   /** Removes a command and returns it; undefined when it is in no line. */
   abandon(session: number, lane: number): W | undefined {
-    return this.removed(this.byCommand.get([session, lane]));
+    return this.#removed(this.#byCommand.get([session, lane]));
   }
 
   /** Removes all commands of a session, and returns them. */
@@ -93,18 +93,18 @@ export class Waiters<W extends Waiter = Waiter> {
   /** Takes out and returns the waiter with the earliest deadline, if that is `time` or before. */
   shiftExpired(time: number): W | undefined {
     if (this.deadline() > time) return undefined;
-    const [, waiter] = this.byDeadline.first() ?? [];
-    return this.removed(waiter);
+    const [, waiter] = this.#byDeadline.first() ?? [];
+    return this.#removed(waiter);
   }
 
   /** The earliest deadline in all lines, or Infinity. */
   deadline(): number {
-    return earliest(this.byDeadline);
+    return earliest(this.#byDeadline);
   }
 
   /** The line of that name, in order. It may change during the loop. */
   *in(name: string): IterableIterator<W> {
-    for (const [[of], waiter] of this.lines.scan([name, 0])) {
+    for (const [[of], waiter] of this.#lines.scan([name, 0])) {
       if (of !== name) return;
       yield waiter;
     }
@@ -112,7 +112,7 @@ export class Waiters<W extends Waiter = Waiter> {
 
   /** The commands of all lines. */
   *all(): IterableIterator<W> {
-    for (const [, waiter] of this.lines.scan()) yield waiter;
+    for (const [, waiter] of this.#lines.scan()) yield waiter;
   }
 
   /** The first command in the line of that name. */
@@ -123,17 +123,17 @@ export class Waiters<W extends Waiter = Waiter> {
 
   /** The commands of a session in all lines. */
   *ofSession(session: number): IterableIterator<W> {
-    for (const [, waiter] of this.byCommand.scan([session, 0], [session + 1, 0])) yield waiter;
+    for (const [, waiter] of this.#byCommand.scan([session, 0], [session + 1, 0])) yield waiter;
   }
 
-  private note(waiter: W): void {
+  #note(waiter: W): void {
     const { name, place, session, lane, deadline } = waiter;
-    this.byDeadline.put([deadline, place], waiter);
-    this.byCommand.put([session, lane], waiter);
-    this.lengths.set(name, this.lengthOf(name) + 1);
+    this.#byDeadline.put([deadline, place], waiter);
+    this.#byCommand.put([session, lane], waiter);
+    this.#lengths.set(name, this.lengthOf(name) + 1);
   }
 
-  private removed(waiter: W | undefined): W | undefined {
+  #removed(waiter: W | undefined): W | undefined {
     if (waiter !== undefined) this.remove(waiter);
     return waiter;
   }

@@ -15,18 +15,18 @@ export class Extent {
   /** Entries up to this index are not needed any more. */
   released = 0;
   /** Ascending. The terms of entries before the first stretch are not known. */
-  private stretches: Stretch[] = [];
+  #stretches: Stretch[] = [];
 
   /** The term of an entry, or of the checkpoint that replaces it; undefined when it is not known. */
   termAt(index: number): number | undefined {
-    return index > this.last ? undefined : this.stretches.findLast(({ first }) => first <= index)?.term;
+    return index > this.last ? undefined : this.#stretches.findLast(({ first }) => first <= index)?.term;
   }
 
   /** Empties the log: it begins behind `index`. */
   begin(index: number): void {
     this.floor = index;
     this.last = index;
-    this.stretches = [];
+    this.#stretches = [];
   }
 
   /** Takes a start into account: a checkpoint replaces the entries up to its index. */
@@ -36,15 +36,15 @@ export class Extent {
       return;
     }
     this.begin(index);
-    this.stretches.push({ first: index, term });
+    this.#stretches.push({ first: index, term });
   }
 
   /** Takes a run into account: it continues the log, or replaces all entries from its first one on. */
   run({ first, count, term }: RunHead): void {
     if (first > this.last + 1) this.begin(first - 1);
     this.floor = Math.min(this.floor, first - 1);
-    while ((this.stretches.at(-1)?.first ?? 0) >= first) this.stretches.pop();
-    if (this.stretches.at(-1)?.term !== term) this.stretches.push({ first, term });
+    while ((this.#stretches.at(-1)?.first ?? 0) >= first) this.#stretches.pop();
+    if (this.#stretches.at(-1)?.term !== term) this.#stretches.push({ first, term });
     this.last = first + count - 1;
   }
 
@@ -52,6 +52,6 @@ export class Extent {
   release(index: number): void {
     this.released = Math.max(this.released, index);
     // Terms of later entries are still asked for, so keep the stretch that holds `released`.
-    while ((this.stretches[1]?.first ?? Number.POSITIVE_INFINITY) <= this.released) this.stretches.shift();
+    while ((this.#stretches[1]?.first ?? Number.POSITIVE_INFINITY) <= this.released) this.#stretches.shift();
   }
 }

@@ -100,49 +100,49 @@ export class Log {
   readonly syncs = new Durations();
   /** Number of runs that were read. */
   reads = 0;
-  private readonly scheduler: Scheduler;
-  private readonly folder: string;
-  private readonly spare: Spare;
-  private readonly files: SegmentFiles;
-  private readonly states = new Map<string, HardState>();
-  private current: Segment;
+  readonly #scheduler: Scheduler;
+  readonly #folder: string;
+  readonly #spare: Spare;
+  readonly #files: SegmentFiles;
+  readonly #states = new Map<string, HardState>();
+  #current: Segment;
   /** Where the next batch goes. */
-  private position: number;
+  #position: number;
   /** Number of the next batch. */
-  private next: number;
-  private readonly inventory: Inventory;
+  #next: number;
+  readonly #inventory: Inventory;
   /** Starts that recovery found necessary. They are written with the next batch. */
-  private starts: readonly Start[];
-  private readonly removal: Removal;
-  private buffer: Buffer = Buffer.alloc(0);
-  private appending: 'no' | 'waiting' | 'writing' = 'no';
+  #starts: readonly Start[];
+  readonly #removal: Removal;
+  #buffer: Buffer = Buffer.alloc(0);
+  #appending: 'no' | 'waiting' | 'writing' = 'no';
   /** How often the current batch has failed for lack of space. */
   #writeFailures = 0;
   #writeRetry: Timer | null = null;
-  private failed = false;
-  private closed = false;
-  private closing: (() => void) | null = null;
-  private readonly report: (error: FileError) => void;
+  #failed = false;
+  #closed = false;
+  #closing: (() => void) | null = null;
+  readonly #report: (error: FileError) => void;
 
   constructor(options: LogOptions<RunHead>, recovery: Recovery<RunHead>, current: Segment, position: number) {
     const { files, folder, scheduler } = options;
-    this.scheduler = scheduler;
-    this.folder = folder;
-    this.report = options.fatal;
-    this.current = current;
-    this.position = position;
-    this.next = recovery.next;
-    this.inventory = recovery.inventory;
-    this.starts = recovery.starts;
-    if (this.inventory.newest === 0) this.inventory.begin(current.id, 0);
-    for (const [group, { term, vote }] of recovery.recovered) this.states.set(group, { group, term, vote });
-    this.files = new SegmentFiles(files, folder);
-    this.files.add(current.id, current.file);
+    this.#scheduler = scheduler;
+    this.#folder = folder;
+    this.#report = options.fatal;
+    this.#current = current;
+    this.#position = position;
+    this.#next = recovery.next;
+    this.#inventory = recovery.inventory;
+    this.#starts = recovery.starts;
+    if (this.#inventory.newest === 0) this.#inventory.begin(current.id, 0);
+    for (const [group, { term, vote }] of recovery.recovered) this.#states.set(group, { group, term, vote });
+    this.#files = new SegmentFiles(files, folder);
+    this.#files.add(current.id, current.file);
     const segment_bytes = options.segment_bytes ?? SEGMENT_BYTES;
-    const fatal = (error: FileError) => this.fail(error);
-    this.spare = new Spare({ files, scheduler, folder, segment_bytes, fatal }, current.id + 1, recovery.spare);
-    this.removal = new Removal({ files, scheduler, folder, inventory: this.inventory, open: this.files });
-    this.spare.prepare();
+    const fatal = (error: FileError) => this.#fail(error);
+    this.#spare = new Spare({ files, scheduler, folder, segment_bytes, fatal }, current.id + 1, recovery.spare);
+    this.#removal = new Removal({ files, scheduler, folder, inventory: this.#inventory, open: this.#files });
+    this.#spare.prepare();
   }
 
   /**
@@ -151,14 +151,14 @@ export class Log {
    * that was being written.
    */
   append(batch: Batch, done: (places: LogPlace[]) => void): void {
-    if (this.failed || this.closed || this.closing !== null) return;
-    if (this.appending !== 'no') throw new Error('a log append began while another was in progress');
-    for (const state of batch.states) this.states.set(state.group, state);
-    const whole = this.position === HEADER_BYTES ? this.first(batch) : this.whole(batch);
+    if (this.#failed || this.#closed || this.#closing !== null) return;
+    if (this.#appending !== 'no') throw new Error('a log append began while another was in progress');
+    for (const state of batch.states) this.#states.set(state.group, state);
+    const whole = this.#position === HEADER_BYTES ? this.#first(batch) : this.#whole(batch);
     const length = batchLength(whole);
     if (length > BATCH_BYTES_MAX) throw new Error(`a write batch of ${length} bytes is too large`);
-    if (this.position + length <= this.current.size) this.write(whole, length, done);
-    else this.writeToNext(this.first(batch), done);
+    if (this.#position + length <= this.#current.size) this.#write(whole, length, done);
+    else this.#writeToNext(this.#first(batch), done);
   }
 
   /**
@@ -168,25 +168,26 @@ export class Log {
   read(place: LogPlace, done: Done<Buffer>): void {
     const { segment, offset, length } = place;
     this.reads++;
-    if (this.removal.took(segment)) {
-      const gone = new ReleasedError(segmentPath(this.folder, segment));
-      this.scheduler.defer(() => done(gone, Buffer.alloc(0)));
+    if (this.#removal.took(segment)) {
+      const gone = new ReleasedError(segmentPath(this.#folder, segment));
+      this.#scheduler.defer(() => done(gone, Buffer.alloc(0)));
       return;
     }
     const check: Done<Buffer> = (error, bytes) => {
       if (error) return done(error, bytes);
       const record = decodeRecord(bytes, segment, offset);
       if (record !== null && record.kind === RECORD.run) done(null, record.body);
-      else done(new StorageError('ROT', segmentPath(this.folder, segment), offset, 'an entry batch is corrupt'), bytes);
+      else
+        done(new StorageError('ROT', segmentPath(this.#folder, segment), offset, 'an entry batch is corrupt'), bytes);
     };
-    this.files.read(segment, offset, length, check);
+    this.#files.read(segment, offset, length, check);
   }
 
   space(): Space {
     if (this.#writeFailures > 0) return this.#writeFailures < WRITE_FAILURES_UNTIL_FULL ? 'low' : 'full';
-    if (!this.spare.low) return 'ok';
-    const reserve = Math.min(RESERVE_BYTES, this.current.size / 4);
-    return this.appending === 'waiting' || this.current.size - this.position < reserve ? 'full' : 'low';
+    if (!this.#spare.low) return 'ok';
+    const reserve = Math.min(RESERVE_BYTES, this.#current.size / 4);
+    return this.#appending === 'waiting' || this.#current.size - this.#position < reserve ? 'full' : 'low';
   }
 
   /**
@@ -194,129 +195,130 @@ export class Log {
    * the oldest segments that no group needs. Has to be called anew after a start.
    */
   release(group: string, index: number): void {
-    this.inventory.release(group, index);
-    this.giveBack();
+    this.#inventory.release(group, index);
+    this.#giveBack();
   }
 
   /** The group, and its entry, that keep the oldest remaining segment from being removed; null when that segment is the one being written to. */
   pinned(): Pin | null {
-    return this.inventory.pin(this.position);
+    return this.#inventory.pin(this.#position);
   }
 
   /** Bytes of log in all segments, without the segment made in advance. */
   bytes(): number {
-    return this.inventory.sealed_bytes + this.position;
+    return this.#inventory.sealed_bytes + this.#position;
   }
 
   /** Waits for a running append, removal and reads, then closes all files. Nothing may be read after this call. */
   close(done: () => void): void {
-    this.closing = done;
+    this.#closing = done;
     this.#writeRetry?.cancel();
-    this.removal.close();
-    this.closeWhenQuiet();
+    this.#removal.close();
+    this.#closeWhenQuiet();
   }
 
   /** A batch with the starts that the log itself adds. */
-  private whole({ states, starts, runs }: Batch): WrittenBatch {
-    const all = [...this.starts, ...starts].map((start) => this.inventory.resolve(start));
+  #whole({ states, starts, runs }: Batch): WrittenBatch {
+    const all = [...this.#starts, ...starts].map((start) => this.#inventory.resolve(start));
     return { states, marks: [], starts: all, runs };
   }
 
   /** A batch as the first one of a segment: it repeats all hard states and marks, so that only entries of older segments are still needed. */
-  private first(batch: Batch): WrittenBatch {
-    return { ...this.whole(batch), states: [...this.states.values()], marks: this.inventory.marks() };
+  #first(batch: Batch): WrittenBatch {
+    return { ...this.#whole(batch), states: [...this.#states.values()], marks: this.#inventory.marks() };
   }
 
-  private writeToNext(batch: WrittenBatch, done: (places: LogPlace[]) => void): void {
-    this.appending = 'waiting';
+  #writeToNext(batch: WrittenBatch, done: (places: LogPlace[]) => void): void {
+    this.#appending = 'waiting';
     const length = batchLength(batch);
-    this.spare.take(HEADER_BYTES + length, (segment) => {
-      this.files.letGo(this.current.id);
-      this.files.add(segment.id, segment.file);
-      this.inventory.begin(segment.id, this.position);
-      this.current = segment;
-      this.position = HEADER_BYTES;
-      this.write(batch, length, done);
+    this.#spare.take(HEADER_BYTES + length, (segment) => {
+      this.#files.letGo(this.#current.id);
+      this.#files.add(segment.id, segment.file);
+      this.#inventory.begin(segment.id, this.#position);
+      this.#current = segment;
+      this.#position = HEADER_BYTES;
+      this.#write(batch, length, done);
     });
   }
 
-  private write(batch: WrittenBatch, length: number, done: (places: LogPlace[]) => void): void {
-    const { current, position } = this;
-    const bytes = this.room(length);
-    const places = encodeBatch(bytes, batch, this.next, current.id, position);
-    const started = this.scheduler.now();
+  #write(batch: WrittenBatch, length: number, done: (places: LogPlace[]) => void): void {
+    const current = this.#current;
+    const position = this.#position;
+    const bytes = this.#room(length);
+    const places = encodeBatch(bytes, batch, this.#next, current.id, position);
+    const started = this.#scheduler.now();
     this.#writeWithRetry(position, bytes, (error) => {
-      this.appending = 'no';
-      if (!error) this.syncs.recordMs(this.scheduler.now() - started);
-      if (error) this.fail(error);
-      else if (!this.failed) this.advance(batch, length, () => done(places));
-      this.closeWhenQuiet();
+      this.#appending = 'no';
+      if (!error) this.syncs.recordMs(this.#scheduler.now() - started);
+      if (error) this.#fail(error);
+      else if (!this.#failed) this.#advance(batch, length, () => done(places));
+      this.#closeWhenQuiet();
     });
   }
 
   /** If the log is closed or fails while the write waits for space, `done` is not called. */
   #writeWithRetry(position: number, bytes: Buffer, done: Done): void {
-    this.appending = 'writing';
-    this.current.file.write(position, bytes, (error) => {
+    this.#appending = 'writing';
+    this.#current.file.write(position, bytes, (error) => {
       if (!isFull(error)) {
         this.#writeFailures = 0;
         done(error);
         return;
       }
       this.#writeFailures++;
-      this.appending = 'waiting';
-      if (this.failed || this.closing !== null) {
-        this.closeWhenQuiet();
+      this.#appending = 'waiting';
+      if (this.#failed || this.#closing !== null) {
+        this.#closeWhenQuiet();
         return;
       }
-      this.spare.freeSpace();
-      this.#writeRetry = this.scheduler.after(WRITE_RETRY_MS, () => this.#writeWithRetry(position, bytes, done));
+      this.#spare.freeSpace();
+      this.#writeRetry = this.#scheduler.after(WRITE_RETRY_MS, () => this.#writeWithRetry(position, bytes, done));
     });
   }
 
   /** A batch has become durable. */
-  private advance({ starts, runs }: WrittenBatch, length: number, done: () => void): void {
-    this.position += length;
-    this.next++;
-    this.starts = [];
-    for (const start of starts) this.inventory.start(start);
-    for (const run of runs) this.inventory.run(run);
+  #advance({ starts, runs }: WrittenBatch, length: number, done: () => void): void {
+    this.#position += length;
+    this.#next++;
+    this.#starts = [];
+    for (const start of starts) this.#inventory.start(start);
+    for (const run of runs) this.#inventory.run(run);
     // Not earlier: so there is never more than one segment behind one that has no durable batch.
-    this.spare.prepare();
-    this.giveBack();
+    this.#spare.prepare();
+    this.#giveBack();
     done();
   }
 
   /** The buffer for a batch. One is enough, since only one batch is written at a time. */
-  private room(length: number): Buffer {
-    if (length > this.buffer.length || this.buffer.length > BUFFER_BYTES_KEPT)
-      this.buffer = Buffer.allocUnsafeSlow(length <= BUFFER_BYTES_KEPT ? ceilPowerOfTwo(length) : length);
-    return this.buffer.subarray(0, length);
+  #room(length: number): Buffer {
+    if (length > this.#buffer.length || this.#buffer.length > BUFFER_BYTES_KEPT)
+      this.#buffer = Buffer.allocUnsafeSlow(length <= BUFFER_BYTES_KEPT ? ceilPowerOfTwo(length) : length);
+    return this.#buffer.subarray(0, length);
   }
 
   /** Removes segments that nobody needs. Not while the current segment is empty, because the newest hard states are in the one before it then. */
-  private giveBack(): void {
-    if (this.failed || this.closed || this.closing !== null || this.position === HEADER_BYTES) return;
-    this.removal.next((error) => {
-      if (error) this.fail(error);
-      else this.spare.hurry();
-      this.giveBack();
-      this.closeWhenQuiet();
+  #giveBack(): void {
+    if (this.#failed || this.#closed || this.#closing !== null || this.#position === HEADER_BYTES) return;
+    this.#removal.next((error) => {
+      if (error) this.#fail(error);
+      else this.#spare.hurry();
+      this.#giveBack();
+      this.#closeWhenQuiet();
     });
   }
 
-  private fail(error: FileError): void {
-    if (this.failed) return;
-    this.failed = true;
-    this.report(error);
+  #fail(error: FileError): void {
+    if (this.#failed) return;
+    this.#failed = true;
+    this.#report(error);
   }
 
-  private closeWhenQuiet(): void {
-    const done = this.closing;
-    if (done === null || this.appending === 'writing' || this.removal.busy) return;
-    this.closing = null;
-    this.closed = true;
-    this.spare.close(() => this.files.close(done));
+  #closeWhenQuiet(): void {
+    const done = this.#closing;
+    if (done === null || this.#appending === 'writing' || this.#removal.busy) return;
+    this.#closing = null;
+    this.#closed = true;
+    this.#spare.close(() => this.#files.close(done));
   }
 }
 

@@ -57,80 +57,81 @@ interface Found {
 }
 
 class Reader<Head extends RunHead> {
-  private readonly options: RecoverOptions<Head>;
-  private readonly done: Done<Recovery<Head> | null>;
-  private readonly replay: Replay<Head>;
+  readonly #options: RecoverOptions<Head>;
+  readonly #done: Done<Recovery<Head> | null>;
+  readonly #replay: Replay<Head>;
   /** The last segment that has a batch, or the first segment. */
-  private current: Found | null = null;
+  #current: Found | null = null;
   /** Segments behind `current` that have no whole batch. There may be remains of one that was cut short. */
-  private empty: Found[] = [];
+  #empty: Found[] = [];
   /** Number of the next batch; null before the first batch of a log whose beginning was removed. */
-  private next: number | null = 1;
+  #next: number | null = 1;
   #hasWaited = false;
 
   constructor(options: RecoverOptions<Head>, done: Done<Recovery<Head> | null>) {
-    this.options = options;
-    this.done = done;
-    this.replay = new Replay(options.checkpoints, options.describe);
+    this.#options = options;
+    this.#done = done;
+    this.#replay = new Replay(options.checkpoints, options.describe);
   }
 
   start(): void {
-    const { files, folder } = this.options;
-    const list = this.step(() => files.list(folder, tidy));
-    const tidy = this.step((names: string[]) => {
+    const { files, folder } = this.#options;
+    const list = this.#step(() => files.list(folder, tidy));
+    const tidy = this.#step((names: string[]) => {
       const found = names.map(parseSegmentName).filter((name) => name !== null);
       // These segments were being created when the node stopped.
       const left = found.filter(({ finished }) => !finished).map(({ id }) => segmentPath(folder, id, 'tmp'));
       const ids = found.filter(({ finished }) => finished).map(({ id }) => id);
-      const read = this.step<void>(() => this.readAll(ids.sort((a, b) => a - b)));
+      const read = this.#step<void>(() => this.#readAll(ids.sort((a, b) => a - b)));
       someAtATime(left, 1, (path, next: Done) => files.remove(path, next), read);
     });
     makeDurableFolder(files, folder, list);
   }
 
   /** Reads the segments in order. They are removed only from the front, one after the other, so no number may be missing. */
-  private readAll(ids: readonly number[], at = 0): void {
+  #readAll(ids: readonly number[], at = 0): void {
     const id = ids[at];
     if (id === undefined) {
-      this.judge();
+      this.#judge();
       return;
     }
-    const { files, folder } = this.options;
+    const { files, folder } = this.#options;
     const due = (ids[0] ?? 0) + at;
     if (id !== due) {
-      this.fail(new StorageError('ROT', segmentPath(folder, due), 0, 'the log segment is missing'));
+      this.#fail(new StorageError('ROT', segmentPath(folder, due), 0, 'the log segment is missing'));
       return;
     }
-    if (at === 0) this.next = id === 1 ? 1 : null;
+    if (at === 0) this.#next = id === 1 ? 1 : null;
     openSegment(files, folder, id, (error, segment) => {
-      if (error || segment === null) return this.fail(error);
+      if (error || segment === null) return this.#fail(error);
       const visit = (records: LogRecord[]) => {
-        this.begin(segment);
-        return this.replay.take(segment, records);
+        this.#begin(segment);
+        return this.#replay.take(segment, records);
       };
-      scanSegment(segment, this.before(), visit, (scanError, scan) => {
-        if (scanError) return segment.file.close(() => this.fail(scanError));
-        this.next = scan.next;
-        this.place(segment, scan, () => this.readAll(ids, at + 1));
+      scanSegment(segment, this.#before(), visit, (scanError, scan) => {
+        if (scanError) return segment.file.close(() => this.#fail(scanError));
+        this.#next = scan.next;
+        this.#place(segment, scan, () => this.#readAll(ids, at + 1));
       });
     });
   }
 
   /** Counts a segment as begun with its first batch; the first segment also without one. */
-  private begin(segment: Segment): void {
-    this.replay.begin(segment.id, this.current?.scan.end ?? 0);
+  #begin(segment: Segment): void {
+    this.#replay.begin(segment.id, this.#current?.scan.end ?? 0);
   }
 
-  private before(): Before {
-    const { current, next } = this;
+  #before(): Before {
+    const current = this.#current;
+    const next = this.#next;
     return { next, end: current === null ? null : { path: current.segment.path, offset: current.scan.end } };
   }
 
   /** Decides what a scanned segment is: the new current one, or one without a batch. */
-  private place(segment: Segment, scan: Scan, next: () => void): void {
-    const { current } = this;
+  #place(segment: Segment, scan: Scan, next: () => void): void {
+    const current = this.#current;
     const refuse = (path: string, offset: number, what: string) =>
-      segment.file.close(() => this.fail(new StorageError('ROT', path, offset, what)));
+      segment.file.close(() => this.#fail(new StorageError('ROT', path, offset, what)));
     const untouched = scan.batches === 0 && scan.torn_to === scan.end;
     if (!untouched && current !== null && current.scan.torn_to > current.scan.end) {
       // A later segment is used only once this one is complete and durable, so its last batch cannot just have been cut short.
@@ -143,71 +144,71 @@ class Reader<Head extends RunHead> {
       return;
     }
     if (current !== null && scan.batches === 0) {
-      this.empty.push({ segment, scan });
+      this.#empty.push({ segment, scan });
       next();
       return;
     }
-    const before = this.open();
-    this.begin(segment);
-    this.current = { segment, scan };
-    this.empty = [];
+    const before = this.#open();
+    this.#begin(segment);
+    this.#current = { segment, scan };
+    this.#empty = [];
     closeAll(before, next);
   }
 
   /** Decides how to go on after all segments have been read. */
-  private judge(): void {
-    const { current } = this;
-    const { recovered, inventory, starts } = this.replay;
-    const next = this.next ?? 1;
-    const [empty, another] = this.empty;
+  #judge(): void {
+    const current = this.#current;
+    const { recovered, inventory, starts } = this.#replay;
+    const next = this.#next ?? 1;
+    const [empty, another] = this.#empty;
     const finish = () => {
       const segment = current?.segment ?? null;
       const position = current?.scan.end ?? 0;
-      const spare = this.empty[0]?.segment ?? null;
-      this.done(null, { recovered, current: segment, position, next, spare, inventory, starts });
+      const spare = this.#empty[0]?.segment ?? null;
+      this.#done(null, { recovered, current: segment, position, next, spare, inventory, starts });
     };
-    const refused = this.replay.join(this.options.folder);
-    if (refused !== null) this.fail(refused);
+    const refused = this.#replay.join(this.#options.folder);
+    if (refused !== null) this.#fail(refused);
     else if (empty !== undefined && another !== undefined)
-      this.fail(
+      this.#fail(
         new StorageError('ROT', empty.segment.path, HEADER_BYTES, 'all write batches of the log segment are missing'),
       );
     else if (current === null) finish();
     else if (empty !== undefined && empty.scan.torn_to > empty.scan.end)
-      this.discard(empty, () => this.mend(current, finish));
-    else this.mend(current, finish);
+      this.#discard(empty, () => this.#mend(current, finish));
+    else this.#mend(current, finish);
   }
 
   /**
    * Removes a segment that has only the remains of a batch: later they would make a batch that is cut short in the segment before look like damage. Zeros over
    * the remains are no solution: until those are durable, the next start could not tell whether the remains come back.
    */
-  private discard({ segment }: Found, done: () => void): void {
-    this.empty = [];
-    segment.file.close(() => this.#withRetry((next) => this.options.files.remove(segment.path, next), done));
+  #discard({ segment }: Found, done: () => void): void {
+    this.#empty = [];
+    segment.file.close(() => this.#withRetry((next) => this.#options.files.remove(segment.path, next), done));
   }
 
   /**
    * Clears the remains of a batch that was cut short, behind the last whole one. It writes zeros even where zeros are read: if an earlier start cleared the
    * remains and its sync failed, the system shows zeros that it never writes, and the remains come back with the next power cut.
    */
-  private clear({ segment, scan }: Found, done: () => void): void {
-    this.#withRetry((next) => writeZeros(segment.file, scan.end, segment.size, this.options, next), done);
+  #clear({ segment, scan }: Found, done: () => void): void {
+    this.#withRetry((next) => writeZeros(segment.file, scan.end, segment.size, this.#options, next), done);
   }
 
   /**
    * Clears the remains of a batch that was cut short, and makes the last whole batch durable: the node may have died before that batch was synced. It is
    * written again, because after a failed sync the system may show bytes that it never writes.
    */
-  private mend(found: Found, done: () => void): void {
+  #mend(found: Found, done: () => void): void {
     const { segment, scan } = found;
     const { file } = segment;
-    const { files, folder } = this.options;
+    const { files, folder } = this.#options;
     const syncFolder = () => this.#withRetry((next) => files.syncFolder(folder, next), done);
-    const rewrite = this.step((bytes: Buffer) =>
+    const rewrite = this.#step((bytes: Buffer) =>
       this.#withRetry((next) => file.write(scan.last, bytes, next), syncFolder),
     );
-    this.clear(found, () => file.read(scan.last, scan.end - scan.last, rewrite));
+    this.#clear(found, () => file.read(scan.last, scan.end - scan.last, rewrite));
   }
 
   /**
@@ -215,30 +216,30 @@ class Reader<Head extends RunHead> {
    * node must not act on its log before the repair is durable, so it waits. The preallocated segment is deleted first.
    */
   #withRetry(step: Step, done: () => void): void {
-    const { files, scheduler, onWaitForSpace } = this.options;
+    const { files, scheduler, onWaitForSpace } = this.#options;
     const retry = () => void scheduler.after(RETRY_MS, () => this.#withRetry(step, done));
     step((error) => {
-      if (!isFull(error)) return error ? this.fail(error) : done();
+      if (!isFull(error)) return error ? this.#fail(error) : done();
       if (!this.#hasWaited) onWaitForSpace?.();
       this.#hasWaited = true;
-      const spare = this.empty.pop()?.segment;
+      const spare = this.#empty.pop()?.segment;
       if (spare === undefined) retry();
       else spare.file.close(() => files.remove(spare.path, retry));
     });
   }
 
   /** All segments that are open. */
-  private open(): Segment[] {
-    return [...(this.current === null ? [] : [this.current]), ...this.empty].map(({ segment }) => segment);
+  #open(): Segment[] {
+    return [...(this.#current === null ? [] : [this.#current]), ...this.#empty].map(({ segment }) => segment);
   }
 
   /** A callback that calls `next`, or ends the recovery when there is an error. */
-  private step<T>(next: (value: T) => void): Done<T> {
-    return (error, value) => (error ? this.fail(error) : next(value));
+  #step<T>(next: (value: T) => void): Done<T> {
+    return (error, value) => (error ? this.#fail(error) : next(value));
   }
 
-  private fail(error: FileError | null): void {
-    closeAll(this.open(), () => this.done(error ?? new Error('no log segment could be opened'), null));
+  #fail(error: FileError | null): void {
+    closeAll(this.#open(), () => this.#done(error ?? new Error('no log segment could be opened'), null));
   }
 }
 

@@ -20,19 +20,19 @@ interface RemovalOptions {
 export class Removal {
   /** True while a segment is being removed. */
   busy = false;
-  private readonly options: RemovalOptions;
+  readonly #options: RemovalOptions;
   /** The newest segment that was removed or is being removed. */
-  private last = 0;
+  #last = 0;
   #retry: Timer | null = null;
   #isClosed = false;
 
   constructor(options: RemovalOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** True when the segment was removed or is being removed: it must not be read any more. */
   took(segment: number): boolean {
-    return segment <= this.last;
+    return segment <= this.#last;
   }
 
   /**
@@ -41,11 +41,11 @@ export class Removal {
    * after each attempt, without an error.
    */
   next(done: Done): void {
-    const { files, scheduler, folder, inventory, open } = this.options;
+    const { files, scheduler, folder, inventory, open } = this.#options;
     if (this.busy || this.#retry !== null || !inventory.spent) return;
     const { oldest } = inventory;
     this.busy = true;
-    this.last = oldest;
+    this.#last = oldest;
     const over: Done = (error) => {
       this.busy = false;
       if (!error) inventory.shift();

@@ -45,12 +45,12 @@ export class Replay<Head extends RunHead> {
   readonly inventory = new Inventory();
   /** Checkpoints that the log does not continue. */
   readonly starts: Start[] = [];
-  private readonly checkpoints: ReadonlyMap<string, CheckpointEntry>;
-  private readonly describe: (bytes: Buffer) => Head;
+  readonly #checkpoints: ReadonlyMap<string, CheckpointEntry>;
+  readonly #describe: (bytes: Buffer) => Head;
 
   constructor(checkpoints: ReadonlyMap<string, CheckpointEntry>, describe: (bytes: Buffer) => Head) {
-    this.checkpoints = checkpoints;
-    this.describe = describe;
+    this.#checkpoints = checkpoints;
+    this.#describe = describe;
   }
 
   /** Further records are in `segment`. `bytes_before`: bytes in use of the segment before it. */
@@ -60,7 +60,7 @@ export class Replay<Head extends RunHead> {
 
   take(segment: Segment, records: readonly LogRecord[]): StorageError | null {
     for (const record of records) {
-      const refused = this.takeRecord(segment, record);
+      const refused = this.#takeRecord(segment, record);
       if (refused !== null) return refused;
     }
     return null;
@@ -69,15 +69,15 @@ export class Replay<Head extends RunHead> {
   /** Keeps, for each group, the runs that continue its checkpoint: none if the log contradicts the checkpoint or ends before it. */
   join(folder: string): StorageError | null {
     const path = segmentPath(folder, this.inventory.oldest);
-    for (const group of new Set([...this.recovered.keys(), ...this.checkpoints.keys()])) {
-      const checkpoint = this.checkpointOf(group);
+    for (const group of new Set([...this.recovered.keys(), ...this.#checkpoints.keys()])) {
+      const checkpoint = this.#checkpointOf(group);
       const extent = this.inventory.extent(group);
       const { index, term } = checkpoint;
       if (extent.floor > index) {
         const missing = `entries of ${group} from ${index + 1} to ${extent.floor} are missing`;
         return new StorageError('ROT', path, HEADER_BYTES, missing);
       }
-      const found = this.groupOf(group);
+      const found = this.#groupOf(group);
       // If the log does not know the term, the entry was removed from it: so it was committed, like everything that the checkpoint covers.
       if (extent.last >= index && (extent.termAt(index) ?? term) === term) cutUpTo(found.runs, index);
       else {
@@ -88,10 +88,10 @@ export class Replay<Head extends RunHead> {
     return null;
   }
 
-  private takeRecord(segment: Segment, record: LogRecord): StorageError | null {
+  #takeRecord(segment: Segment, record: LogRecord): StorageError | null {
     const refuse = (code: 'ROT' | 'FORMAT', what: string) =>
       new StorageError(code, segment.path, record.place.offset, what);
-    const group = this.groupOf(record.group);
+    const group = this.#groupOf(record.group);
     const extent = this.inventory.extent(record.group);
     switch (record.kind) {
       case RECORD.state: {
@@ -117,27 +117,27 @@ export class Replay<Head extends RunHead> {
         return null;
       }
       case RECORD.run:
-        return this.takeRun(group, record, refuse);
+        return this.#takeRun(group, record, refuse);
       default:
         return refuse('FORMAT', `unknown log record kind ${record.kind}`);
     }
   }
 
-  private takeRun(
+  #takeRun(
     { runs }: RecoveredGroup<Head>,
     record: LogRecord,
     refuse: (code: 'ROT' | 'FORMAT', what: string) => StorageError,
   ): StorageError | null {
     let head: Head;
     try {
-      head = this.describe(record.body);
+      head = this.#describe(record.body);
     } catch (error) {
       return refuse('FORMAT', `an entry batch cannot be read: ${(error as Error).message}`);
     }
     const { group, first, count } = head;
     if (group !== record.group)
       return refuse('ROT', `an entry batch of ${group} is stored in a record of ${record.group}`);
-    const checkpoint = this.checkpointOf(group);
+    const checkpoint = this.#checkpointOf(group);
     if (first > Math.max(this.inventory.extent(group).last, checkpoint.index) + 1)
       return refuse('ROT', `entries of ${group} before ${first} are missing`);
     this.inventory.run(head);
@@ -147,11 +147,11 @@ export class Replay<Head extends RunHead> {
     return null;
   }
 
-  private checkpointOf(group: string): CheckpointEntry {
-    return this.checkpoints.get(group) ?? NO_CHECKPOINT;
+  #checkpointOf(group: string): CheckpointEntry {
+    return this.#checkpoints.get(group) ?? NO_CHECKPOINT;
   }
 
-  private groupOf(name: string): RecoveredGroup<Head> {
+  #groupOf(name: string): RecoveredGroup<Head> {
     return getOrInsert(this.recovered, name, () => ({ term: 0, vote: '', runs: [] }));
   }
 }

@@ -152,29 +152,29 @@ export function scanSegment(
 
 /** The part of a file that is in memory. The same memory is used for each part: to allocate new memory takes longer than to read. */
 class Window {
-  private readonly file: File;
-  private start = 0;
+  readonly #file: File;
+  #start = 0;
   bytes: Buffer = Buffer.alloc(0);
-  private room: Buffer = Buffer.alloc(0);
+  #room: Buffer = Buffer.alloc(0);
 
   constructor(file: File) {
-    this.file = file;
+    this.#file = file;
   }
 
   /** The bytes; null when they have to be loaded first. */
   view(offset: number, length: number): Buffer | null {
-    const from = offset - this.start;
+    const from = offset - this.#start;
     return from < 0 || from + length > this.bytes.length ? null : this.bytes.subarray(from, from + length);
   }
 
   load(offset: number, length: number, done: Done): void {
-    if (this.room.length < length) this.room = Buffer.allocUnsafeSlow(length);
+    if (this.#room.length < length) this.#room = Buffer.allocUnsafeSlow(length);
     const loaded: Done<Buffer> = (error, bytes) => {
       if (error) return done(error);
-      this.start = offset;
+      this.#start = offset;
       this.bytes = bytes;
       done(bytes.length < length ? new Error(`byte ${offset + bytes.length} cannot be read`) : null);
     };
-    this.file.read(offset, length, loaded, this.room);
+    this.#file.read(offset, length, loaded, this.#room);
   }
 }

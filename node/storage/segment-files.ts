@@ -16,42 +16,42 @@ interface Entry {
 }
 
 export class SegmentFiles {
-  private readonly files: Files;
-  private readonly folder: string;
-  private readonly pathOf: (folder: string, segment: number) => string;
+  readonly #files: Files;
+  readonly #folder: string;
+  readonly #pathOf: (folder: string, segment: number) => string;
   /** By segment, the one that was used last at the end. */
-  private readonly entries = new Map<number, Entry>();
-  private reads = 0;
-  private closing: (() => void) | null = null;
+  readonly #entries = new Map<number, Entry>();
+  #reads = 0;
+  #closing: (() => void) | null = null;
 
   constructor(files: Files, folder: string, pathOf = segmentPath) {
-    this.files = files;
-    this.folder = folder;
-    this.pathOf = pathOf;
+    this.#files = files;
+    this.#folder = folder;
+    this.#pathOf = pathOf;
   }
 
   /** Adds the open file of a segment that is being written to. It stays open at least until `letGo`. */
   add(segment: number, file: File): void {
-    this.entries.set(segment, { file, users: 1, waiting: [], retired: null });
+    this.#entries.set(segment, { file, users: 1, waiting: [], retired: null });
   }
 
   /** Nothing more is written to the segment. */
   letGo(segment: number): void {
-    this.release(segment);
+    this.#release(segment);
   }
 
   /** Reads from a segment's file. */
   read(segment: number, offset: number, length: number, done: Done<Buffer>): void {
-    this.reads++;
+    this.#reads++;
     const over: Done<Buffer> = (error, bytes) => {
-      this.reads--;
+      this.#reads--;
       done(error, bytes);
-      this.closeWhenQuiet();
+      this.#closeWhenQuiet();
     };
-    this.use(segment, (openError, file) => {
+    this.#use(segment, (openError, file) => {
       if (file === null) return over(openError, Buffer.alloc(0));
       file.read(offset, length, (error, bytes) => {
-        this.release(segment);
+        this.#release(segment);
         over(error, bytes);
       });
     });
@@ -59,84 +59,84 @@ export class SegmentFiles {
 
   /** Closes a segment's file once its running reads are over. It must not be read any more. */
   retire(segment: number, done: () => void): void {
-    const entry = this.entries.get(segment);
+    const entry = this.#entries.get(segment);
     if (entry === undefined) {
       done();
       return;
     }
     entry.retired = done;
-    this.closeRetired(segment, entry);
+    this.#closeRetired(segment, entry);
   }
 
   /** Waits for running reads, then closes all files. Nothing may be read after this call. */
   close(done: () => void): void {
-    this.closing = done;
-    this.closeWhenQuiet();
+    this.#closing = done;
+    this.#closeWhenQuiet();
   }
 
-  private closeWhenQuiet(): void {
-    const done = this.closing;
-    if (done === null || this.reads > 0) return;
-    this.closing = null;
-    this.closeAll(done);
+  #closeWhenQuiet(): void {
+    const done = this.#closing;
+    if (done === null || this.#reads > 0) return;
+    this.#closing = null;
+    this.#closeAll(done);
   }
 
-  private closeAll(done: () => void): void {
-    const [first] = this.entries;
+  #closeAll(done: () => void): void {
+    const [first] = this.#entries;
     if (first === undefined) {
       done();
       return;
     }
     const [segment, { file }] = first;
-    this.entries.delete(segment);
-    if (file === null) this.closeAll(done);
-    else file.close(() => this.closeAll(done));
+    this.#entries.delete(segment);
+    if (file === null) this.#closeAll(done);
+    else file.close(() => this.#closeAll(done));
   }
 
-  private use(segment: number, then: (error: FileError | null, file: File | null) => void): void {
-    const entry = this.entries.get(segment);
+  #use(segment: number, then: (error: FileError | null, file: File | null) => void): void {
+    const entry = this.#entries.get(segment);
     if (entry === undefined) {
-      this.open(segment, then);
+      this.#open(segment, then);
       return;
     }
-    this.entries.delete(segment);
-    this.entries.set(segment, entry);
+    this.#entries.delete(segment);
+    this.#entries.set(segment, entry);
     entry.users++;
     if (entry.file === null) entry.waiting.push(then);
     else then(null, entry.file);
   }
 
-  private open(segment: number, then: (error: FileError | null, file: File | null) => void): void {
+  #open(segment: number, then: (error: FileError | null, file: File | null) => void): void {
     const entry: Entry = { file: null, users: 1, waiting: [then], retired: null };
-    this.entries.set(segment, entry);
-    this.files.open(this.pathOf(this.folder, segment), {}, (error, file) => {
+    this.#entries.set(segment, entry);
+    this.#files.open(this.#pathOf(this.#folder, segment), {}, (error, file) => {
       if (error) {
-        this.entries.delete(segment);
+        this.#entries.delete(segment);
         entry.retired?.();
       } else entry.file = file;
       for (const waiting of entry.waiting.splice(0)) waiting(error, error ? null : file);
     });
   }
 
-  private release(segment: number): void {
-    const entry = this.entries.get(segment);
+  #release(segment: number): void {
+    const entry = this.#entries.get(segment);
     if (entry === undefined) return;
     entry.users--;
-    this.closeRetired(segment, entry);
-    this.trim();
+    this.#closeRetired(segment, entry);
+    this.#trim();
   }
 
-  private closeRetired(segment: number, { file, users, retired }: Entry): void {
+  #closeRetired(segment: number, { file, users, retired }: Entry): void {
     if (retired === null || users > 0 || file === null) return;
-    this.entries.delete(segment);
+    this.#entries.delete(segment);
     file.close(() => retired());
   }
 
-  private trim(): void {
-    for (const [segment, entry] of this.entries) {
-      if (this.entries.size <= IDLE_FILES_MAX) return;
+  #trim(): void {
+    for (const [segment, entry] of this.#entries) {
+      if (this.#entries.size <= IDLE_FILES_MAX) return;
       if (entry.users > 0 || entry.file === null) continue;
-      this.entries.delete(segment);
+      this.#entries.delete(segment);
       entry.file.close(() => {});
     }
   }

@@ -89,48 +89,48 @@ function flagsOf({ create, exclusive, durable }: OpenOptions): number {
 
 class RealFile implements File {
   /** null once closed, because another file may have the number by then. */
-  private fd: number | null;
+  #fd: number | null;
   /** True when every write has to be followed by a sync. */
-  private readonly syncs: boolean;
+  readonly #syncs: boolean;
 
   constructor(fd: number, syncs: boolean) {
-    this.fd = fd;
-    this.syncs = syncs;
+    this.#fd = fd;
+    this.#syncs = syncs;
   }
 
   size(done: Done<number>): void {
-    const fd = this.opened(done);
+    const fd = this.#opened(done);
     if (fd === null) return;
     fs.fstat(fd, (error, stats) => (error ? fail(done, error) : done(null, stats.size)));
   }
 
   read(offset: number, length: number, done: Done<Buffer>, room = Buffer.allocUnsafe(length)): void {
-    const fd = this.opened(done);
+    const fd = this.#opened(done);
     if (fd !== null) readAll(fd, room.subarray(0, length), 0, offset, done);
   }
 
   write(offset: number, data: Buffer, done: Done): void {
-    const fd = this.opened(done);
+    const fd = this.#opened(done);
     if (fd === null) return;
     const written: Done = (error) => (error ? done(error) : this.sync(done));
-    writeAll(fd, data, 0, offset, this.syncs ? written : done);
+    writeAll(fd, data, 0, offset, this.#syncs ? written : done);
   }
 
   sync(done: Done): void {
-    const fd = this.opened(done);
+    const fd = this.#opened(done);
     if (fd !== null) fs.fdatasync(fd, (error) => finish(done, error));
   }
 
   close(done: Done): void {
-    const fd = this.opened(done);
+    const fd = this.#opened(done);
     if (fd === null) return;
-    this.fd = null;
+    this.#fd = null;
     fs.close(fd, (error) => finish(done, error));
   }
 
-  private opened<T>(done: Done<T>): number | null {
-    if (this.fd === null) setImmediate(() => fail(done, fileError('EBADF', 'the file is closed')));
-    return this.fd;
+  #opened<T>(done: Done<T>): number | null {
+    if (this.#fd === null) setImmediate(() => fail(done, fileError('EBADF', 'the file is closed')));
+    return this.#fd;
   }
 }
 

@@ -45,10 +45,10 @@ export class Failed extends Error implements FileError {
 export class Faults {
   /** Bytes by which files may still grow. */
   free_bytes = Number.POSITIVE_INFINITY;
-  private failures: Failure[] = [];
-  private delays: Delay[] = [];
-  private ambushes: Ambush[] = [];
-  private astray: { path: string; by: number }[] = [];
+  #failures: Failure[] = [];
+  #delays: Delay[] = [];
+  #ambushes: Ambush[] = [];
+  #astray: { path: string; by: number }[] = [];
   /** Successful syncs since a write was misdirected; Infinity if none was. Before the second sync nobody can notice it. */
   syncsSinceStray = Number.POSITIVE_INFINITY;
   /** Called for each fault that a call meets. */
@@ -56,17 +56,17 @@ export class Faults {
 
   /** Lets the next `times` calls (default: 1) fail, after `skip` calls (default: 0) that succeed. */
   fail(fault: Where & { code: string; skip?: number; times?: number }): void {
-    this.failures.push({ ...fault, skip: fault.skip ?? 0, times: fault.times ?? 1 });
+    this.#failures.push({ ...fault, skip: fault.skip ?? 0, times: fault.times ?? 1 });
   }
 
   /** Lets all further calls of this kind take that long. */
   slow(fault: Where & { ms: number }): void {
-    this.delays.push(fault);
+    this.#delays.push(fault);
   }
 
   /** Ends all delays. */
   hasten(): void {
-    this.delays = [];
+    this.#delays = [];
   }
 
   /** Leaves room for that many bytes. A write that needs more fails with ENOSPC after the part that fits. */
@@ -76,32 +76,32 @@ export class Faults {
 
   /** Runs `action` when such a call has just begun, after `skip` other ones. */
   ambush(where: Where & { skip?: number }, action: () => void): void {
-    this.ambushes.push({ ...where, skip: where.skip ?? 0, action });
+    this.#ambushes.push({ ...where, skip: where.skip ?? 0, action });
   }
 
   /** A call has begun: returns the action that was ordered for it, or null. */
   surprise(call: Call): (() => void) | null {
-    const at = this.ambushes.findIndex((ambush) => isAbout(ambush, call) && ambush.skip-- === 0);
-    return at < 0 ? null : (this.ambushes.splice(at, 1)[0]?.action ?? null);
+    const at = this.#ambushes.findIndex((ambush) => isAbout(ambush, call) && ambush.skip-- === 0);
+    return at < 0 ? null : (this.#ambushes.splice(at, 1)[0]?.action ?? null);
   }
 
   /** Lets the next write to `path` land `by` bytes away from its place. */
   misdirect(path: string, by: number): void {
-    this.astray.push({ path, by });
+    this.#astray.push({ path, by });
   }
 
   /** Ends all faults, and makes room. */
   heal(): void {
-    this.failures = [];
-    this.delays = [];
-    this.ambushes = [];
-    this.astray = [];
+    this.#failures = [];
+    this.#delays = [];
+    this.#ambushes = [];
+    this.#astray = [];
     this.free_bytes = Number.POSITIVE_INFINITY;
   }
 
   /** The error that was ordered for this call, or null. */
   failureOf(call: Call): Failed | null {
-    for (const failure of this.failures) {
+    for (const failure of this.#failures) {
       if (!isAbout(failure, call) || failure.times === 0) continue;
       if (failure.skip-- > 0) continue;
       failure.times--;
@@ -113,7 +113,7 @@ export class Faults {
 
   /** The delay that was ordered for this call, ms. */
   delayOf(call: Call): number {
-    return this.delays.reduce((most, delay) => (isAbout(delay, call) ? Math.max(most, delay.ms) : most), 0);
+    return this.#delays.reduce((most, delay) => (isAbout(delay, call) ? Math.max(most, delay.ms) : most), 0);
   }
 
   /** The number of bytes by which a file may grow, out of those that it wants. */
@@ -128,11 +128,11 @@ export class Faults {
    * and only a second copy could show it.
    */
   straysBy(path: string, data: Buffer): number {
-    const at = this.astray.findIndex((one) => one.path === path);
+    const at = this.#astray.findIndex((one) => one.path === path);
     if (at < 0 || data.every((byte) => byte === 0)) return 0;
     this.count('write gone astray');
     this.syncsSinceStray = 0;
-    return this.astray.splice(at, 1)[0]?.by ?? 0;
+    return this.#astray.splice(at, 1)[0]?.by ?? 0;
   }
 }
 

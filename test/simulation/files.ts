@@ -20,31 +20,31 @@ interface Owner {
 
 export class SimulatedDisk {
   readonly faults = new Faults();
-  private readonly scheduler: Scheduler;
-  private readonly root = new Folder();
+  readonly #scheduler: Scheduler;
+  readonly #root = new Folder();
   /** Counts processes: handles of an earlier one are dead. */
-  private life = 0;
-  private handles = 0;
+  #life = 0;
+  #handles = 0;
 
   constructor(scheduler: Scheduler) {
-    this.scheduler = scheduler;
+    this.#scheduler = scheduler;
   }
 
   /** The file system for a new process, until `crash` or `kill`. `deliver` passes the results of its calls on. */
   mount(deliver: Deliver = (task) => task()): Files {
-    return new MountedFiles(this, { life: this.life, deliver });
+    return new MountedFiles(this, { life: this.#life, deliver });
   }
 
   /** Number of files that the running process has open. */
   get openFiles(): number {
-    return this.handles;
+    return this.#handles;
   }
 
   /** The process is killed: its calls have no more effect and are not answered. The page cache stays. */
   kill(): void {
-    this.life++;
-    this.handles = 0;
-    for (const inode of inodesIn(this.root)) inode.abandon();
+    this.#life++;
+    this.#handles = 0;
+    for (const inode of inodesIn(this.#root)) inode.abandon();
   }
 
   /** The power fails. Each write that was not synced is lost, kept or torn, as drawn from `random`; or all have the given `fate`. */
@@ -67,7 +67,7 @@ export class SimulatedDisk {
         for (const inner of named.names.values()) visit(inner);
       }
     };
-    visit(this.root);
+    visit(this.#root);
   }
 
   /** Paths of all files, sorted. */
@@ -78,7 +78,7 @@ export class SimulatedDisk {
         if (named instanceof Folder) visit(named, `${path}/${name}`);
         else paths.push(`${path}/${name}`);
     };
-    visit(this.root, '');
+    visit(this.#root, '');
     return paths.sort();
   }
 
@@ -98,8 +98,8 @@ export class SimulatedDisk {
   copy(): () => void {
     const files = this.paths().map((path) => [path, this.contents(path)] as const);
     return () => {
-      for (const name of [...this.root.names.keys()]) this.lose(`/${name}`);
-      for (const [path, bytes] of files) this.put(path, bytes);
+      for (const name of [...this.#root.names.keys()]) this.lose(`/${name}`);
+      for (const [path, bytes] of files) this.#put(path, bytes);
     };
   }
 
@@ -110,12 +110,12 @@ export class SimulatedDisk {
   }
 
   /** Makes a file that is completely durable. */
-  private put(path: string, bytes: Buffer): void {
+  #put(path: string, bytes: Buffer): void {
     const inode = new Inode();
     const write = inode.write(0, bytes);
     inode.synced([write]);
     this.faults.free_bytes -= bytes.length;
-    let folder = this.root;
+    let folder = this.#root;
     const names = parts(path);
     for (const [i, name] of names.entries()) {
       const found = folder.names.get(name);
@@ -133,7 +133,7 @@ export class SimulatedDisk {
   /** Makes a call for a process: runs `work` now, and returns its result later, when the call is over. */
   perform<T>(owner: Owner, call: Call, done: Done<T>, work: () => () => T, spoil: () => void = () => {}): void {
     const { life, deliver } = owner;
-    if (life !== this.life) return;
+    if (life !== this.#life) return;
     let settle: () => void;
     try {
       const failure = this.faults.failureOf(call);
@@ -148,22 +148,22 @@ export class SimulatedDisk {
       settle = () => done(error, undefined as T);
     }
     const whileAlive = () => {
-      if (life === this.life) deliver(settle);
+      if (life === this.#life) deliver(settle);
     };
     const ms = this.faults.delayOf(call);
-    if (ms === 0) this.scheduler.defer(whileAlive);
-    else this.scheduler.after(ms, whileAlive);
+    if (ms === 0) this.#scheduler.defer(whileAlive);
+    else this.#scheduler.after(ms, whileAlive);
     const surprise = this.faults.surprise(call);
-    if (surprise !== null) this.scheduler.after(0, surprise);
+    if (surprise !== null) this.#scheduler.after(0, surprise);
   }
 
   opened(by: 1 | -1): void {
-    this.handles += by;
+    this.#handles += by;
   }
 
   /** @throws Failed ENOENT, ENOTDIR */
   folder(path: string): Folder {
-    let folder = this.root;
+    let folder = this.#root;
     for (const name of parts(path)) {
       const next = folder.names.get(name);
       if (next === undefined) throw new Failed('ENOENT', path);
@@ -196,17 +196,17 @@ export class SimulatedDisk {
 }
 
 class MountedFiles implements Files {
-  private readonly disk: SimulatedDisk;
-  private readonly owner: Owner;
+  readonly #disk: SimulatedDisk;
+  readonly #owner: Owner;
 
   constructor(disk: SimulatedDisk, owner: Owner) {
-    this.disk = disk;
-    this.owner = owner;
+    this.#disk = disk;
+    this.#owner = owner;
   }
 
   makeFolder(path: string, done: Done): void {
-    this.perform('makeFolder', path, done, () => {
-      let folder = this.disk.folder('/');
+    this.#perform('makeFolder', path, done, () => {
+      let folder = this.#disk.folder('/');
       for (const name of parts(path)) {
         const found = folder.names.get(name);
         if (found instanceof Inode) throw new Failed('EEXIST', path);
@@ -219,33 +219,33 @@ class MountedFiles implements Files {
   }
 
   list(path: string, done: Done<string[]>): void {
-    this.perform('list', path, done, () => {
-      const names = [...this.disk.folder(path).names.keys()].sort();
+    this.#perform('list', path, done, () => {
+      const names = [...this.#disk.folder(path).names.keys()].sort();
       return () => names;
     });
   }
 
   open(path: string, options: OpenOptions, done: Done<File>): void {
-    this.perform('open', path, done, () => {
-      const { folder, name, found } = this.disk.lookup(path);
+    this.#perform('open', path, done, () => {
+      const { folder, name, found } = this.#disk.lookup(path);
       if (found !== undefined && options.exclusive) throw new Failed('EEXIST', path);
       if (found === undefined && !options.create && !options.exclusive) throw new Failed('ENOENT', path);
       if (found instanceof Folder) throw new Failed('EISDIR', path);
       const inode = found ?? new Inode();
       inode.path = path;
       if (found === undefined) folder.change([name, inode]);
-      this.disk.opened(1);
-      return () => new OpenFile(this.disk, this.owner, inode, options.durable === true);
+      this.#disk.opened(1);
+      return () => new OpenFile(this.#disk, this.#owner, inode, options.durable === true);
     });
   }
 
   rename(from: string, to: string, done: Done): void {
-    this.perform('rename', from, done, () => {
-      const source = this.disk.lookup(from);
-      const target = this.disk.lookup(to);
+    this.#perform('rename', from, done, () => {
+      const source = this.#disk.lookup(from);
+      const target = this.#disk.lookup(to);
       if (source.found === undefined) throw new Failed('ENOENT', from);
       if (target.found === source.found) return nothing;
-      this.disk.released(target.found);
+      this.#disk.released(target.found);
       if (source.found instanceof Inode) source.found.path = to;
       if (source.folder === target.folder) {
         source.folder.change([source.name, null], [target.name, source.found]);
@@ -258,56 +258,56 @@ class MountedFiles implements Files {
   }
 
   remove(path: string, done: Done): void {
-    this.perform('remove', path, done, () => {
-      this.disk.released(this.disk.inode(path));
-      const { folder, name } = this.disk.lookup(path);
+    this.#perform('remove', path, done, () => {
+      this.#disk.released(this.#disk.inode(path));
+      const { folder, name } = this.#disk.lookup(path);
       folder.change([name, null]);
       return nothing;
     });
   }
 
   room(folder: string, done: Done<number>): void {
-    this.perform('room', folder, done, () => () => this.disk.faults.free_bytes);
+    this.#perform('room', folder, done, () => () => this.#disk.faults.free_bytes);
   }
 
   syncFolder(path: string, done: Done): void {
-    this.perform('syncFolder', path, done, () => {
-      const folder = this.disk.folder(path);
+    this.#perform('syncFolder', path, done, () => {
+      const folder = this.#disk.folder(path);
       const covered = folder.toSync();
       return () => folder.synced(covered);
     });
   }
 
-  private perform<T>(operation: Operation, path: string, done: Done<T>, work: () => () => T): void {
-    this.disk.perform(this.owner, { operation, path }, done, work);
+  #perform<T>(operation: Operation, path: string, done: Done<T>, work: () => () => T): void {
+    this.#disk.perform(this.#owner, { operation, path }, done, work);
   }
 }
 
 class OpenFile implements File {
-  private readonly disk: SimulatedDisk;
-  private readonly owner: Owner;
-  private readonly inode: Inode;
-  private readonly durable: boolean;
-  private open = true;
-  private under_way = 0;
+  readonly #disk: SimulatedDisk;
+  readonly #owner: Owner;
+  readonly #inode: Inode;
+  readonly #durable: boolean;
+  #open = true;
+  #under_way = 0;
 
   constructor(disk: SimulatedDisk, owner: Owner, inode: Inode, durable: boolean) {
-    this.disk = disk;
-    this.owner = owner;
-    this.inode = inode;
-    this.durable = durable;
+    this.#disk = disk;
+    this.#owner = owner;
+    this.#inode = inode;
+    this.#durable = durable;
   }
 
   size(done: Done<number>): void {
-    this.perform('size', done, () => {
-      const { length } = this.inode;
+    this.#perform('size', done, () => {
+      const { length } = this.#inode;
       return () => length;
     });
   }
 
   read(offset: number, length: number, done: Done<Buffer>): void {
-    this.perform('read', done, () => {
-      const bytes = this.inode.read(offset, length);
+    this.#perform('read', done, () => {
+      const bytes = this.#inode.read(offset, length);
       return () => bytes;
     });
   }
@@ -315,21 +315,21 @@ class OpenFile implements File {
   /** A durable write is a write followed by a sync. Either can fail, be slow or be cut off, as on every real system. */
   write(offset: number, data: Buffer, done: Done): void {
     const written: Done = (error) => (error ? done(error) : this.sync(done));
-    this.perform('write', this.durable ? written : done, () => {
-      const { faults } = this.disk;
-      const growth = Math.max(0, offset + data.length - this.inode.length);
+    this.#perform('write', this.#durable ? written : done, () => {
+      const { faults } = this.#disk;
+      const growth = Math.max(0, offset + data.length - this.#inode.length);
       const missing = growth - faults.grow(growth);
-      const write = this.inode.write(
-        Math.max(0, offset + faults.straysBy(this.inode.path, data)),
+      const write = this.#inode.write(
+        Math.max(0, offset + faults.straysBy(this.#inode.path, data)),
         data.subarray(0, data.length - Math.min(missing, data.length)),
       );
       if (missing > 0) {
         faults.count('ENOSPC on write');
-        throw new Failed('ENOSPC', this.inode.path);
+        throw new Failed('ENOSPC', this.#inode.path);
       }
       return () => {
         if (!write.data.equals(data))
-          throw new Error(`the buffer of a write to ${this.inode.path} was modified before the write completed`);
+          throw new Error(`the buffer of a write to ${this.#inode.path} was modified before the write completed`);
         write.finished = true;
       };
     });
@@ -337,37 +337,37 @@ class OpenFile implements File {
 
   sync(done: Done): void {
     const work = () => {
-      const covered = this.inode.toSync();
+      const covered = this.#inode.toSync();
       return () => {
-        this.inode.synced(covered);
-        this.disk.faults.syncsSinceStray++;
+        this.#inode.synced(covered);
+        this.#disk.faults.syncsSinceStray++;
       };
     };
-    this.perform('sync', done, work, () => this.inode.spoil());
+    this.#perform('sync', done, work, () => this.#inode.spoil());
   }
 
   close(done: Done): void {
     // By the time the other call runs, the system may have given the descriptor to another file.
-    if (this.under_way > 0) throw new Error(`${this.inode.path} was closed while another call was in flight`);
-    this.perform('close', done, () => {
-      this.open = false;
-      this.disk.opened(-1);
+    if (this.#under_way > 0) throw new Error(`${this.#inode.path} was closed while another call was in flight`);
+    this.#perform('close', done, () => {
+      this.#open = false;
+      this.#disk.opened(-1);
       return nothing;
     });
   }
 
-  private perform<T>(operation: Operation, done: Done<T>, work: () => () => T, spoil?: () => void): void {
-    const { path } = this.inode;
+  #perform<T>(operation: Operation, done: Done<T>, work: () => () => T, spoil?: () => void): void {
+    const { path } = this.#inode;
     const whileOpen = () => {
-      if (!this.open) throw new Failed('EBADF', path);
+      if (!this.#open) throw new Failed('EBADF', path);
       return work();
     };
     const over: Done<T> = (error, value) => {
-      this.under_way--;
+      this.#under_way--;
       done(error, value);
     };
-    this.under_way++;
-    this.disk.perform(this.owner, { operation, path }, over, whileOpen, spoil);
+    this.#under_way++;
+    this.#disk.perform(this.#owner, { operation, path }, over, whileOpen, spoil);
   }
 }
 

@@ -20,32 +20,32 @@ export interface PendingWrite {
 /** The bytes of a file. Bytes that were never written are zeros. */
 class Content {
   length = 0;
-  private bytes = Buffer.alloc(0);
+  #bytes = Buffer.alloc(0);
 
   read(offset: number, length: number): Buffer {
-    return Buffer.from(this.bytes.subarray(Math.min(offset, this.length), Math.min(offset + length, this.length)));
+    return Buffer.from(this.#bytes.subarray(Math.min(offset, this.length), Math.min(offset + length, this.length)));
   }
 
   write(offset: number, data: Buffer): void {
     const end = offset + data.length;
-    if (end > this.bytes.length) {
-      const grown = Buffer.alloc(Math.max(end, this.bytes.length * 2));
-      this.bytes.copy(grown, 0, 0, this.length);
-      this.bytes = grown;
+    if (end > this.#bytes.length) {
+      const grown = Buffer.alloc(Math.max(end, this.#bytes.length * 2));
+      this.#bytes.copy(grown, 0, 0, this.length);
+      this.#bytes = grown;
     }
-    data.copy(this.bytes, offset);
+    data.copy(this.#bytes, offset);
     this.length = Math.max(this.length, end);
   }
 
   flip(bit: number): void {
     const at = bit >>> 3;
     if (at >= this.length) return;
-    this.bytes[at] = (this.bytes[at] ?? 0) ^ (1 << (bit & 7));
+    this.#bytes[at] = (this.#bytes[at] ?? 0) ^ (1 << (bit & 7));
   }
 
   copy(): Content {
     const copy = new Content();
-    copy.write(0, this.bytes.subarray(0, this.length));
+    copy.write(0, this.#bytes.subarray(0, this.length));
     return copy;
   }
 }
@@ -53,34 +53,34 @@ class Content {
 export class Inode {
   /** The path under which the file was opened or renamed last. Faults refer to it. */
   path = '';
-  private cached = new Content();
-  private durable = new Content();
-  private pending: PendingWrite[] = [];
+  #cached = new Content();
+  #durable = new Content();
+  #pending: PendingWrite[] = [];
 
   get length(): number {
-    return this.cached.length;
+    return this.#cached.length;
   }
 
   read(offset: number, length: number): Buffer {
-    return this.cached.read(offset, length);
+    return this.#cached.read(offset, length);
   }
 
   /** Writes are visible at once, and durable after a later sync. The caller sets `finished` when it calls back. */
   write(offset: number, data: Buffer): PendingWrite {
     const write = { offset, data: Buffer.from(data), finished: false, spoiled: false };
-    this.cached.write(offset, write.data);
-    this.pending.push(write);
+    this.#cached.write(offset, write.data);
+    this.#pending.push(write);
     return write;
   }
 
   /** The process has ended: its writes are in the page cache like all others, and the next sync covers them. */
   abandon(): void {
-    for (const write of this.pending) write.finished = true;
+    for (const write of this.#pending) write.finished = true;
   }
 
   /** The writes that a sync which starts now has to make durable. */
   toSync(): PendingWrite[] {
-    return this.pending.filter((write) => write.finished && !write.spoiled);
+    return this.#pending.filter((write) => write.finished && !write.spoiled);
   }
 
   /**
@@ -89,9 +89,9 @@ export class Inode {
    */
   synced(covered: readonly PendingWrite[]): void {
     const done = new Set(covered);
-    const last = this.pending.findLastIndex((write) => done.has(write));
-    for (const write of this.pending) if (done.has(write)) this.durable.write(write.offset, write.data);
-    this.pending = this.pending.filter((write, i) => !done.has(write) && !(write.spoiled && i < last));
+    const last = this.#pending.findLastIndex((write) => done.has(write));
+    for (const write of this.#pending) if (done.has(write)) this.#durable.write(write.offset, write.data);
+    this.#pending = this.#pending.filter((write, i) => !done.has(write) && !(write.spoiled && i < last));
   }
 
   /** A sync has failed: no later one makes these writes durable. */
@@ -101,19 +101,19 @@ export class Inode {
 
   /** The power fails: each pending write meets the fate that `fate` returns for it. */
   crash(random: Random, fate: () => Fate): void {
-    for (const write of this.pending) {
+    for (const write of this.#pending) {
       const met = fate();
-      if (met === 'kept') this.durable.write(write.offset, write.data);
-      if (met === 'torn') for (const [offset, piece] of torn(write, random)) this.durable.write(offset, piece);
+      if (met === 'kept') this.#durable.write(write.offset, write.data);
+      if (met === 'torn') for (const [offset, piece] of torn(write, random)) this.#durable.write(offset, piece);
     }
-    this.pending = [];
-    this.cached = this.durable.copy();
+    this.#pending = [];
+    this.#cached = this.#durable.copy();
   }
 
   /** A bit rots on the medium, and so in the page cache too. */
   flip(bit: number): void {
-    this.cached.flip(bit);
-    this.durable.flip(bit);
+    this.#cached.flip(bit);
+    this.#durable.flip(bit);
   }
 }
 

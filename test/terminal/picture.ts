@@ -61,20 +61,20 @@ export class Picture {
   readonly clock = new FakeClock();
   readonly recording = new Recording();
   readonly store: ScreenStore;
-  private readonly out: Capture;
-  private readonly unmount: () => void;
-  private failure: unknown = null;
+  readonly #out: Capture;
+  readonly #unmount: () => void;
+  #failure: unknown = null;
 
   constructor(options: PictureOptions) {
     const { columns, rows, ascii = false, colour = true, readonly = false, title = 'demo' } = options;
     const empty = emptyScreen(title, readonly, this.clock.now());
     this.store = new Store(empty, reduceScreen, this.clock, this.recording.hear);
     this.store.dispatch({ kind: 'resize', columns, rows });
-    this.out = new Capture(columns, rows);
+    this.#out = new Capture(columns, rows);
     const look = lookOf({ ascii, colour });
     const source = { get: shownFrom(this.store.get, this.recording), subscribe: this.store.subscribe };
-    this.unmount = mountScreen({ source, out: this.out, look, grammar }, (error) => {
-      this.failure = error;
+    this.#unmount = mountScreen({ source, out: this.#out, look, grammar }, (error) => {
+      this.#failure = error;
     });
   }
 
@@ -127,16 +127,16 @@ export class Picture {
   /** The picture as it is now, with its codes. Checks what holds for every picture. */
   async coloured(): Promise<string> {
     await new Promise(setImmediate);
-    if (this.failure) throw this.failure;
+    if (this.#failure) throw this.#failure;
     const { columns, rows } = this.store.get().size;
-    const lines = this.out.frame.split('\n');
+    const lines = this.#out.frame.split('\n');
     expect(lines.length, 'rows of the frame').to.be.at.most(rows);
     for (const line of lines) {
       const text = withoutColours(line);
       expect(text, 'control characters').not.to.match(/\p{Cc}/u);
       expect(widthOf(text), `width of "${text}"`).to.be.at.most(columns);
     }
-    return this.out.frame;
+    return this.#out.frame;
   }
 
   /** The picture as it is now, without its codes. */
@@ -146,11 +146,11 @@ export class Picture {
 
   /** Where the cursor stands. */
   get cursor(): CursorPlace | null {
-    return this.out.cursor;
+    return this.#out.cursor;
   }
 
   close(): void {
-    this.unmount();
+    this.#unmount();
     this.store.close();
   }
 }

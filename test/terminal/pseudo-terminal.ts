@@ -22,43 +22,43 @@ export class PseudoTerminal {
   /** All that it wrote, codes included. */
   raw = '';
   readonly exited: Promise<number>;
-  private readonly process: pty.IPty;
-  private readonly terminal: xterm.Terminal;
+  readonly #process: pty.IPty;
+  readonly #terminal: xterm.Terminal;
 
   /** Starts `node file ...args`, or another program with these words. */
   constructor(file: string, args: readonly string[], options: PseudoTerminalOptions = {}) {
     const { columns = 100, rows = 30, env = {}, cwd = process.cwd(), program = process.execPath } = options;
-    this.terminal = new xterm.Terminal({ cols: columns, rows, scrollback: 1000, allowProposedApi: true });
+    this.#terminal = new xterm.Terminal({ cols: columns, rows, scrollback: 1000, allowProposedApi: true });
     const all: Record<string, string | undefined> = { ...process.env, LANG: 'C.UTF-8', CI: 'false', ...env };
     for (const name of ['NO_COLOR', 'FORCE_COLOR', 'LC_ALL', 'LC_CTYPE', 'NODE_V8_COVERAGE'])
       if (!(name in env)) delete all[name];
     const name = env['TERM'] ?? 'xterm-256color';
-    this.process = pty.spawn(program, [file, ...args], { name, cols: columns, rows, cwd, env: all });
-    this.process.onData((data) => {
+    this.#process = pty.spawn(program, [file, ...args], { name, cols: columns, rows, cwd, env: all });
+    this.#process.onData((data) => {
       this.raw += data;
-      this.terminal.write(data);
+      this.#terminal.write(data);
     });
     this.exited = new Promise((resolve) => {
-      this.process.onExit(({ exitCode }) => resolve(exitCode));
+      this.#process.onExit(({ exitCode }) => resolve(exitCode));
     });
   }
 
   get pid(): number {
-    return this.process.pid;
+    return this.#process.pid;
   }
 
   /** Types, all of it in one piece. */
   keys(text: string): void {
-    this.process.write(text);
+    this.#process.write(text);
   }
 
   signal(name: NodeJS.Signals): void {
-    process.kill(this.process.pid, name);
+    process.kill(this.#process.pid, name);
   }
 
   resize(columns: number, rows: number): void {
-    this.process.resize(columns, rows);
-    this.terminal.resize(columns, rows);
+    this.#process.resize(columns, rows);
+    this.#terminal.resize(columns, rows);
   }
 
   /** True between the marks of synchronised output: a terminal goes on showing what was there before. */
@@ -73,8 +73,8 @@ export class PseudoTerminal {
 
   /** The rows of the screen, blanks at their ends left out. */
   rows(): string[] {
-    const { active } = this.terminal.buffer;
-    const rows = Array.from({ length: this.terminal.rows }, (_, row) => active.getLine(active.viewportY + row));
+    const { active } = this.#terminal.buffer;
+    const rows = Array.from({ length: this.#terminal.rows }, (_, row) => active.getLine(active.viewportY + row));
     return rows.map((row) => row?.translateToString(true).trimEnd() ?? '');
   }
 
@@ -84,7 +84,7 @@ export class PseudoTerminal {
 
   /** Colours of the letters on the terminal's own ground, by their numbers in the palette; null for its own. */
   get inks(): ReadonlySet<number | null> {
-    const { active } = this.terminal.buffer;
+    const { active } = this.#terminal.buffer;
     const cells = this.rows().flatMap((text, row) =>
       Array.from(text, (_, column) => active.getLine(active.viewportY + row)?.getCell(column)),
     );
@@ -94,12 +94,12 @@ export class PseudoTerminal {
 
   /** True while the alternate screen is shown. */
   get isAlternate(): boolean {
-    return this.terminal.buffer.active.type === 'alternate';
+    return this.#terminal.buffer.active.type === 'alternate';
   }
 
   /** Where the cursor stands, from 0. */
   get cursor(): { readonly row: number; readonly column: number } {
-    const { cursorX, cursorY } = this.terminal.buffer.active;
+    const { cursorX, cursorY } = this.#terminal.buffer.active;
     return { row: cursorY, column: cursorX };
   }
 
@@ -119,18 +119,18 @@ export class PseudoTerminal {
 
   /** True once the process stands still: only then may it be told to go on. */
   get isStopped(): boolean {
-    const stat = readFileSync(`/proc/${this.process.pid}/stat`, 'latin1');
+    const stat = readFileSync(`/proc/${this.#process.pid}/stat`, 'latin1');
     return stat.slice(stat.lastIndexOf(')') + 2).startsWith('T');
   }
 
   /** Ends it, whatever it does. */
   async close(): Promise<void> {
     try {
-      this.process.kill('SIGKILL');
+      this.#process.kill('SIGKILL');
     } catch {
       // It has ended already.
     }
     await this.exited;
-    this.terminal.dispose();
+    this.#terminal.dispose();
   }
 }

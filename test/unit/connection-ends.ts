@@ -47,14 +47,14 @@ class Raw {
   readonly chunks: Buffer[] = [];
   closed = false;
   readonly socket: Socket;
-  private readonly decoder = new FrameDecoder(LIMITS.frame_bytes_max);
+  readonly #decoder = new FrameDecoder(LIMITS.frame_bytes_max);
 
   constructor(env: Env) {
     this.socket = env.network.connect(ADDRESS, {
       open() {},
       data: (chunk) => {
         this.chunks.push(chunk);
-        this.decoder.push(chunk, (body) => this.received.push(decodeMessage(body)));
+        this.#decoder.push(chunk, (body) => this.received.push(decodeMessage(body)));
       },
       drain() {},
       close: () => {

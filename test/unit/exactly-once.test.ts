@@ -13,11 +13,11 @@ class Client {
   readonly session: number;
   /** The greatest number that took effect. */
   last = 0;
-  private readonly answers = new Map<number, Answer>();
-  private readonly voided = new Set<number>();
-  private readonly waited = new Set<number>();
-  private readonly confirmed = new Set<number>();
-  private watermark = 0;
+  readonly #answers = new Map<number, Answer>();
+  readonly #voided = new Set<number>();
+  readonly #waited = new Set<number>();
+  readonly #confirmed = new Set<number>();
+  #watermark = 0;
 
   constructor(session: number) {
     this.session = session;
@@ -25,20 +25,20 @@ class Client {
 
   /** Said with a command: answers up to `number` were received. */
   received(number: number): void {
-    this.watermark = Math.max(this.watermark, Math.min(number, this.last));
+    this.#watermark = Math.max(this.#watermark, Math.min(number, this.last));
   }
 
   /** Said by `lane.confirm`: outcomes of these waits were received. */
   confirms(lanes: readonly number[]): void {
-    for (const lane of lanes) if (this.waited.has(lane) && !this.waits(lane)) this.confirmed.add(lane);
+    for (const lane of lanes) if (this.#waited.has(lane) && !this.waits(lane)) this.#confirmed.add(lane);
   }
 
   voids(lane: number): void {
-    this.voided.add(lane);
+    this.#voided.add(lane);
   }
 
   waits(lane: number): boolean {
-    return this.answers.get(lane)?.came === 'PENDING';
+    return this.#answers.get(lane)?.came === 'PENDING';
   }
 
   /** Holds what a number came to now against all that it came to before; true when it is the first news of an outcome. */
@@ -49,17 +49,17 @@ class Client {
     }
     expect(lane, 'commands run in sequence order').to.be.at.most(this.last + 1);
     this.last = Math.max(this.last, lane);
-    const forgotten = this.waited.has(lane) ? this.confirmed.has(lane) : lane <= this.watermark;
+    const forgotten = this.#waited.has(lane) ? this.#confirmed.has(lane) : lane <= this.#watermark;
     expect(came === 'LANE_FORGOTTEN', 'LANE_FORGOTTEN if and only if the response was confirmed').to.equal(forgotten);
     if (forgotten) return false;
-    if (came === 'VOID') expect(this.voided.has(lane), 'VOID only after a lane.void').to.equal(true);
-    const before = this.answers.get(lane);
+    if (came === 'VOID') expect(this.#voided.has(lane), 'VOID only after a lane.void').to.equal(true);
+    const before = this.#answers.get(lane);
     if (before !== undefined && before.came !== 'PENDING') {
       expect(came, 'a retry gets the same response').to.deep.equal(before.came);
       return false;
     }
-    if (came === 'PENDING') this.waited.add(lane);
-    this.answers.set(lane, { came });
+    if (came === 'PENDING') this.#waited.add(lane);
+    this.#answers.set(lane, { came });
     return came !== 'PENDING';
   }
 }
@@ -67,31 +67,31 @@ class Client {
 /** Which messages went in, and which came out. */
 class Account {
   readonly clients = [21, 22, 23].map((session) => new Client(session));
-  private readonly sent = new Set<number>();
-  private readonly taken = new Set<number>();
+  readonly #sent = new Set<number>();
+  readonly #taken = new Set<number>();
 
   /** Books an entry: first what time or the command settled, then the command's own answer. */
   book({ session, lane, outcome, settled }: Applied): void {
-    for (const one of settled) this.note(one.session, one.lane, answer(one.outcome));
-    if (outcome !== undefined) this.note(session, lane, answer(outcome));
+    for (const one of settled) this.#note(one.session, one.lane, answer(one.outcome));
+    if (outcome !== undefined) this.#note(session, lane, answer(outcome));
   }
 
   take(id: number): void {
-    expect(this.taken.has(id), 'no message is delivered twice').to.equal(false);
-    this.taken.add(id);
+    expect(this.#taken.has(id), 'no message is delivered twice').to.equal(false);
+    this.#taken.add(id);
   }
 
   /** When the queue is empty, what went in is what came out. */
   close(): void {
-    expect([...this.taken].sort((a, b) => a - b)).to.deep.equal([...this.sent].sort((a, b) => a - b));
+    expect([...this.#taken].sort((a, b) => a - b)).to.deep.equal([...this.#sent].sort((a, b) => a - b));
   }
 
-  private note(session: number, lane: number, came: unknown): void {
+  #note(session: number, lane: number, came: unknown): void {
     const client = this.clients.find((one) => one.session === session) as Client;
     if (!client.hears(lane, came)) return;
     if (typeof came === 'number') {
-      expect(this.sent.has(came), 'no message ID is assigned twice').to.equal(false);
-      this.sent.add(came);
+      expect(this.#sent.has(came), 'no message ID is assigned twice').to.equal(false);
+      this.#sent.add(came);
     }
     if (Array.isArray(came)) this.take(came[0]);
   }

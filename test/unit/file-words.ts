@@ -22,11 +22,11 @@ export const hashOfText = (text: string): Buffer => createHash('sha256').update(
 
 export class FileGroup {
   readonly map: MapGroup;
-  private readonly client;
+  readonly #client;
 
   constructor(limits: MachineLimits = {}) {
     this.map = new MapGroup(limits).found();
-    this.client = this.map.group.session();
+    this.#client = this.map.group.session();
   }
 
   get files(): Files {
@@ -54,8 +54,8 @@ export class FileGroup {
       [...on],
       condition,
     ];
-    if (type === undefined) return this.client.run('file.put', argument).now;
-    return this.client.run('file.describe', [argument, [type, [['by', 'ada']]]]).now;
+    if (type === undefined) return this.#client.run('file.put', argument).now;
+    return this.#client.run('file.describe', [argument, [type, [['by', 'ada']]]]).now;
   }
 
   /** What was said of a file: 'text/plain by ada'; '' for nothing. */
@@ -65,19 +65,19 @@ export class FileGroup {
   }
 
   remove(path: string, iff?: number): unknown {
-    return this.client.run('file.remove', [path, iff === undefined ? null : ['version', iff]]).now;
+    return this.#client.run('file.remove', [path, iff === undefined ? null : ['version', iff]]).now;
   }
 
   move(from: string, to: string, iff?: number): unknown {
-    return this.client.run('file.move', [from, to, iff === undefined ? null : ['version', iff]]).now;
+    return this.#client.run('file.move', [from, to, iff === undefined ? null : ['version', iff]]).now;
   }
 
   revert(path: string, version: number): unknown {
-    return this.client.run('file.revert', [path, version]).now;
+    return this.#client.run('file.revert', [path, version]).now;
   }
 
   holds(node: string, upTo: number, ...missing: number[]): unknown {
-    return this.client.run('file.holds', [node, upTo, missing]).now;
+    return this.#client.run('file.holds', [node, upTo, missing]).now;
   }
 
   /** 'version 3 of 5 bytes on n1 n2'; undefined when there is no such file. The text is what its bytes have to be. */

@@ -32,11 +32,11 @@ class Typist {
   left = 0;
   /** The nodes that stop when the terminal leaves. */
   stops: readonly string[] = [];
-  private readonly finish: (() => void)[] = [];
+  readonly #finish: (() => void)[] = [];
   readonly recording = new Recording();
   readonly clock = new FakeClock();
   readonly store: ScreenStore = new Store(emptyScreen('demo', false, 0), reduceScreen, this.clock, this.recording.hear);
-  private readonly input: Input;
+  readonly #input: Input;
 
   constructor(history: readonly string[] = []) {
     const context: ScreenContext = {
@@ -53,7 +53,7 @@ class Typist {
       session: () => ({ id: 12, state: 'open' }),
       confirm: (line) => questionAbout(line),
       leaves: (line) => line === 'exit',
-      execute: (line, signal) => this.execute(line, signal),
+      execute: (line, signal) => this.#execute(line, signal),
       stops: () => this.stops,
       leave: async () => {},
     };
@@ -62,7 +62,7 @@ class Typist {
     };
     const runner = new Runner(context, this.store, leave, () => {});
     const scrollRange = () => ({ page: 10, most: 25 });
-    this.input = new Input({
+    this.#input = new Input({
       context,
       store: this.store,
       runner,
@@ -79,7 +79,7 @@ class Typist {
   async type(...texts: string[]): Promise<this> {
     for (const text of texts) {
       const reader = new KeyReader();
-      this.input.keys([...reader.push(Buffer.from(text)), ...reader.flush()]);
+      this.#input.keys([...reader.push(Buffer.from(text)), ...reader.flush()]);
       await new Promise(setImmediate);
     }
     return this;
@@ -87,7 +87,7 @@ class Typist {
 
   /** Ends the oldest command that waits. */
   async done(): Promise<this> {
-    this.finish.shift()?.();
+    this.#finish.shift()?.();
     await new Promise(setImmediate);
     return this;
   }
@@ -104,11 +104,11 @@ class Typist {
     return this.state.output.map((entry) => (entry.form === 'note' ? entry.text : `${entry.form} ${entry.line}`));
   }
 
-  private execute(line: string, signal: AbortSignal): Promise<Reply> {
+  #execute(line: string, signal: AbortSignal): Promise<Reply> {
     this.ran.push(line);
     if (!line.startsWith('wait')) return Promise.resolve(reply(line, line === 'dequeue' ? 'a b' : 41));
     return new Promise((resolve) => {
-      this.finish.push(() => resolve(reply(line, 41)));
+      this.#finish.push(() => resolve(reply(line, 41)));
       signal.addEventListener('abort', () => resolve(failure(line, 'CANCELLED')), { once: true });
     });
   }

@@ -43,22 +43,22 @@ export class LineModel {
   settled: [session: number, lane: number, outcome: unknown][] = [];
   told: unknown[] = [];
   /** The greatest version that the key had whenever nothing was left of it: from there versions go on. */
-  private greatest = 0;
-  private index = 0;
-  private time = 0;
-  private moved = 0;
+  #greatest = 0;
+  #index = 0;
+  #time = 0;
+  #moved = 0;
 
   /** The entry at `index` begins: time passes first. Copies that were granted before `moved` may count too long a life. */
   begin(index: number, time: number, moved = 0): void {
     Object.assign(this, { index, time, moved, settled: [], told: [] });
-    this.expire();
-    this.rest();
+    this.#expire();
+    this.#rest();
   }
 
   ask(session: number, lane: number, asked: Asked): unknown {
-    this.expire();
+    this.#expire();
     this.waiting.push({ ...asked, session, lane });
-    this.serve();
+    this.#serve();
     const own = this.settled.findIndex(([of, number]) => of === session && number === lane);
     return own < 0 ? 'PENDING' : this.settled.splice(own, 1)[0]?.[2];
   }
@@ -67,7 +67,7 @@ export class LineModel {
     const hold = this.holds.find((one) => one.session === session && one.grant === grant);
     const owns = hold !== undefined && this.isExclusive;
     if (hold === undefined || this.isOrphan || (keep === 2 && !owns)) return false;
-    if (owns && record !== null && record[1] > this.saved) this.set(record);
+    if (owns && record !== null && record[1] > this.saved) this.#set(record);
     if (keep === 2) {
       this.backup = backup;
       return true;
@@ -75,7 +75,7 @@ export class LineModel {
     if (owns && hold.recalled === 1) hold.recalled = null;
     if (owns) Object.assign(this, { isExclusive: false, backup: 0, saved: 0 });
     if (keep === 0) this.holds = this.holds.filter((one) => one !== hold);
-    this.serve();
+    this.#serve();
     return true;
   }
 
@@ -83,7 +83,7 @@ export class LineModel {
   save(session: number, owner: number, record: Known): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     if (record[1] <= this.version) return 0;
-    this.set(record);
+    this.#set(record);
     this.saved = record[1];
     return 1;
   }
@@ -92,8 +92,8 @@ export class LineModel {
   recover(session: number, owner: number, record: Known | null): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     const isNewer = record !== null && record[1] > this.version;
-    if (isNewer) this.set(record);
-    this.free();
+    if (isNewer) this.#set(record);
+    this.#free();
     return isNewer ? 1 : 0;
   }
 
@@ -103,7 +103,7 @@ export class LineModel {
     const [owner] = this.holds;
     if (!this.isExclusive) this.holds = this.holds.filter(({ session }) => !sessions.includes(session));
     else if (owner !== undefined && sessions.includes(owner.session) && !this.isOrphan) {
-      if (this.backup === 0) this.free();
+      if (this.backup === 0) this.#free();
       else {
         this.isOrphan = true;
         if (!sessions.includes(this.backup)) this.told.push(['orphan', this.backup, owner.session]);
@@ -112,14 +112,14 @@ export class LineModel {
     if (this.isOrphan && sessions.includes(this.backup)) {
       // Owner and backup are gone: what was acknowledged since the last flush may be lost, and its versions do not come back.
       this.version += 2 ** 32;
-      this.free();
+      this.#free();
     }
-    this.serve();
+    this.#serve();
   }
 
   abandon(session: number, lane: number): void {
     this.waiting = this.waiting.filter((one) => one.session !== session || one.lane !== lane);
-    this.serve();
+    this.#serve();
   }
 
   /** [how it is held, owner, backup, sharers, requests that wait]. */
@@ -131,78 +131,78 @@ export class LineModel {
   }
 
   /** Of a key without a value that nobody holds or waits for, only its version is remembered. */
-  private rest(): void {
+  #rest(): void {
     if (this.value !== null || this.holds.length > 0 || this.waiting.length > 0) return;
-    this.greatest = Math.max(this.greatest, this.version);
-    this.version = this.greatest;
+    this.#greatest = Math.max(this.#greatest, this.version);
+    this.version = this.#greatest;
   }
 
-  private set([value, version]: Known): void {
+  #set([value, version]: Known): void {
     Object.assign(this, { value, version, expires: 0 });
   }
 
   /** An owned value does not go by itself: its owner writes its end. */
-  private expire(): void {
-    if (this.expires === 0 || this.expires > this.time || this.isExclusive) return;
+  #expire(): void {
+    if (this.expires === 0 || this.expires > this.#time || this.isExclusive) return;
     if (this.waiting.some(({ kind }) => kind === 'expiry')) return;
-    if (this.holds.some(({ grant }) => grant < this.moved)) {
+    if (this.holds.some(({ grant }) => grant < this.#moved)) {
       this.waiting.push({ kind: 'expiry', session: 0, lane: 0 });
-      if (this.waiting.length === 1) for (const hold of this.holds) this.recall(hold, 0);
+      if (this.waiting.length === 1) for (const hold of this.holds) this.#recall(hold, 0);
       return;
     }
     Object.assign(this, { value: null, version: this.version + 1, expires: 0 });
   }
 
-  private free(): void {
+  #free(): void {
     Object.assign(this, { holds: [], isExclusive: false, backup: 0, isOrphan: false, saved: 0 });
-    this.serve();
+    this.#serve();
   }
 
   /** Grants to those who wait, in order, until somebody has to give something first. */
-  private serve(): void {
+  #serve(): void {
     for (;;) {
       const [next] = this.waiting;
       if (next === undefined || this.isOrphan) {
-        this.rest();
+        this.#rest();
         return;
       }
       const isTake = next.kind === 'S' || next.kind === 'E' || next.kind === 'X';
       const others = this.holds.filter(({ session }) => !isTake || session !== next.session);
       const isAlone = next.kind === 'X' || next.kind === 'write' || next.kind === 'expiry';
       if (others.length > 0 && (isAlone || this.isExclusive)) {
-        for (const hold of others) this.recall(hold, isAlone ? 0 : 1);
+        for (const hold of others) this.#recall(hold, isAlone ? 0 : 1);
         return;
       }
       this.waiting.shift();
       if (next.kind === 'expiry') {
-        this.expire();
+        this.#expire();
         continue;
       }
-      this.settled.push([next.session, next.lane, this.done(next, others)]);
+      this.settled.push([next.session, next.lane, this.#done(next, others)]);
     }
   }
 
-  private recall(hold: Hold, keep: 0 | 1): void {
+  #recall(hold: Hold, keep: 0 | 1): void {
     if (hold.recalled !== null && hold.recalled <= keep) return;
     hold.recalled = keep;
     this.told.push(['recall', hold.session, hold.grant, keep]);
   }
 
-  private done(asked: Exclude<Waiting, Expiry>, others: readonly Hold[]): unknown {
-    this.expire();
+  #done(asked: Exclude<Waiting, Expiry>, others: readonly Hold[]): unknown {
+    this.#expire();
     if (asked.kind === 'read') return [this.value, this.version];
     if (asked.kind === 'write') {
       const present = this.value === null ? 0 : this.version;
       if (asked.ifVersion !== null && asked.ifVersion !== present) return 'CONFLICT';
       if (asked.value === null && this.value === null) return [this.version];
-      this.set([asked.value, this.version + 1]);
-      this.expires = asked.value === null || asked.expire === 0 ? 0 : this.time + asked.expire;
+      this.#set([asked.value, this.version + 1]);
+      this.expires = asked.value === null || asked.expire === 0 ? 0 : this.#time + asked.expire;
       return [this.version];
     }
     this.isExclusive = asked.kind === 'X' || (asked.kind === 'E' && others.length === 0);
     this.backup = this.isExclusive ? asked.backup : 0;
-    this.holds = [...others, { session: asked.session, grant: this.index, recalled: null }];
-    const left = this.expires === 0 ? 0 : Math.max(1, this.expires - this.time);
-    return [this.index, this.isExclusive ? 2 : 1, [this.value, this.version, left, []], this.backup];
+    this.holds = [...others, { session: asked.session, grant: this.#index, recalled: null }];
+    const left = this.expires === 0 ? 0 : Math.max(1, this.expires - this.#time);
+    return [this.#index, this.isExclusive ? 2 : 1, [this.value, this.version, left, []], this.backup];
   }
 }

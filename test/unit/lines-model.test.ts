@@ -96,34 +96,34 @@ function plain(outcome: unknown): unknown {
 class Pair {
   readonly real: Replica;
   readonly model = new LineModel();
-  private readonly lanes = new Map<number, number>();
+  readonly #lanes = new Map<number, number>();
   /** Sessions are never used again: each of the four is another one after its end. */
-  private readonly ids = new Map(SESSIONS.map((one) => [one, one]));
-  private next = 5;
+  readonly #ids = new Map(SESSIONS.map((one) => [one, one]));
+  #next = 5;
   /** What clocks say at counted time 0; 0 before anybody has told. */
-  private wall = 0;
-  private moved = 0;
+  #wall = 0;
+  #moved = 0;
 
   constructor(real: Replica) {
     this.real = real;
   }
 
   idOf(of: number): number {
-    return this.ids.get(of) ?? 0;
+    return this.#ids.get(of) ?? 0;
   }
 
   do(one: Step): void {
     const { real, model } = this;
     if (one.do === 'wait') real.time += one.ms;
-    if (one.do === 'date' && this.wall > 0 && one.ahead > 0) {
-      this.wall += one.ahead;
-      this.moved = real.index + 1;
+    if (one.do === 'date' && this.#wall > 0 && one.ahead > 0) {
+      this.#wall += one.ahead;
+      this.#moved = real.index + 1;
     }
-    if (one.do === 'date') this.wall ||= EPOCH;
-    model.begin(real.index + 1, real.time + Math.max(0, this.wall - EPOCH), this.moved);
+    if (one.do === 'date') this.#wall ||= EPOCH;
+    model.begin(real.index + 1, real.time + Math.max(0, this.#wall - EPOCH), this.#moved);
     switch (one.do) {
       case 'ask':
-        this.ask(this.idOf(one.of), one.asked);
+        this.#ask(this.idOf(one.of), one.asked);
         break;
       case 'give': {
         const id = this.idOf(one.of);
@@ -132,24 +132,24 @@ class Pair {
         const record = one.value === undefined ? null : ([one.value, Math.max(1, model.version + one.ahead)] as const);
         const told = record === null ? null : ([bytesOf(record[0]), record[1], 0, []] as const);
         const kept = this.idOf(one.backup);
-        const applied = real.run(id, this.lane(id), 'line.give', [[KEY, grant, one.keep, kept, told as never]]);
-        this.same(applied, [model.give(id, grant, one.keep, kept, record)]);
+        const applied = real.run(id, this.#lane(id), 'line.give', [[KEY, grant, one.keep, kept, told as never]]);
+        this.#same(applied, [model.give(id, grant, one.keep, kept, record)]);
         break;
       }
       case 'save': {
         const [id, owner] = [this.idOf(one.of), this.idOf(one.owner)];
         const record = [8, model.version + one.ahead] as const;
         const told = [KEY, [encode(8), record[1], 0, []]] as const;
-        const applied = real.run(id, this.lane(id), 'line.save', [owner, [told as never]]);
-        this.same(applied, model.save(id, owner, record));
+        const applied = real.run(id, this.#lane(id), 'line.save', [owner, [told as never]]);
+        this.#same(applied, model.save(id, owner, record));
         break;
       }
       case 'recover': {
         const [id, owner] = [this.idOf(one.of), this.idOf(one.owner)];
         const record = [7, model.version + one.ahead] as const;
         const told = [KEY, [encode(7), record[1], 0, []]] as const;
-        const applied = real.run(id, this.lane(id), 'line.recover', [owner, true, [told as never]]);
-        this.same(applied, model.recover(id, owner, record));
+        const applied = real.run(id, this.#lane(id), 'line.recover', [owner, true, [told as never]]);
+        this.#same(applied, model.recover(id, owner, record));
         break;
       }
       case 'sweep': {
@@ -158,30 +158,30 @@ class Pair {
         const known = new Set(real.machine.sessions());
         const applied = real.apply(sweepEntry(1_000_000 + real.index, ended));
         model.sweep(ended.filter((id) => known.has(id)));
-        for (const of of one.sessions) this.ids.set(of, this.next++);
-        this.same(applied, undefined);
+        for (const of of one.sessions) this.#ids.set(of, this.#next++);
+        this.#same(applied, undefined);
         break;
       }
       case 'void': {
         const waiting = model.waiting[one.at];
-        if (waiting === undefined || waiting.session === 0) return void this.same(real.wait(0), undefined);
+        if (waiting === undefined || waiting.session === 0) return void this.#same(real.wait(0), undefined);
         const applied = real.run(waiting.session, waiting.lane, 'lane.void', []);
         model.abandon(waiting.session, waiting.lane);
-        this.same(applied, 'VOID');
+        this.#same(applied, 'VOID');
         break;
       }
       case 'date':
-        this.same(real.apply(dateEntry(this.wall + real.time, false)), undefined);
+        this.#same(real.apply(dateEntry(this.#wall + real.time, false)), undefined);
         break;
       case 'wait':
-        this.same(real.wait(0), undefined);
+        this.#same(real.wait(0), undefined);
         break;
     }
   }
 
-  private ask(id: number, what: Asked): void {
+  #ask(id: number, what: Asked): void {
     const { real, model } = this;
-    const lane = this.lane(id);
+    const lane = this.#lane(id);
     const about = { name: KEY };
     const applied =
       what.kind === 'read'
@@ -196,16 +196,16 @@ class Pair {
             )
           : real.run(id, lane, 'line.take', [TAKE[what.kind], this.idOf(what.backup)], about);
     const backed = 'backup' in what ? { ...what, backup: this.idOf(what.backup) } : what;
-    this.same(applied, model.ask(id, lane, backed));
+    this.#same(applied, model.ask(id, lane, backed));
   }
 
-  private lane(id: number): number {
-    const lane = (this.lanes.get(id) ?? 0) + 1;
-    this.lanes.set(id, lane);
+  #lane(id: number): number {
+    const lane = (this.#lanes.get(id) ?? 0) + 1;
+    this.#lanes.set(id, lane);
     return lane;
   }
 
-  private same(applied: Applied, expected: unknown): void {
+  #same(applied: Applied, expected: unknown): void {
     const { real, model } = this;
     expect(plain(answer(applied.outcome))).to.deep.equal(expected);
     expect(applied.settled.map(({ session: of, lane, outcome }) => [of, lane, plain(answer(outcome))])).to.deep.equal(

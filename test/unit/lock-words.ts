@@ -96,17 +96,17 @@ export function threeParties(): { group: LockGroup; a: Party; b: Party; c: Party
 export class Asked {
   readonly outcome: Outcome | undefined;
   readonly key: string;
-  private readonly group: LockGroup;
+  readonly #group: LockGroup;
 
   constructor(group: LockGroup, applied: Applied) {
-    this.group = group;
+    this.#group = group;
     this.outcome = applied.outcome;
     this.key = `${applied.session}/${applied.lane}`;
   }
 
   /** The value of a result, the code of a refusal, 'PENDING': as it is now. */
   get now(): unknown {
-    return answer(this.last);
+    return answer(this.#last);
   }
 
   /** The token of the first lock granted. */
@@ -116,15 +116,15 @@ export class Asked {
   }
 
   get details(): ErrorDetails {
-    return this.last?.form === 'refusal' ? this.last.details : {};
+    return this.#last?.form === 'refusal' ? this.#last.details : {};
   }
 
   get message(): string {
-    return this.last?.form === 'refusal' ? this.last.message : '';
+    return this.#last?.form === 'refusal' ? this.#last.message : '';
   }
 
-  private get last(): Outcome | undefined {
-    return this.group.settled.get(this.key) ?? this.outcome;
+  get #last(): Outcome | undefined {
+    return this.#group.settled.get(this.key) ?? this.outcome;
   }
 }
 
@@ -132,17 +132,17 @@ export class Asked {
 export class Party {
   readonly session: number;
   lane = 0;
-  private readonly group: LockGroup;
+  readonly #group: LockGroup;
 
   constructor(group: LockGroup, session: number) {
-    this.group = group;
+    this.#group = group;
     this.session = session;
   }
 
   run<N extends OperationName>(name: N, argument: ArgumentOf<N>): Asked {
     this.lane++;
     const envelope = envelopeOf('c', this.session, this.lane, name, argument, { confirmed: this.lane - 1 });
-    return new Asked(this.group, this.group.note(this.group.c.apply(commandEntry(envelope))));
+    return new Asked(this.#group, this.#group.note(this.#group.c.apply(commandEntry(envelope))));
   }
 
   /** `acquire('a', 'b:s', {wait: 100})`: owner 1, exclusively and without waiting unless said otherwise. */
@@ -178,7 +178,7 @@ export class Party {
   giveUp({ key }: Asked): unknown {
     const lane = Number(key.split('/')[1]);
     const envelope = envelopeOf('c', this.session, lane, 'lane.void', []);
-    return answer(this.group.note(this.group.c.apply(commandEntry(envelope))).outcome);
+    return answer(this.#group.note(this.#group.c.apply(commandEntry(envelope))).outcome);
   }
 }
 

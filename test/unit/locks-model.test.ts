@@ -100,7 +100,7 @@ class Both {
   readonly parties: Party[] = [];
   /** Commands that were answered PENDING. */
   readonly pending = new Map<string, Asked>();
-  private readonly highest = new Map<string, number>();
+  readonly #highest = new Map<string, number>();
 
   constructor() {
     for (let i = 0; i < 4; i++) this.parties.push(this.group.session());
@@ -113,7 +113,7 @@ class Both {
     group.settled.clear();
     switch (step.do) {
       case 'ask': {
-        const of = this.party(step.party);
+        const of = this.#party(step.party);
         const [first = ['a', 1]] = step.locks;
         const real = step.convert
           ? of.run('lock.convert', [step.owner, ...first, step.wait, step.birth])
@@ -125,7 +125,7 @@ class Both {
         break;
       }
       case 'release': {
-        const of = this.party(step.party);
+        const of = this.#party(step.party);
         const found = group.lock(step.lock);
         const token = step.stale ? (found?.token ?? 7) - 1 : 0;
         const real = of.release(step.lock, { owner: step.owner, token, count: step.count });
@@ -133,7 +133,7 @@ class Both {
         break;
       }
       case 'revoke':
-        expect(this.party(0).revoke(step.lock, step.after).now).to.deep.equal(model.revoke(step.lock, step.after));
+        expect(this.#party(0).revoke(step.lock, step.after).now).to.deep.equal(model.revoke(step.lock, step.after));
         break;
       case 'cancel': {
         const asked = [...this.pending.values()][step.which];
@@ -153,17 +153,17 @@ class Both {
         break;
       }
       case 'end': {
-        const ended = step.parties.map((i) => this.party(i));
+        const ended = step.parties.map((i) => this.#party(i));
         group.expire(...ended);
         model.endSessions(ended.map(({ session }) => session));
         for (const [key] of this.pending)
           if (ended.some(({ session }) => key.startsWith(`${session}/`))) this.pending.delete(key);
-        this.compare();
+        this.#compare();
         for (const one of ended) {
           model.begin(group.c.index + 1, group.c.time);
           group.settled.clear();
           parties[parties.indexOf(one)] = group.session();
-          this.compare();
+          this.#compare();
         }
         return;
       }
@@ -171,7 +171,7 @@ class Both {
         group.wait(0);
         break;
     }
-    this.compare();
+    this.#compare();
   }
 
   /** All that is held and waited for comes to its end; the locks have to be as if nothing had ever been. */
@@ -187,11 +187,11 @@ class Both {
     expect(this.group.locks.floor(500)).to.equal(501);
   }
 
-  private party(i: number): Party {
+  #party(i: number): Party {
     return this.parties[i] as Party;
   }
 
-  private compare(): void {
+  #compare(): void {
     const { group, model } = this;
     const real = [...group.settled.keys()].filter((key) => this.pending.has(key));
     for (const [key, came] of model.settled) {
@@ -209,8 +209,8 @@ class Both {
       const found = group.lock(name);
       expect(found, name).to.deep.equal(model.lock(name));
       if (found === null) continue;
-      expect(found.token).to.be.at.least(this.highest.get(name) ?? 0);
-      this.highest.set(name, found.token);
+      expect(found.token).to.be.at.least(this.#highest.get(name) ?? 0);
+      this.#highest.set(name, found.token);
       if (found.holders.length > 0) lowest = Math.min(lowest, found.token);
       const modes = found.holders.map((holder) => holder.slice(-1)).join('');
       expect(modes, "the holders' modes are compatible").to.match(/^(x|s*u?s*)$/);

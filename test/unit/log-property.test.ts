@@ -42,53 +42,53 @@ type Snapshot = typeof snapshot extends fc.Arbitrary<infer T> ? T : never;
 
 class Trial {
   readonly world = new LogWorld(4096).open();
-  private readonly models = new Map<string, GroupModel>(GROUPS.map((name) => [name, new GroupModel()]));
-  private term = 1;
+  readonly #models = new Map<string, GroupModel>(GROUPS.map((name) => [name, new GroupModel()]));
+  #term = 1;
 
   play(one: Step): void {
     switch (one.kind) {
       case 'append': {
-        const entry = this.run(one.append);
-        this.apply(entry, this.world.append([entry])[0] ?? null);
+        const entry = this.#run(one.append);
+        this.#apply(entry, this.world.append([entry])[0] ?? null);
         break;
       }
       case 'checkpoint': {
-        const model = this.model(one.group);
+        const model = this.#model(one.group);
         const { index } = model.checkpoint;
-        this.setStore(one.group, index + Math.floor((model.last - index) * one.share), model.termAt.bind(model));
+        this.#setStore(one.group, index + Math.floor((model.last - index) * one.share), model.termAt.bind(model));
         break;
       }
       case 'release': {
-        const model = this.model(one.group);
+        const model = this.#model(one.group);
         const { index } = model.checkpoint;
         model.released = Math.max(model.released, Math.floor(index * one.share));
         this.world.log.release(one.group, model.released);
         if (!one.settle) return;
         this.world.time.settle();
-        this.checkSegments();
+        this.#checkSegments();
         break;
       }
       case 'snapshot': {
-        const start = this.take(one.snapshot);
-        this.model(start.group).start(start);
-        const entry = this.run({ ...one.append, group: one.snapshot.group, back: 0 });
-        this.apply(entry, this.world.append([entry], [], [start])[0] ?? null);
+        const start = this.#take(one.snapshot);
+        this.#model(start.group).start(start);
+        const entry = this.#run({ ...one.append, group: one.snapshot.group, back: 0 });
+        this.#apply(entry, this.world.append([entry], [], [start])[0] ?? null);
         break;
       }
       case 'crash':
-        this.crash(one);
+        this.#crash(one);
     }
-    this.checkReads();
+    this.#checkReads();
   }
 
   /** Dies with an append on its way, and perhaps a snapshot that is in the checkpoint already. */
-  private crash(one: Extract<Step, { kind: 'crash' }>): void {
+  #crash(one: Extract<Step, { kind: 'crash' }>): void {
     const { world } = this;
-    const starts = one.snapshot === null ? [] : [this.take(one.snapshot)];
-    const before = new Map([...this.models].map(([name, model]) => [name, model.copy()]));
-    for (const start of starts) this.model(start.group).start(start);
-    const entry = this.run(one.snapshot === null ? one.append : { ...one.append, group: one.snapshot.group, back: 0 });
-    this.apply(entry, null);
+    const starts = one.snapshot === null ? [] : [this.#take(one.snapshot)];
+    const before = new Map([...this.#models].map(([name, model]) => [name, model.copy()]));
+    for (const start of starts) this.#model(start.group).start(start);
+    const entry = this.#run(one.snapshot === null ? one.append : { ...one.append, group: one.snapshot.group, back: 0 });
+    this.#apply(entry, null);
     let promised = false;
     world.log.append({ states: [], starts, runs: [entry] }, () => {
       promised = true;
@@ -97,13 +97,13 @@ class Trial {
     if (one.seed === 0) world.kill();
     else world.crash({ seed: one.seed });
     world.open();
-    const there = this.terms(entry.group).includes(entry.term);
+    const there = this.#terms(entry.group).includes(entry.term);
     if (promised) expect(there, 'an acknowledged append survives').to.equal(true);
-    if (!there) for (const [name, model] of before) this.models.set(name, model);
-    for (const [name, model] of this.models) {
+    if (!there) for (const [name, model] of before) this.#models.set(name, model);
+    for (const [name, model] of this.#models) {
       model.join();
       const { checkpoint } = model;
-      expect(this.terms(name), `terms of ${name} after index ${checkpoint.index}`).to.deep.equal(
+      expect(this.#terms(name), `terms of ${name} after index ${checkpoint.index}`).to.deep.equal(
         model.behindCheckpoint(),
       );
       const runs = world.recovered.get(name)?.runs ?? [];
@@ -117,11 +117,11 @@ class Trial {
   }
 
   /** Segments stand in a row, as many as are needed and no more. */
-  private checkSegments(): void {
+  #checkSegments(): void {
     const { world } = this;
     const ids = world.names().flatMap((name) => parseSegmentName(name)?.id ?? []);
     const newest = (ids.at(-1) ?? 0) - 1;
-    const needed = [...this.models.values()].map((model) => model.oldest());
+    const needed = [...this.#models.values()].map((model) => model.oldest());
     const [oldest = 0] = ids;
     expect(oldest).to.equal(Math.min(newest, ...needed));
     expect(ids).to.deep.equal(ids.map((_, i) => oldest + i));
@@ -129,9 +129,9 @@ class Trial {
   }
 
   /** Nothing that is not released is lost. */
-  private checkReads(): void {
+  #checkReads(): void {
     const { world } = this;
-    for (const [name, model] of this.models)
+    for (const [name, model] of this.#models)
       for (const [at, { term, place }] of model.entries) {
         if (place === null || at <= model.released) continue;
         const bytes = world.read(place);
@@ -143,41 +143,41 @@ class Trial {
   }
 
   /** A snapshot comes into the checkpoint. */
-  private take({ group, ahead, same }: Snapshot): Start {
-    const model = this.model(group);
+  #take({ group, ahead, same }: Snapshot): Start {
+    const model = this.#model(group);
     const index = model.checkpoint.index + ahead;
     const there = model.entries.get(index)?.term;
-    if (!same || there === undefined) this.term++;
-    const term = same && there !== undefined ? there : this.term;
-    this.setStore(group, index, () => term);
+    if (!same || there === undefined) this.#term++;
+    const term = same && there !== undefined ? there : this.#term;
+    this.#setStore(group, index, () => term);
     return { group, index, term };
   }
 
-  private setStore(name: string, index: number, termAt: (index: number) => number): void {
+  #setStore(name: string, index: number, termAt: (index: number) => number): void {
     const checkpoint = { index, term: termAt(index) };
-    this.model(name).checkpoint = checkpoint;
+    this.#model(name).checkpoint = checkpoint;
     this.world.checkpoints.set(name, checkpoint);
   }
 
   /** Each run has a term of its own. */
-  private run({ group, count, fill, back }: Append): TestRun {
-    const { checkpoint, last } = this.model(group);
+  #run({ group, count, fill, back }: Append): TestRun {
+    const { checkpoint, last } = this.#model(group);
     const first = Math.max(checkpoint.index, last - back) + 1;
-    return run(group, first, count, { term: ++this.term, fill });
+    return run(group, first, count, { term: ++this.#term, fill });
   }
 
-  private apply(entry: TestRun, place: Parameters<GroupModel['run']>[1]): void {
-    for (const model of this.models.values()) model.dead.clear();
-    this.model(entry.group).run(entry, place);
+  #apply(entry: TestRun, place: Parameters<GroupModel['run']>[1]): void {
+    for (const model of this.#models.values()) model.dead.clear();
+    this.#model(entry.group).run(entry, place);
   }
 
-  private terms(group: string): number[] {
+  #terms(group: string): number[] {
     const runs = this.world.recovered.get(group)?.runs ?? [];
     return runs.flatMap(({ term, count }) => Array.from({ length: count }, () => term));
   }
 
-  private model(group: string): GroupModel {
-    const model = this.models.get(group);
+  #model(group: string): GroupModel {
+    const model = this.#models.get(group);
     if (model === undefined) throw new Error(`no model of ${group}`);
     return model;
   }

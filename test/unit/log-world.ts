@@ -62,32 +62,32 @@ export class LogWorld {
   recovered: Recovered<RunHead> = new Map();
   /** What checkpoints stand in for when the log is opened. */
   readonly checkpoints = new Map<string, CheckpointEntry>();
-  private opened: Log | null = null;
+  #opened: Log | null = null;
 
   constructor(segment_bytes = 8192) {
     this.segment_bytes = segment_bytes;
   }
 
   get log(): Log {
-    if (this.opened === null) throw new Error('no log is open');
-    return this.opened;
+    if (this.#opened === null) throw new Error('no log is open');
+    return this.#opened;
   }
 
   get isOpen(): boolean {
-    return this.opened !== null;
+    return this.#opened !== null;
   }
 
   /** Starts opening; what it comes to is there once the time has run. */
   tryOpen(): { error: FileError | null } {
     const outcome: { error: FileError | null } = { error: null };
     const { files, time, segment_bytes, checkpoints } = this;
-    this.opened = null;
+    this.#opened = null;
     const fatal = (error: FileError) => this.fatal.push(error);
     openLog(
       { files, scheduler: time, folder: FOLDER, segment_bytes, checkpoints, describe: describeRun, fatal },
       (error, opened) => {
         outcome.error = error;
-        if (opened !== null) ({ log: this.opened, recovered: this.recovered } = opened);
+        if (opened !== null) ({ log: this.#opened, recovered: this.recovered } = opened);
       },
     );
     return outcome;
@@ -98,7 +98,7 @@ export class LogWorld {
     const outcome = this.tryOpen();
     this.time.settle();
     if (outcome.error) throw outcome.error;
-    expect(this.opened, 'the log is open').to.not.equal(null);
+    expect(this.#opened, 'the log is open').to.not.equal(null);
     return this;
   }
 
@@ -160,7 +160,7 @@ export class LogWorld {
 
   /** Changes bytes of a segment, durably. */
   put(segment: number, offset: number, bytes: Buffer): this {
-    this.withFile(segment, (file) => file.write(offset, bytes, () => file.sync(() => file.close(() => {}))));
+    this.#withFile(segment, (file) => file.write(offset, bytes, () => file.sync(() => file.close(() => {}))));
     return this;
   }
 
@@ -179,7 +179,7 @@ export class LogWorld {
     return this;
   }
 
-  private withFile(segment: number, work: (file: File) => void): void {
+  #withFile(segment: number, work: (file: File) => void): void {
     this.files.open(this.path(segment), { create: true }, (_, file) => work(file));
     this.time.settle();
   }

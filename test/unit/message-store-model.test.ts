@@ -111,23 +111,23 @@ class Pair {
   atCut: Lists | undefined;
   flushed: Lists = emptyLists();
   /** Since the last cut. */
-  private appended = false;
-  private next = 1;
+  #appended = false;
+  #next = 1;
 
   take(step: Step): void {
     switch (step.do) {
       case 'append':
-        for (const one of step.lengths) this.append(step.queue, one);
-        this.next += step.skip;
+        for (const one of step.lengths) this.#append(step.queue, one);
+        this.#next += step.skip;
         break;
       case 'shift':
-        for (let i = 0; i < step.count; i++) this.shift(step.queue);
+        for (let i = 0; i < step.count; i++) this.#shift(step.queue);
         break;
       case 'remove':
-        for (const which of step.which) this.remove(step.queue, which);
+        for (const which of step.which) this.#remove(step.queue, which);
         break;
       case 'lend':
-        for (let i = 0; i < step.count; i++) this.lend(step.queue);
+        for (let i = 0; i < step.count; i++) this.#lend(step.queue);
         break;
       case 'requeue':
         for (const which of step.which) this.giveBack(step.queue, which);
@@ -135,17 +135,17 @@ class Pair {
       case 'cut':
         if (this.atCut !== undefined) break;
         this.atCut = copyOf(this.lists);
-        this.appended = false;
+        this.#appended = false;
         this.store.cut();
         expect(this.store.dirty, 'nothing has changed since the checkpoint started').to.equal(0);
         break;
       case 'write':
-        if (this.atCut !== undefined) this.write(step.bytes, step.to_end, this.atCut);
+        if (this.atCut !== undefined) this.#write(step.bytes, step.to_end, this.atCut);
         break;
       case 'shrink':
         this.store.shrink(step.bytes);
         if (this.atCut === undefined && this.store.dirty === 0) {
-          const spare = this.appended ? QUEUES.length * 65_536 : 0;
+          const spare = this.#appended ? QUEUES.length * 65_536 : 0;
           expect(this.store.resident, 'everything is evictable, except pages that are open for appends').to.be.at.most(
             step.bytes + spare,
           );
@@ -169,7 +169,7 @@ class Pair {
   check(): void {
     let size = 0;
     for (const name of QUEUES) {
-      const list = this.list(name);
+      const list = this.#list(name);
       const backlog = this.store.of(name);
       expect(backlog.size).to.equal(list.length);
       expect(backlog.bytes).to.equal(list.reduce((sum, { body }) => sum + body.length, 0));
@@ -183,18 +183,18 @@ class Pair {
     expect(this.store.size).to.equal(size);
   }
 
-  private append(name: string, of: number): void {
-    const body = Buffer.alloc(of, `${this.next}.`);
-    const id = this.next++;
-    this.appended = true;
-    this.list(name).push({ id, body: Buffer.from(body), times: 0, lent: false });
+  #append(name: string, of: number): void {
+    const body = Buffer.alloc(of, `${this.#next}.`);
+    const id = this.#next++;
+    this.#appended = true;
+    this.#list(name).push({ id, body: Buffer.from(body), times: 0, lent: false });
     this.store.of(name).append(id, body);
     body.fill(0);
   }
 
-  private shift(name: string): void {
+  #shift(name: string): void {
     const first = this.store.of(name).first();
-    const list = this.list(name);
+    const list = this.#list(name);
     const at = list.findIndex(({ lent }) => !lent);
     const [expected] = at === -1 ? [] : list.splice(at, 1);
     expect(first?.id).to.equal(expected?.id);
@@ -203,8 +203,8 @@ class Pair {
     same(first.body, expected?.body);
   }
 
-  private lend(name: string): void {
-    const list = this.list(name);
+  #lend(name: string): void {
+    const list = this.#list(name);
     const at = list.findIndex(({ lent }) => !lent);
     const one = list[at];
     if (one === undefined) return;
@@ -215,7 +215,7 @@ class Pair {
 
   /** Gives back one of those that are lent; with `which` left out all. */
   giveBack(name: string, which?: number): void {
-    const list = this.list(name);
+    const list = this.#list(name);
     const lent = list.filter((one) => one.lent);
     for (const one of which === undefined ? lent : lent.slice(which % Math.max(1, lent.length)).slice(0, 1)) {
       expect(giveBack(this.store.of(name), one.id)).to.equal(true);
@@ -224,12 +224,12 @@ class Pair {
     }
   }
 
-  private remove(name: string, which: number): void {
-    const list = this.list(name);
+  #remove(name: string, which: number): void {
+    const list = this.#list(name);
     const backlog = this.store.of(name);
     const at = list.length === 0 ? 0 : which % list.length;
     const one = list[at];
-    expect(backlog.remove(this.next + 1), 'a future ID').to.equal(false);
+    expect(backlog.remove(this.#next + 1), 'a future ID').to.equal(false);
     if (one === undefined) return;
     same(backlog.body(one.id), one.body);
     expect(backlog.remove(one.id)).to.equal(true);
@@ -238,7 +238,7 @@ class Pair {
     list.splice(at, 1);
   }
 
-  private write(of: number, to_end: boolean, atCut: Lists): void {
+  #write(of: number, to_end: boolean, atCut: Lists): void {
     let all = this.stateStore.take(this.store, of);
     while (to_end && !all) all = this.stateStore.take(this.store, Math.max(of, 100));
     if (!all) return;
@@ -251,7 +251,7 @@ class Pair {
     this.atCut = undefined;
   }
 
-  private list(name: string): Kept[] {
+  #list(name: string): Kept[] {
     return this.lists.get(name) as Kept[];
   }
 }

@@ -14,7 +14,7 @@ export class StoredMessages {
   reads = 0;
   /** Bytes of the values of all rows that were told. */
   bytesTold = 0;
-  private slices: [string, Buffer | null][] = [];
+  #slices: [string, Buffer | null][] = [];
 
   /** As a store reads a row back. */
   readonly read = (key: Buffer): Buffer | undefined => {
@@ -27,12 +27,12 @@ export class StoredMessages {
     let bytes = 0;
     const tell = (key: Buffer, value: Buffer | null) => {
       const hex = key.toString('hex');
-      const before = this.slices[this.slices.length - 1]?.[0] ?? '';
+      const before = this.#slices[this.#slices.length - 1]?.[0] ?? '';
       if (hex <= before) throw new Error(`row ${hex} is out of order after ${before}`);
       if (value === null && !this.rows.has(hex))
         throw new Error(`row ${hex} is deleted but was never in the state store`);
       const told = value && Buffer.from(value);
-      this.slices.push([hex, told]);
+      this.#slices.push([hex, told]);
       bytes += key.length + (value?.length ?? 0);
       this.bytesTold += value?.length ?? 0;
       return told;
@@ -50,7 +50,7 @@ export class StoredMessages {
 
   /** Messages with whose bodies rows were told of the cut under way: queue and id. */
   messagesTold(): [string, number][] {
-    return this.slices.flatMap(([hex, value]) => {
+    return this.#slices.flatMap(([hex, value]) => {
       const [queue, stateStore, kind] = CHUNK_KEY.decode(Buffer.from(hex, 'hex'));
       if (kind !== KIND.bodies || value === null) return [];
       const row = new BodiesRow(value);
@@ -60,22 +60,22 @@ export class StoredMessages {
 
   /** Rows told of the cut under way. */
   get told(): number {
-    return this.slices.length;
+    return this.#slices.length;
   }
 
   /** What was told of the cut is in the state store. */
   flush(part: Part): void {
-    for (const [key, value] of this.slices) {
+    for (const [key, value] of this.#slices) {
       if (value === null) this.rows.delete(key);
       else this.rows.set(key, value);
     }
-    this.slices = [];
+    this.#slices = [];
     part.flushed();
   }
 
   /** What was told of the cut is lost, as in a power cut. */
   lose(): void {
-    this.slices = [];
+    this.#slices = [];
   }
 
   /** Cuts, tells in slices of so many bytes, and flushes: the number of rows told. */

@@ -154,9 +154,9 @@ describe('queues of a shard under random operations', () => {
   /** The queues of a shard; the lane number of a command is the index of its entry. */
   class Shard {
     readonly messages = new Messages();
-    private readonly tables = new Tables();
-    readonly service = new Queues(this.tables, this.messages, limits);
-    private readonly operations = new Operations([this.service]);
+    readonly #tables = new Tables();
+    readonly service = new Queues(this.#tables, this.messages, limits);
+    readonly #operations = new Operations([this.service]);
 
     run<N extends 'queue.enqueue' | 'queue.dequeue'>(
       name: N,
@@ -167,13 +167,13 @@ describe('queues of a shard under random operations', () => {
     ): unknown {
       const { number: operation } = OPERATIONS[name];
       const command: Command = { session, lane: at.index, operation, name: queue, body: bodyOf(name, argument) };
-      return answer(this.operations.run('command', command, at, effects, at.dated));
+      return answer(this.#operations.run('command', command, at, effects, at.dated));
     }
 
     /** One that was put together from its rows. */
     restarted(): Shard {
       const other = new Shard();
-      for (const [key, value] of this.tables.rows()) other.tables.feed(key, value);
+      for (const [key, value] of this.#tables.rows()) other.#tables.feed(key, value);
       other.service.restored(0);
       return other;
     }

@@ -55,18 +55,18 @@ const acts = fc.array(fc.tuple(fc.nat(120), act), { maxLength: 90, size: 'max' }
 class Node {
   tables = new StrictTables();
   machine: GroupMachine;
-  private locks: Locks | undefined;
+  #locks: Locks | undefined;
   readonly group: Group;
   /** The log, and what each entry brought about. */
   readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: Applied }[] = [];
   time = 0;
-  private cut: { readonly rows: Cut; readonly looks: Looks; readonly count: number; readonly time: number } | undefined;
-  private flushed: Checkpoint;
+  #cut: { readonly rows: Cut; readonly looks: Looks; readonly count: number; readonly time: number } | undefined;
+  #flushed: Checkpoint;
 
   constructor(group: Group) {
     this.group = group;
-    this.machine = this.make();
-    this.flushed = { rows: new Map(), count: 0, time: 0, looks: this.looks() };
+    this.machine = this.#make();
+    this.#flushed = { rows: new Map(), count: 0, time: 0, looks: this.#looks() };
   }
 
   apply(entry: Buffer, ms: number): void {
@@ -78,7 +78,7 @@ class Node {
   do(act: Act): void {
     switch (act.do) {
       case 'cut':
-        this.cut ??= { looks: this.looks(), rows: this.machine.cut(), count: this.log.length, time: this.time };
+        this.#cut ??= { looks: this.#looks(), rows: this.machine.cut(), count: this.log.length, time: this.time };
         break;
       case 'tell':
         this.tell(act.bytes_max);
@@ -91,49 +91,49 @@ class Node {
 
   /** Begins anew: it comes to where it was, and every entry brings about what it did. */
   restart(): void {
-    const looked = this.looks();
-    const { rows, count, time, looks } = this.flushed;
+    const looked = this.#looks();
+    const { rows, count, time, looks } = this.#flushed;
     this.tables = new StrictTables();
-    this.machine = this.make();
+    this.machine = this.#make();
     feedRows(rows, this.machine);
     this.machine.restored(time);
-    expect(this.looks()).to.deep.equal(looks);
+    expect(this.#looks()).to.deep.equal(looks);
     expect(this.tables.dirty).to.equal(0);
     this.log.slice(count).forEach(({ entry, time: at, applied }, i) => {
       expect(this.machine.applyEntry(entry, { index: count + i + 1, term: 1, time: at })).to.deep.equal(applied);
     });
-    expect(this.looks()).to.deep.equal(looked);
-    this.cut = undefined;
+    expect(this.#looks()).to.deep.equal(looked);
+    this.#cut = undefined;
   }
 
   tell(bytes_max: number): void {
-    if (this.cut === undefined || this.cut.rows.next(bytes_max) !== null) return;
-    const { rows, looks, count, time } = this.cut;
+    if (this.#cut === undefined || this.#cut.rows.next(bytes_max) !== null) return;
+    const { rows, looks, count, time } = this.#cut;
     rows.flushed();
-    this.flushed = { rows: new Map(this.tables.store), looks, count, time };
-    this.cut = undefined;
+    this.#flushed = { rows: new Map(this.tables.store), looks, count, time };
+    this.#cut = undefined;
   }
 
   finish(): void {
-    while (this.cut !== undefined) this.tell(1000);
+    while (this.#cut !== undefined) this.tell(1000);
     this.do({ do: 'cut' });
-    while (this.cut !== undefined) this.tell(1000);
+    while (this.#cut !== undefined) this.tell(1000);
     this.restart();
   }
 
-  private make(): GroupMachine {
+  #make(): GroupMachine {
     if (this.group === 's0') return shardMachine('s0', this.tables);
     const { machine, locks } = coordinationMachine(this.tables);
-    this.locks = locks;
+    this.#locks = locks;
     return machine;
   }
 
-  private looks(): Looks {
+  #looks(): Looks {
     const { machine } = this;
     const answers = READS[this.group].map(([name, argument]) => {
       return answer(machine.read(OPERATIONS[name].number, encode(argument)));
     });
-    if (this.locks !== undefined) answers.push(this.locks.floor(BEHIND_ALL));
+    if (this.#locks !== undefined) answers.push(this.#locks.floor(BEHIND_ALL));
     return { fingerprint: machine.fingerprint(), deadline: machine.deadline(), holdings: machine.holdings(), answers };
   }
 }

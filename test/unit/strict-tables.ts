@@ -25,7 +25,7 @@ const isMessage = (key: string) => STORES.some((store) => key.startsWith(store))
 export class StrictTables extends Tables {
   /** What the state store holds: the rows that were fed, and then what flushed cuts told. */
   store = new Map<string, string>();
-  private readonly strict: StrictTable<unknown, unknown>[];
+  readonly #strict: StrictTable<unknown, unknown>[];
 
   constructor() {
     const strict: StrictTable<unknown, unknown>[] = [];
@@ -34,12 +34,12 @@ export class StrictTables extends Tables {
       strict.push(table as unknown as StrictTable<unknown, unknown>);
       return table;
     });
-    this.strict = strict;
+    this.#strict = strict;
   }
 
   /** Nothing has changed in place of which the table was not told. @throws Error */
   check(): void {
-    for (const table of this.strict) table.check();
+    for (const table of this.#strict) table.check();
   }
 
   override feed(key: Buffer, value: Buffer): Buffer | undefined {

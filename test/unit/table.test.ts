@@ -7,27 +7,27 @@ import { type Index, makeIndex } from '../../node/services/table.js';
 /** The plainest table there can be: every call looks at every row. */
 class Model<K, V> {
   rows: [K, V][] = [];
-  private readonly compare: Compare<K>;
+  readonly #compare: Compare<K>;
   constructor(compare: Compare<K>) {
-    this.compare = compare;
+    this.#compare = compare;
   }
   put(key: K, value: V): void {
     this.delete(key);
     this.rows.push([key, value]);
-    this.rows.sort((a, b) => this.compare(a[0], b[0]));
+    this.rows.sort((a, b) => this.#compare(a[0], b[0]));
   }
   delete(key: K): boolean {
     const before = this.rows.length;
-    this.rows = this.rows.filter((row) => this.compare(row[0], key) !== 0);
+    this.rows = this.rows.filter((row) => this.#compare(row[0], key) !== 0);
     return this.rows.length < before;
   }
   get(key: K): V | undefined {
-    return this.rows.find((row) => this.compare(row[0], key) === 0)?.[1];
+    return this.rows.find((row) => this.#compare(row[0], key) === 0)?.[1];
   }
   scan(from?: K, to?: K): [K, V][] {
     return this.rows.filter(
       ([key]) =>
-        (from === undefined || this.compare(key, from) >= 0) && (to === undefined || this.compare(key, to) < 0),
+        (from === undefined || this.#compare(key, from) >= 0) && (to === undefined || this.#compare(key, to) < 0),
     );
   }
 }

@@ -8,18 +8,18 @@ interface Task {
 }
 
 export class VirtualTime implements Scheduler {
-  private time = 0;
-  private timers: Task[] = [];
-  private deferred: (() => void)[] = [];
+  #time = 0;
+  #timers: Task[] = [];
+  #deferred: (() => void)[] = [];
 
   now(): number {
-    return this.time;
+    return this.#time;
   }
 
   after(delay_ms: number, run: () => void): { cancel(): void } {
-    const task = { due: this.time + delay_ms, run, cancelled: false };
-    this.timers.push(task);
-    this.timers.sort((a, b) => a.due - b.due);
+    const task = { due: this.#time + delay_ms, run, cancelled: false };
+    this.#timers.push(task);
+    this.#timers.sort((a, b) => a.due - b.due);
     return {
       cancel: () => {
         task.cancelled = true;
@@ -28,40 +28,40 @@ export class VirtualTime implements Scheduler {
   }
 
   defer(task: () => void): void {
-    this.deferred.push(task);
+    this.#deferred.push(task);
   }
 
   /** Runs what is deferred, and what that defers, but no timer. */
   settle(): void {
-    for (let tasks = this.deferred; tasks.length > 0; tasks = this.deferred) {
-      this.deferred = [];
+    for (let tasks = this.#deferred; tasks.length > 0; tasks = this.#deferred) {
+      this.#deferred = [];
       for (const task of tasks) task();
     }
   }
 
   /** Lets `ms` pass: everything due by then runs, in order. */
   pass(ms: number): void {
-    const end = this.time + ms;
+    const end = this.#time + ms;
     this.settle();
-    for (let next = this.next(end); next !== undefined; next = this.next(end)) {
-      this.time = Math.max(this.time, next.due);
+    for (let next = this.#next(end); next !== undefined; next = this.#next(end)) {
+      this.#time = Math.max(this.#time, next.due);
       next.run();
       this.settle();
     }
-    this.time = end;
+    this.#time = end;
   }
 
   /** Runs one deferred task; false when there was none. For tests that stop the world in the middle. */
   step(): boolean {
-    const task = this.deferred.shift();
+    const task = this.#deferred.shift();
     task?.();
     return task !== undefined;
   }
 
-  private next(end: number): Task | undefined {
-    this.timers = this.timers.filter((task) => !task.cancelled);
-    const [first] = this.timers;
-    return first !== undefined && first.due <= end ? this.timers.shift() : undefined;
+  #next(end: number): Task | undefined {
+    this.#timers = this.#timers.filter((task) => !task.cancelled);
+    const [first] = this.#timers;
+    return first !== undefined && first.due <= end ? this.#timers.shift() : undefined;
   }
 }
 

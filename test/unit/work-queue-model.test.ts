@@ -132,17 +132,17 @@ const EPOCH = 1_700_000_000_000;
 /** A shard, another one that was made from its last cut, and the model. */
 class Trio {
   readonly model = new WorkQueueModel();
-  private readonly tables = new StrictTables();
-  private readonly replica = new Replica(shardMachine('s0', this.tables));
-  private copy: Replica | undefined;
-  private readonly lanes = new Map<number, number>();
+  readonly #tables = new StrictTables();
+  readonly #replica = new Replica(shardMachine('s0', this.#tables));
+  #copy: Replica | undefined;
+  readonly #lanes = new Map<number, number>();
   /** Receipts that workers were given. */
-  private receipts: (readonly [queue: string, id: number, delivery: number])[] = [];
+  #receipts: (readonly [queue: string, id: number, delivery: number])[] = [];
 
   /** The group is told the date for the first time: all members know the rules that came with dates. */
   begin(): void {
     this.model.dated = true;
-    this.apply(dateEntry(EPOCH + this.model.date, false));
+    this.#apply(dateEntry(EPOCH + this.model.date, false));
   }
 
   take(one: Step): void {
@@ -152,7 +152,7 @@ class Trio {
         const product = [Buffer.from('x'), one.delay, one.priority, one.name, one.expire] as const;
         const products = new Array(one.count).fill(product) as ArgumentOf<'queue.produce'>[0];
         const { priority, delay, expire, every, name } = one;
-        this.run(11, 'queue.produce', [products, every], one.queue, () => {
+        this.#run(11, 'queue.produce', [products, every], one.queue, () => {
           const came = products.map(() => model.produce(one.queue, priority, delay, expire, every, name));
           model.serve(one.queue);
           return came;
@@ -160,10 +160,10 @@ class Trio {
         break;
       }
       case 'ask':
-        this.ask(one);
+        this.#ask(one);
         break;
       case 'redrive':
-        this.run(11, 'queue.redrive', [one.pick], one.queue, () => {
+        this.#run(11, 'queue.redrive', [one.pick], one.queue, () => {
           const dead = model.in(one.queue, 'dead');
           const some = dead.slice(0, one.pick || dead.length);
           for (const job of some) Object.assign(job, { state: 'ready', failures: 0 });
@@ -173,7 +173,7 @@ class Trio {
         break;
       case 'purge': {
         const state = (['', 'ready', 'delayed', 'dead', 'taken'] as const)[one.pick % 5] ?? '';
-        this.run(11, 'queue.purge', [state], one.queue, () => {
+        this.#run(11, 'queue.purge', [state], one.queue, () => {
           const states = state === '' ? (['ready', 'delayed', 'dead'] as const) : [state];
           const jobs = model.in(one.queue, ...states);
           for (const job of jobs) model.drop(job);
@@ -183,7 +183,7 @@ class Trio {
         break;
       }
       case 'remove':
-        this.run(11, 'queue.remove', [one.pick], one.queue, () => {
+        this.#run(11, 'queue.remove', [one.pick], one.queue, () => {
           const job = model.jobs.find(({ queue: of, id }) => of === one.queue && id === one.pick);
           if (job === undefined || job.state === 'lent') return 'NOT_FOUND';
           model.drop(job);
@@ -192,42 +192,42 @@ class Trio {
         });
         break;
       case 'limit':
-        this.run(11, 'queue.set', [one.most, one.failures, null, null, null], one.queue, () => {
+        this.#run(11, 'queue.set', [one.most, one.failures, null, null, null], one.queue, () => {
           model.limits.set(one.queue, one);
           model.serve(one.queue);
           return [one.most, one.failures, 30_000, 300_000, false];
         });
         break;
       case 'pass':
-        this.pass(one.ms, 0);
+        this.#pass(one.ms, 0);
         break;
       case 'stop':
         // Before dates nobody knows how long the cluster was stopped.
-        this.pass(1, model.dated ? one.ms : 0);
+        this.#pass(1, model.dated ? one.ms : 0);
         break;
       case 'confirm':
       case 'cancel':
-        this.settle(one.do, one.pick);
+        this.#settle(one.do, one.pick);
         break;
       case 'end':
-        this.lanes.delete(one.session);
-        this.end(one.session);
+        this.#lanes.delete(one.session);
+        this.#end(one.session);
         break;
       case 'cut':
-        this.restart();
+        this.#restart();
         break;
       default:
-        this.tell(one);
+        this.#tell(one);
     }
     this.check();
   }
 
   /** @throws AssertionError when anything is not as it should be */
   check(): void {
-    const { replica, model } = this;
+    const { model } = this;
     for (const name of QUEUES) {
       const jobs = model.in(name, 'ready', 'delayed', 'taken', 'lent', 'dead');
-      const rows = replica.look('queue.look', ['', 9, 0, 1000], name) as unknown[][];
+      const rows = this.#replica.look('queue.look', ['', 9, 0, 1000], name) as unknown[][];
       expect(
         rows.map(([id, state, , deliveries, failures, left, , priority]) => [
           id,
@@ -251,24 +251,25 @@ class Trio {
     const ahead = model.date - model.time;
     const dues = model.jobs.map(({ state, due }) => (state === 'taken' ? due : due - ahead));
     const next = Math.min(...dues, ...model.line.map(({ deadline }) => deadline));
-    expect(replica.machine.deadline(), 'an early deadline is harmless').to.be.at.most(next);
+    expect(this.#replica.machine.deadline(), 'an early deadline is harmless').to.be.at.most(next);
   }
 
   /** @throws AssertionError when the other replica has other rows */
   compare(): void {
-    if (this.copy !== undefined) expect(this.copy.machine.fingerprint()).to.equal(this.replica.machine.fingerprint());
+    if (this.#copy !== undefined)
+      expect(this.#copy.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());
   }
 
-  private pass(ms: number, stopped: number): void {
+  #pass(ms: number, stopped: number): void {
     const { model } = this;
     model.pass(ms, stopped);
-    this.replica.time = model.time;
-    this.apply(stopped > 0 ? dateEntry(EPOCH + model.date, false) : tickEntry());
+    this.#replica.time = model.time;
+    this.#apply(stopped > 0 ? dateEntry(EPOCH + model.date, false) : tickEntry());
   }
 
-  private ask({ queue: name, session: of, form, most, wait, visibility }: Extract<Step, { do: 'ask' }>): void {
+  #ask({ queue: name, session: of, form, most, wait, visibility }: Extract<Step, { do: 'ask' }>): void {
     const { model } = this;
-    const lane = (this.lanes.get(of) ?? 0) + 1;
+    const lane = (this.#lanes.get(of) ?? 0) + 1;
     const expected = () => {
       const who = { queue: name, session: of, lane };
       const wants = { form, most: form === 'take' ? 1 : most, visibility, deadline: model.time + wait };
@@ -279,18 +280,19 @@ class Trio {
       model.line.push({ ...ask, waited: true });
       return 'PENDING';
     };
-    if (form === 'take') this.run(of, 'queue.take', [wait], name, expected);
-    else this.run(of, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
+    if (form === 'take') this.#run(of, 'queue.take', [wait], name, expected);
+    else this.#run(of, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
   }
 
   /** A worker says what has become of a message, whether it still has it or not. */
-  private tell({
+  #tell({
     do: what,
     session: of,
     pick: which,
     delay,
   }: Extract<Step, { delay: number | null }> & { session: number; pick: number }): void {
-    const { model, receipts } = this;
+    const { model } = this;
+    const receipts = this.#receipts;
     const [name, id, delivery] = receipts[receipts.length - 1 - (which % Math.max(1, receipts.length))] ?? [
       'jobs',
       9999,
@@ -312,7 +314,7 @@ class Trio {
       });
     switch (what) {
       case 'ack':
-        this.run(of, 'queue.ack', [[[id, delivery]], []], name, () => {
+        this.#run(of, 'queue.ack', [[[id, delivery]], []], name, () => {
           const [how, last, job] = judged();
           if (job !== undefined) model.drop(job);
           model.serve(name);
@@ -320,7 +322,7 @@ class Trio {
         });
         break;
       case 'ack and produce':
-        this.run(of, 'queue.ack', [[[id, delivery]], [['done', Buffer.from('x'), 0, 4]]], name, () => {
+        this.#run(of, 'queue.ack', [[[id, delivery]], [['done', Buffer.from('x'), 0, 4]]], name, () => {
           const [how, last, job] = judged();
           if (job === undefined) return how === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
           model.drop(job);
@@ -331,7 +333,7 @@ class Trio {
         });
         break;
       case 'nack':
-        this.run(
+        this.#run(
           of,
           'queue.nack',
           [id, delivery, delay, false],
@@ -343,7 +345,7 @@ class Trio {
         );
         break;
       case 'release':
-        this.run(
+        this.#run(
           of,
           'queue.nack',
           [id, delivery, delay, true],
@@ -355,7 +357,7 @@ class Trio {
         );
         break;
       case 'extend':
-        this.run(of, 'queue.extend', [id, delivery, 700], name, () => {
+        this.#run(of, 'queue.extend', [id, delivery, 700], name, () => {
           const [how, , job] = judged();
           if (job === undefined || job.state === 'dead') return how === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
           if (job.state !== 'taken' && model.free(name) <= 0) return 'STALE_RECEIPT';
@@ -365,7 +367,7 @@ class Trio {
         });
         break;
       case 'reject':
-        this.run(
+        this.#run(
           of,
           'queue.reject',
           [id, delivery, 'why'],
@@ -380,14 +382,14 @@ class Trio {
   }
 
   /** Somebody has received what he waited for; or gives up a command that waits, or whose answer he has not confirmed. */
-  private settle(how: 'confirm' | 'cancel', which: number): void {
+  #settle(how: 'confirm' | 'cancel', which: number): void {
     const { model } = this;
     const asks = how === 'confirm' ? model.loans.filter(({ waited }) => waited) : [...model.line, ...model.loans];
     const one = asks[which % Math.max(1, asks.length)];
     if (one === undefined) return;
     const isOne = (ask: Ask) => ask.session === one.session && ask.lane === one.lane;
     if (how === 'confirm') {
-      this.run(one.session, 'lane.confirm', [[one.lane]], '', () => {
+      this.#run(one.session, 'lane.confirm', [[one.lane]], '', () => {
         model.confirm(isOne);
         return null;
       });
@@ -396,82 +398,82 @@ class Trio {
     model.giveUp(isOne);
     model.serve(one.queue);
     model.ease();
-    const replicas = [this.replica, this.copy].filter((replica) => replica !== undefined);
+    const replicas = [this.#replica, this.#copy].filter((replica) => replica !== undefined);
     const confirmed = one.waited ? 0 : one.lane - 1;
     const voided = replicas.map((replica) => replica.run(one.session, one.lane, 'lane.void', [], { confirmed }));
     for (const applied of voided) {
       expect(answer(applied.outcome)).to.equal('VOID');
-      this.heard(applied);
+      this.#heard(applied);
     }
     model.settled = [];
   }
 
-  private end(of: number): void {
+  #end(of: number): void {
     const { model } = this;
     model.giveUp((ask) => ask.session === of, true);
     const hand = model.hand(of).sort((a, b) => (a.queue < b.queue ? -1 : a.queue > b.queue ? 1 : a.id - b.id));
     for (const job of hand) model.lose(job, hand.length === 1);
     for (const name of ['done', 'jobs']) model.serve(name);
     model.ease();
-    this.apply(sweepEntry(1000, [of]));
+    this.#apply(sweepEntry(1000, [of]));
   }
 
   /** Whoever sends the next command has received the answers to those before. */
-  private run<N extends OperationName>(
+  #run<N extends OperationName>(
     of: number,
     name: N,
     argument: ArgumentOf<N>,
     about: string,
     expected: () => unknown,
   ): void {
-    const lane = (this.lanes.get(of) ?? 0) + 1;
-    this.lanes.set(of, lane);
+    const lane = (this.#lanes.get(of) ?? 0) + 1;
+    this.#lanes.set(of, lane);
     const { model } = this;
     model.confirm((ask) => ask.session === of && !ask.waited);
     const wanted = expected();
     model.ease();
-    for (const replica of [this.replica, this.copy]) {
+    for (const replica of [this.#replica, this.#copy]) {
       if (replica === undefined) continue;
       const applied = replica.run(of, lane, name, argument, { name: about, confirmed: lane - 1 });
       const came = answer(applied.outcome);
       const isGiven = name === 'queue.consume' || name === 'queue.take';
-      if (isGiven && replica === this.replica) this.note(about, came);
+      if (isGiven && replica === this.#replica) this.#note(about, came);
       expect(isGiven ? shown(came) : came, `${name} ${JSON.stringify(argument)}`).to.deep.equal(wanted);
-      this.heard(applied);
+      this.#heard(applied);
     }
     model.settled = [];
   }
 
-  private apply(entry: Buffer): void {
-    this.heard(this.replica.apply(entry));
-    if (this.copy !== undefined) {
-      this.copy.time = this.replica.time;
-      this.heard(this.copy.apply(entry));
+  #apply(entry: Buffer): void {
+    this.#heard(this.#replica.apply(entry));
+    if (this.#copy !== undefined) {
+      this.#copy.time = this.#replica.time;
+      this.#heard(this.#copy.apply(entry));
     }
     this.model.settled = [];
   }
 
-  private heard({ settled }: Applied): void {
+  #heard({ settled }: Applied): void {
     const came = settled.map(({ session: of, lane, outcome }) => [of, lane, shown(answer(outcome))]);
     expect(came).to.deep.equal(this.model.settled);
   }
 
-  private note(name: string, came: unknown): void {
+  #note(name: string, came: unknown): void {
     if (!Array.isArray(came) || !Array.isArray(came[0])) return;
-    this.receipts.push(...came.map(([id, , delivery]) => [name, id, delivery] as const));
+    this.#receipts.push(...came.map(([id, , delivery]) => [name, id, delivery] as const));
   }
 
-  private restart(): void {
+  #restart(): void {
     this.compare();
-    const cut = this.tables.cut();
+    const cut = this.#tables.cut();
     while (cut.next(1000) !== null);
     cut.flushed();
     const copy = new Replica(shardMachine('s0', new StrictTables()));
-    feedRows(this.tables.store, copy.machine);
-    copy.machine.restored(this.replica.time);
-    copy.time = this.replica.time;
-    copy.index = this.replica.index;
-    this.copy = copy;
+    feedRows(this.#tables.store, copy.machine);
+    copy.machine.restored(this.#replica.time);
+    copy.time = this.#replica.time;
+    copy.index = this.#replica.index;
+    this.#copy = copy;
   }
 }
 

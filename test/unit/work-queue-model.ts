@@ -58,14 +58,14 @@ export class WorkQueueModel {
   /** The rules hold that came with dates. */
   dated = false;
   /** Sessions that need not be careful any more, and those that have less than before. */
-  private released = new Set<number>();
-  private eased = new Set<number>();
+  #released = new Set<number>();
+  #eased = new Set<number>();
   /** How many may be taken, and how often a message may fail. */
   readonly limits = new Map(QUEUES.map((queue) => [queue, { most: NEVER, failures: 5 }]));
-  private readonly last = new Map(QUEUES.map((queue) => [queue, 0]));
-  private readonly names = new Map<string, { id: number; until: number; old: boolean }>();
+  readonly #last = new Map(QUEUES.map((queue) => [queue, 0]));
+  readonly #names = new Map<string, { id: number; until: number; old: boolean }>();
   /** Those that come again and again, by name. */
-  private readonly lasting = new Map<string, Job>();
+  readonly #lasting = new Map<string, Job>();
 
   in(queue: string, ...states: State[]): Job[] {
     const jobs = this.jobs.filter((job) => job.queue === queue && states.includes(job.state));
@@ -74,8 +74,8 @@ export class WorkQueueModel {
 
   produce(queue: string, priority = 4, delay = 0, expire = 0, every = 0, name = ''): [number, boolean] {
     const key = `${queue} ${name}`;
-    const lasting = this.lasting.get(key);
-    const named = this.names.get(key);
+    const lasting = this.#lasting.get(key);
+    const named = this.#names.get(key);
     const known = lasting?.id ?? (named !== undefined && named.until > this.time ? named.id : undefined);
     if (known !== undefined && (!this.dated || every === 0)) return [known, true];
     if (lasting !== undefined) {
@@ -83,9 +83,9 @@ export class WorkQueueModel {
       if (isAlike) return [lasting.id, true];
       this.drop(lasting);
     }
-    const id = (this.last.get(queue) ?? 0) + 1;
-    this.last.set(queue, id);
-    if (name !== '' && every === 0) this.names.set(key, { id, until: this.time + 300_000, old: !this.dated });
+    const id = (this.#last.get(queue) ?? 0) + 1;
+    this.#last.set(queue, id);
+    if (name !== '' && every === 0) this.#names.set(key, { id, until: this.time + 300_000, old: !this.dated });
     const end = expire === 0 ? NEVER : every > 0 ? expire : this.date + delay + expire;
     const wait = delay || every;
     const [state, due]: [State, number] = wait > 0 ? ['delayed', this.date + wait] : ['ready', end];
@@ -93,9 +93,9 @@ export class WorkQueueModel {
     const job = { queue, id, priority, every, state, due, end, ...fresh };
     this.jobs.push(job);
     if (name !== '' && every > 0) {
-      this.lasting.set(key, job);
+      this.#lasting.set(key, job);
       // Before dates there was one place for a name, whatever it stood for.
-      if (named?.old) this.names.delete(key);
+      if (named?.old) this.#names.delete(key);
     }
     return [id, false];
   }
@@ -112,7 +112,7 @@ export class WorkQueueModel {
 
   /** Undefined when there is nothing for it, or not yet. `ahead`: so many in line got nothing yet. */
   give(ask: Ask, ahead = this.line.filter(({ queue }) => queue === ask.queue).length): unknown {
-    const jobs = this.chosen(ask, ahead).slice(0, Math.max(0, this.free(ask.queue)));
+    const jobs = this.#chosen(ask, ahead).slice(0, Math.max(0, this.free(ask.queue)));
     if (jobs.length === 0) return undefined;
     const held = jobs[0]?.waits === true;
     for (const job of jobs) {
@@ -132,7 +132,7 @@ export class WorkQueueModel {
     return ask.form === 'take' ? jobs[0]?.id : jobs.map(({ id, deliveries, failures }) => [id, deliveries, failures]);
   }
 
-  private chosen({ queue, session, form, most }: Ask, ahead: number): Job[] {
+  #chosen({ queue, session, form, most }: Ask, ahead: number): Job[] {
     const ready = this.in(queue, 'ready').slice(0, most);
     if (form !== 'work') return ready;
     const hand = this.hand(session);
@@ -160,29 +160,29 @@ export class WorkQueueModel {
   /** An entry is over: who has less than before may get more. */
   ease(): void {
     const isCareful = this.jobs.some(({ apart, unheard }) => apart + unheard > 0);
-    const sessions = new Set([...this.released, ...(isCareful ? this.eased : [])]);
-    this.released.clear();
-    this.eased.clear();
+    const sessions = new Set([...this.#released, ...(isCareful ? this.#eased : [])]);
+    this.#released.clear();
+    this.#eased.clear();
     for (const session of sessions)
       for (const { queue } of this.line.filter((ask) => ask.session === session).sort((a, b) => a.lane - b.lane))
         this.serve(queue);
   }
 
   /** Its worker has it no more. */
-  private leave(job: Job): void {
-    if (job.state === 'taken') this.eased.add(job.holder);
-    if (job.alone > 0) this.released.add(job.holder);
+  #leave(job: Job): void {
+    if (job.state === 'taken') this.#eased.add(job.holder);
+    if (job.alone > 0) this.#released.add(job.holder);
     Object.assign(job, { open: false, alone: 0 });
   }
 
   drop(job: Job): void {
-    this.leave(job);
+    this.#leave(job);
     this.jobs = this.jobs.filter((one) => one !== job);
-    for (const [name, one] of this.lasting) if (one === job) this.lasting.delete(name);
+    for (const [name, one] of this.#lasting) if (one === job) this.#lasting.delete(name);
   }
 
   back(job: Job, delay = 0): void {
-    this.leave(job);
+    this.#leave(job);
     if (delay > 0) Object.assign(job, { state: 'delayed', due: this.date + delay });
     else if (job.end <= this.date) this.drop(job);
     else Object.assign(job, { state: 'ready', due: job.end });
@@ -223,7 +223,7 @@ export class WorkQueueModel {
   }
 
   die(job: Job): void {
-    this.leave(job);
+    this.#leave(job);
     this.spoken(job);
     Object.assign(job, { state: 'dead', due: NEVER, end: NEVER, waits: false });
   }
@@ -231,7 +231,7 @@ export class WorkQueueModel {
   /** [how, last delivery, the job if it is the receipt's] */
   judge(queue: string, id: number, delivery: number): [number, number, Job?] {
     const job = this.jobs.find((one) => one.queue === queue && one.id === id);
-    if (job === undefined) return [id <= (this.last.get(queue) ?? 0) ? 1 : 3, delivery];
+    if (job === undefined) return [id <= (this.#last.get(queue) ?? 0) ? 1 : 3, delivery];
     if (delivery > job.deliveries) return [3, job.deliveries];
     if (delivery < job.deliveries || job.state === 'lent') return [2, job.deliveries];
     return [job.state === 'taken' ? 0 : 1, delivery, job];
@@ -242,12 +242,12 @@ export class WorkQueueModel {
     for (const ask of this.loans.filter(which))
       for (const [job, delivery] of ask.given)
         if (ask.form !== 'work') this.drop(job);
-        else if (this.jobs.includes(job) && job.open && job.deliveries === delivery) this.receive(job, ask);
+        else if (this.jobs.includes(job) && job.open && job.deliveries === delivery) this.#receive(job, ask);
     this.loans = this.loans.filter((ask) => !which(ask));
   }
 
   /** It is back already, if it was long on its way; then it is the worker's again unless that may have no more. */
-  private receive(job: Job, { session, visibility }: Ask): void {
+  #receive(job: Job, { session, visibility }: Ask): void {
     if (job.state !== 'taken' && this.free(job.queue) <= 0) return;
     if (job.state !== 'taken') job.holder = session;
     Object.assign(job, { state: 'taken', open: false, due: this.time + visibility });
@@ -271,7 +271,7 @@ export class WorkQueueModel {
     const over = this.jobs.filter(({ alone }) => alone > 0 && alone <= this.time);
     for (const job of over.sort((a, b) => a.alone - b.alone || a.holder - b.holder)) {
       job.alone = 0;
-      this.released.add(job.holder);
+      this.#released.add(job.holder);
     }
     for (;;) {
       const late = (job: Job) => (job.state === 'taken' ? this.time : this.date) - job.due;
@@ -280,7 +280,7 @@ export class WorkQueueModel {
       const [jobIs, askIs] = [job ? late(job) : -NEVER, this.time - (ask?.deadline ?? NEVER)];
       if (Math.max(jobIs, askIs) < 0) break;
       if (job !== undefined && jobIs >= askIs) {
-        this.fire(job);
+        this.#fire(job);
         this.serve(job.queue);
       } else if (ask !== undefined) {
         this.line.splice(this.line.indexOf(ask), 1);
@@ -290,7 +290,7 @@ export class WorkQueueModel {
     this.ease();
   }
 
-  private fire(job: Job): void {
+  #fire(job: Job): void {
     if (job.state === 'taken' && job.open) {
       this.back(job);
       // Its worker may still say that it came.

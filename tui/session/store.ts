@@ -24,13 +24,13 @@ export interface Stamp {
 
 /** A store of one state, changed by actions through a pure reducer. */
 export class Store<State, Action> {
-  private state: State;
-  private readonly reduce: (state: State, action: Action, stamp: Stamp) => State;
-  private readonly clock: ScreenClock;
-  private readonly heard: (state: State, action: Action, stamp: Stamp) => void;
-  private readonly listeners = new Set<() => void>();
-  private timer: Timer | null = null;
-  private toldAt = Number.NEGATIVE_INFINITY;
+  #state: State;
+  readonly #reduce: (state: State, action: Action, stamp: Stamp) => State;
+  readonly #clock: ScreenClock;
+  readonly #heard: (state: State, action: Action, stamp: Stamp) => void;
+  readonly #listeners = new Set<() => void>();
+  #timer: Timer | null = null;
+  #toldAt = Number.NEGATIVE_INFINITY;
 
   /** `heard` is told of each action before it changes the state. */
   constructor(
@@ -39,49 +39,49 @@ export class Store<State, Action> {
     clock: ScreenClock,
     heard: (state: State, action: Action, stamp: Stamp) => void = () => {},
   ) {
-    this.heard = heard;
-    this.state = initial;
-    this.reduce = reduce;
-    this.clock = clock;
+    this.#heard = heard;
+    this.#state = initial;
+    this.#reduce = reduce;
+    this.#clock = clock;
   }
 
   /** The state as it is now. */
-  readonly get = (): State => this.state;
+  readonly get = (): State => this.#state;
 
   /** Calls back after changes. Returns the way to stop. */
   readonly subscribe = (listener: () => void): (() => void) => {
-    this.listeners.add(listener);
-    return () => this.listeners.delete(listener);
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
   };
 
   /** Applies an action. `now` tells the listeners at once (keys, replies), `soon` with the next batch (data). */
   dispatch(action: Action, when: 'now' | 'soon' = 'now'): void {
-    const stamp = { at: this.clock.now(), wall: this.clock.wall() };
-    this.heard(this.state, action, stamp);
-    const next = this.reduce(this.state, action, stamp);
-    if (next === this.state) return;
-    this.state = next;
-    if (when === 'now') this.tell();
-    else this.tellSoon();
+    const stamp = { at: this.#clock.now(), wall: this.#clock.wall() };
+    this.#heard(this.#state, action, stamp);
+    const next = this.#reduce(this.#state, action, stamp);
+    if (next === this.#state) return;
+    this.#state = next;
+    if (when === 'now') this.#tell();
+    else this.#tellSoon();
   }
 
   /** Ends all notices. */
   close(): void {
-    this.timer?.cancel();
-    this.timer = null;
-    this.listeners.clear();
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#listeners.clear();
   }
 
-  private tellSoon(): void {
-    if (this.timer !== null) return;
-    const delay = Math.max(0, this.toldAt + DATA_MS_MIN - this.clock.now());
-    this.timer = this.clock.after(delay, () => this.tell());
+  #tellSoon(): void {
+    if (this.#timer !== null) return;
+    const delay = Math.max(0, this.#toldAt + DATA_MS_MIN - this.#clock.now());
+    this.#timer = this.#clock.after(delay, () => this.#tell());
   }
 
-  private tell(): void {
-    this.timer?.cancel();
-    this.timer = null;
-    this.toldAt = this.clock.now();
-    for (const listener of this.listeners) listener();
+  #tell(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#toldAt = this.#clock.now();
+    for (const listener of this.#listeners) listener();
   }
 }

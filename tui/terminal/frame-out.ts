@@ -53,93 +53,93 @@ const CLEAR = `${CSI}0m${CSI}2J`;
 
 /** Paints frames as differences. Emits `resize` as Ink expects it. */
 export class FrameOut extends EventEmitter implements FrameSink {
-  private readonly terminal: TerminalOut;
-  private readonly clock: FrameClock;
-  private frame = '';
-  private cursor: CursorPlace | null = null;
-  private shownRows: readonly string[] = [];
-  private shownCursor: CursorPlace | null | undefined;
-  private clear = true;
-  private timer: Timer | null = null;
-  private paintedAt = Number.NEGATIVE_INFINITY;
-  private blocked = false;
-  private open = true;
+  readonly #terminal: TerminalOut;
+  readonly #clock: FrameClock;
+  #frame = '';
+  #cursor: CursorPlace | null = null;
+  #shownRows: readonly string[] = [];
+  #shownCursor: CursorPlace | null | undefined;
+  #clear = true;
+  #timer: Timer | null = null;
+  #paintedAt = Number.NEGATIVE_INFINITY;
+  #blocked = false;
+  #open = true;
 
   constructor(terminal: TerminalOut, clock: FrameClock) {
     super();
-    this.terminal = terminal;
-    this.clock = clock;
-    terminal.on('resize', this.resized);
+    this.#terminal = terminal;
+    this.#clock = clock;
+    terminal.on('resize', this.#resized);
   }
 
   /** Width in cells. */
   get columns(): number {
-    return this.terminal.columns || DEFAULT_SIZE.columns;
+    return this.#terminal.columns || DEFAULT_SIZE.columns;
   }
 
   /** Height in cells. */
   get rows(): number {
-    return this.terminal.rows || DEFAULT_SIZE.rows;
+    return this.#terminal.rows || DEFAULT_SIZE.rows;
   }
 
   /** Takes the next whole frame. What came before it and was not painted yet is dropped. */
   write(frame: string): boolean {
-    this.frame = frame;
-    this.schedule();
+    this.#frame = frame;
+    this.#schedule();
     return true;
   }
 
   /** Where the cursor stands from the next paint on; null hides it. */
   setCursor(place: CursorPlace | null): void {
-    this.cursor = place;
-    this.schedule();
+    this.#cursor = place;
+    this.#schedule();
   }
 
   /** Paints everything again: after a resize, or when something else wrote on the screen. */
   repaint(): void {
-    this.clear = true;
-    this.schedule();
+    this.#clear = true;
+    this.#schedule();
   }
 
   /** Writes nothing from here on. */
   close(): void {
-    this.open = false;
-    this.timer?.cancel();
-    this.timer = null;
-    this.terminal.off('resize', this.resized);
-    this.terminal.off('drain', this.drained);
+    this.#open = false;
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#terminal.off('resize', this.#resized);
+    this.#terminal.off('drain', this.#drained);
   }
 
-  private readonly resized = (): void => {
+  readonly #resized = (): void => {
     this.repaint();
     this.emit('resize');
   };
 
-  private readonly drained = (): void => {
-    this.blocked = false;
-    this.schedule();
+  readonly #drained = (): void => {
+    this.#blocked = false;
+    this.#schedule();
   };
 
-  private schedule(): void {
-    if (!this.open || this.timer !== null || this.blocked) return;
-    const delay = Math.max(0, this.paintedAt + PAINT_MS_MIN - this.clock.now());
-    this.timer = this.clock.after(delay, () => this.paint());
+  #schedule(): void {
+    if (!this.#open || this.#timer !== null || this.#blocked) return;
+    const delay = Math.max(0, this.#paintedAt + PAINT_MS_MIN - this.#clock.now());
+    this.#timer = this.#clock.after(delay, () => this.#paint());
   }
 
-  private paint(): void {
-    this.timer = null;
-    if (!this.open) return;
-    const rows = this.frame.split('\n').slice(0, this.rows);
-    const changes = this.clear ? CLEAR + rowChanges([], rows) : rowChanges(this.shownRows, rows);
-    if (changes === '' && samePlace(this.cursor, this.shownCursor)) return;
-    this.clear = false;
-    this.shownRows = rows;
-    this.shownCursor = this.cursor;
-    this.paintedAt = this.clock.now();
-    const text = SYNC_BEGIN + HIDE_CURSOR + changes + cursorAt(this.cursor) + SYNC_END;
-    if (!this.terminal.write(text)) {
-      this.blocked = true;
-      this.terminal.once('drain', this.drained);
+  #paint(): void {
+    this.#timer = null;
+    if (!this.#open) return;
+    const rows = this.#frame.split('\n').slice(0, this.rows);
+    const changes = this.#clear ? CLEAR + rowChanges([], rows) : rowChanges(this.#shownRows, rows);
+    if (changes === '' && samePlace(this.#cursor, this.#shownCursor)) return;
+    this.#clear = false;
+    this.#shownRows = rows;
+    this.#shownCursor = this.#cursor;
+    this.#paintedAt = this.#clock.now();
+    const text = SYNC_BEGIN + HIDE_CURSOR + changes + cursorAt(this.#cursor) + SYNC_END;
+    if (!this.#terminal.write(text)) {
+      this.#blocked = true;
+      this.#terminal.once('drain', this.#drained);
     }
   }
 }

@@ -24,69 +24,69 @@ const WAIT = 'wait';
 
 /** Reads key events from chunks of bytes. */
 export class KeyReader {
-  private rest: Buffer = Buffer.alloc(0);
-  private paste: { chunks: Buffer[]; bytes: number; cut: boolean } | null = null;
+  #rest: Buffer = Buffer.alloc(0);
+  #paste: { chunks: Buffer[]; bytes: number; cut: boolean } | null = null;
   /** The last byte was a CR: an LF right behind it belongs to it. */
-  private afterCr = false;
+  #afterCr = false;
 
   /**
    * What is unfinished: a sequence that has to go on within some 50 ms or was the escape key, or a paste whose end has to come
    * while its bytes do. Call `flush` when nothing follows in time.
    */
   get waiting(): 'sequence' | 'paste' | null {
-    if (this.paste !== null) return 'paste';
-    return this.rest.length > 0 ? 'sequence' : null;
+    if (this.#paste !== null) return 'paste';
+    return this.#rest.length > 0 ? 'sequence' : null;
   }
 
   /** The events that these bytes complete. */
   push(chunk: Uint8Array): KeyEvent[] {
-    this.rest = this.rest.length === 0 ? Buffer.from(chunk) : Buffer.concat([this.rest, chunk]);
-    return this.read(false);
+    this.#rest = this.#rest.length === 0 ? Buffer.from(chunk) : Buffer.concat([this.#rest, chunk]);
+    return this.#read(false);
   }
 
   /** Nothing followed in time: what waits is what it is. A lone escape is the escape key, a paste without an end has ended. */
   flush(): KeyEvent[] {
-    if (this.paste === null) return this.rest.length > 0 ? this.read(true) : [];
-    this.rest = Buffer.concat([this.rest, PASTE_END]);
-    return this.read(true);
+    if (this.#paste === null) return this.#rest.length > 0 ? this.#read(true) : [];
+    this.#rest = Buffer.concat([this.#rest, PASTE_END]);
+    return this.#read(true);
   }
 
-  private read(final: boolean): KeyEvent[] {
+  #read(final: boolean): KeyEvent[] {
     const events: KeyEvent[] = [];
     let at = 0;
-    while (at < this.rest.length) {
-      const byte = this.rest[at];
-      const isSecond = this.afterCr && byte === LF;
-      this.afterCr = byte === CR && this.paste === null;
+    while (at < this.#rest.length) {
+      const byte = this.#rest[at];
+      const isSecond = this.#afterCr && byte === LF;
+      this.#afterCr = byte === CR && this.#paste === null;
       if (isSecond) {
         at += 1;
         continue;
       }
-      if (this.paste) {
-        const used = this.readPaste(at, events);
+      if (this.#paste) {
+        const used = this.#readPaste(at, events);
         at += used;
-        if (this.paste) break;
+        if (this.#paste) break;
         continue;
       }
-      const step = readStep(this.rest, at, final);
+      const step = readStep(this.#rest, at, final);
       if (step === WAIT) break;
       at += step.used;
       if (step.event === null) continue;
-      if (step.event.kind === 'paste') this.paste = { chunks: [], bytes: 0, cut: false };
+      if (step.event.kind === 'paste') this.#paste = { chunks: [], bytes: 0, cut: false };
       else append(events, step.event);
     }
-    this.rest = this.rest.subarray(at);
+    this.#rest = this.#rest.subarray(at);
     return events;
   }
 
   /** Takes what belongs to the paste; keeps back what may be the beginning of its end mark. Returns the bytes used. */
-  private readPaste(at: number, events: KeyEvent[]): number {
-    const paste = this.paste;
+  #readPaste(at: number, events: KeyEvent[]): number {
+    const paste = this.#paste;
     if (!paste) return 0;
-    const end = this.rest.indexOf(PASTE_END, at);
-    const stop = end === -1 ? this.rest.length - partialEnd(this.rest, at) : end;
+    const end = this.#rest.indexOf(PASTE_END, at);
+    const stop = end === -1 ? this.#rest.length - partialEnd(this.#rest, at) : end;
     const room = PASTE_BYTES_MAX - paste.bytes;
-    const piece = this.rest.subarray(at, Math.min(stop, at + room));
+    const piece = this.#rest.subarray(at, Math.min(stop, at + room));
     if (stop - at > room) paste.cut = true;
     if (piece.length > 0) {
       paste.chunks.push(piece);
@@ -95,7 +95,7 @@ export class KeyReader {
     if (end === -1) return stop - at;
     const text = Buffer.concat(paste.chunks).toString('utf8').replace(/\r\n?/g, '\n');
     events.push({ kind: 'paste', text, cut: paste.cut });
-    this.paste = null;
+    this.#paste = null;
     return end - at + PASTE_END.length;
   }
 }

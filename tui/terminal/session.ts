@@ -47,50 +47,50 @@ export interface SessionHandlers {
 
 /** The hold on the terminal of this process. */
 export class TerminalSession {
-  private readonly reader = new KeyReader();
-  private readonly handlers: SessionHandlers;
-  private readonly clock: FrameClock;
-  private timer: { cancel(): void } | null = null;
-  private state: 'new' | 'open' | 'stopped' | 'closed' = 'new';
-  private stray: string[] = [];
-  private readonly writeError = process.stderr.write;
+  readonly #reader = new KeyReader();
+  readonly #handlers: SessionHandlers;
+  readonly #clock: FrameClock;
+  #timer: { cancel(): void } | null = null;
+  #state: 'new' | 'open' | 'stopped' | 'closed' = 'new';
+  #stray: string[] = [];
+  readonly #writeError = process.stderr.write;
 
   constructor(handlers: SessionHandlers, clock: FrameClock) {
-    this.handlers = handlers;
-    this.clock = clock;
+    this.#handlers = handlers;
+    this.#clock = clock;
   }
 
   /** Takes the terminal. */
   open(): void {
-    this.state = 'open';
-    this.take();
-    process.stdin.on('data', this.data);
-    process.stdin.on('end', this.hangup);
-    process.stdin.on('error', this.hangup);
+    this.#state = 'open';
+    this.#take();
+    process.stdin.on('data', this.#data);
+    process.stdin.on('end', this.#hangup);
+    process.stdin.on('error', this.#hangup);
     process.stdout.on('error', ignore);
-    process.on('exit', this.exit);
-    process.on('uncaughtExceptionMonitor', this.exit);
-    process.on('SIGTSTP', this.stop);
-    process.on('SIGCONT', this.resume);
-    process.on('SIGWINCH', this.resized);
-    for (const [signal, end] of this.ends) process.on(signal, end);
+    process.on('exit', this.#exit);
+    process.on('uncaughtExceptionMonitor', this.#exit);
+    process.on('SIGTSTP', this.#stop);
+    process.on('SIGCONT', this.#resume);
+    process.on('SIGWINCH', this.#resized);
+    for (const [signal, end] of this.#ends) process.on(signal, end);
   }
 
   /** Gives the terminal back and prints the farewell. Safe to call again. */
   close(): void {
-    if (this.state === 'new' || this.state === 'closed') return;
-    if (this.state === 'open') this.give();
-    this.state = 'closed';
-    this.timer?.cancel();
-    process.stdin.off('data', this.data);
-    process.stdin.off('end', this.hangup);
-    process.off('exit', this.exit);
-    process.off('uncaughtExceptionMonitor', this.exit);
-    process.off('SIGTSTP', this.stop);
-    process.off('SIGCONT', this.resume);
-    process.off('SIGWINCH', this.resized);
-    for (const line of this.handlers.farewell()) process.stdout.write(`${line}\n`);
-    for (const text of this.stray) process.stderr.write(text);
+    if (this.#state === 'new' || this.#state === 'closed') return;
+    if (this.#state === 'open') this.#give();
+    this.#state = 'closed';
+    this.#timer?.cancel();
+    process.stdin.off('data', this.#data);
+    process.stdin.off('end', this.#hangup);
+    process.off('exit', this.#exit);
+    process.off('uncaughtExceptionMonitor', this.#exit);
+    process.off('SIGTSTP', this.#stop);
+    process.off('SIGCONT', this.#resume);
+    process.off('SIGWINCH', this.#resized);
+    for (const line of this.#handlers.farewell()) process.stdout.write(`${line}\n`);
+    for (const text of this.#stray) process.stderr.write(text);
   }
 
   /** Puts a text into the clipboard of the terminal, be it on another machine (OSC 52). False when terminals would not take all of it. */
@@ -103,84 +103,84 @@ export class TerminalSession {
 
   /** Does what ^Z does everywhere; the shell gets its terminal until `fg`. */
   readonly suspend = (): void => {
-    if (this.state !== 'open') return;
-    this.give();
-    process.off('SIGTSTP', this.stop);
+    if (this.#state !== 'open') return;
+    this.#give();
+    process.off('SIGTSTP', this.#stop);
     stopForeground();
-    process.on('SIGTSTP', this.stop);
-    this.resume();
+    process.on('SIGTSTP', this.#stop);
+    this.#resume();
   };
 
   /** Somebody else stops this process. */
-  private readonly stop = (): void => {
-    if (this.state !== 'open') return;
-    this.give();
-    this.state = 'stopped';
+  readonly #stop = (): void => {
+    if (this.#state !== 'open') return;
+    this.#give();
+    this.#state = 'stopped';
     process.kill(process.pid, 'SIGSTOP');
   };
 
-  private readonly resume = (): void => {
-    if (this.state === 'closed') return;
-    this.state = 'open';
-    this.take();
-    this.handlers.repaint();
+  readonly #resume = (): void => {
+    if (this.#state === 'closed') return;
+    this.#state = 'open';
+    this.#take();
+    this.#handlers.repaint();
   };
 
   // Node tells a resize only when the size differs from the last one it saw: there and back again is none, and yet rows are lost.
-  private readonly resized = (): void => {
-    if (this.state === 'open') this.handlers.repaint();
+  readonly #resized = (): void => {
+    if (this.#state === 'open') this.#handlers.repaint();
   };
 
   /**
    * The first signal ends the session, a further one the process. These handlers stay: Ink's own would otherwise find itself
    * alone and end the process before the cluster was let go of.
    */
-  private readonly ends = END_SIGNALS.map((signal) => {
+  readonly #ends = END_SIGNALS.map((signal) => {
     const end = withoutEchoes(() => {
       // A terminal that goes away says so twice: its input ends, and the signal comes.
-      if (this.state === 'closed' && signal === 'SIGHUP') return;
-      if (this.state === 'closed') process.exit(codeOfSignal(signal));
+      if (this.#state === 'closed' && signal === 'SIGHUP') return;
+      if (this.#state === 'closed') process.exit(codeOfSignal(signal));
       this.close();
-      this.handlers.ended(signal);
+      this.#handlers.ended(signal);
     });
     return [signal, end] as const;
   });
 
-  private readonly exit = (): void => this.close();
+  readonly #exit = (): void => this.close();
 
   /** The terminal went away: what the system says with SIGHUP, mostly. */
-  private readonly hangup = (): void => {
+  readonly #hangup = (): void => {
     this.close();
-    this.handlers.ended('SIGHUP');
+    this.#handlers.ended('SIGHUP');
   };
 
-  private readonly data = (chunk: Buffer): void => {
-    this.timer?.cancel();
-    this.timer = null;
-    this.hand(this.reader.push(chunk));
-    const { waiting } = this.reader;
-    if (waiting === null || this.state === 'closed') return;
-    this.timer = this.clock.after(waiting === 'paste' ? PASTE_MS : ESCAPE_MS, () => this.hand(this.reader.flush()));
+  readonly #data = (chunk: Buffer): void => {
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#hand(this.#reader.push(chunk));
+    const { waiting } = this.#reader;
+    if (waiting === null || this.#state === 'closed') return;
+    this.#timer = this.#clock.after(waiting === 'paste' ? PASTE_MS : ESCAPE_MS, () => this.#hand(this.#reader.flush()));
   };
 
-  private hand(events: readonly KeyEvent[]): void {
-    if (events.length > 0) this.handlers.keys(events);
+  #hand(events: readonly KeyEvent[]): void {
+    if (events.length > 0) this.#handlers.keys(events);
   }
 
-  private take(): void {
+  #take(): void {
     setRaw(true);
     process.stdin.resume();
     process.stdout.write(ENTER);
     // A warning printed in the middle of the screen would break it: it is kept for later.
     process.stderr.write = (text: string | Uint8Array): boolean => {
-      this.stray.push(text.toString());
-      if (this.stray.length > STRAY_LINES_MAX) this.stray.shift();
+      this.#stray.push(text.toString());
+      if (this.#stray.length > STRAY_LINES_MAX) this.#stray.shift();
       return true;
     };
   }
 
-  private give(): void {
-    process.stderr.write = this.writeError;
+  #give(): void {
+    process.stderr.write = this.#writeError;
     process.stdout.write(RESTORE);
     setRaw(false);
     process.stdin.pause();

@@ -7,25 +7,25 @@
 const FIRST = 0xe000;
 
 export class Slots {
-  private rows: { readonly text: string; readonly width: number }[] = [];
+  #rows: { readonly text: string; readonly width: number }[] = [];
 
   /** Takes a row of `width` cells, painted; gives what stands for it. */
   put(text: string, width: number): string {
-    this.rows.push({ text, width });
-    return String.fromCharCode(FIRST + this.rows.length - 1);
+    this.#rows.push({ text, width });
+    return String.fromCharCode(FIRST + this.#rows.length - 1);
   }
 
   /** The frame with all rows in their places. They are forgotten. */
   fill(frame: string): string {
-    const filled = frame.split('\n').map((line) => this.fillLine(line).trimEnd());
-    this.rows = [];
+    const filled = frame.split('\n').map((line) => this.#fillLine(line).trimEnd());
+    this.#rows = [];
     return filled.join('\n');
   }
 
-  private fillLine(line: string): string {
+  #fillLine(line: string): string {
     let text = '';
     for (let at = 0; at < line.length; ) {
-      const row = this.rows[line.charCodeAt(at) - FIRST];
+      const row = this.#rows[line.charCodeAt(at) - FIRST];
       text += row === undefined ? line[at] : row.text;
       at += row?.width ?? 1;
     }

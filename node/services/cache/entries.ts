@@ -47,82 +47,82 @@ export interface Written {
 const EXPIRY_KEY = tupleKey('number', 'string');
 
 export class Entries {
-  private readonly table: Index<string, Entry>;
+  readonly #table: Index<string, Entry>;
   /** counter -> the greatest version among the forgotten keys that share this counter. */
-  private readonly versions: Table<number, number>;
-  private readonly floor: Floor;
+  readonly #versions: Table<number, number>;
+  readonly #floor: Floor;
   /** `last` -> the place that was given last. */
-  private readonly places: Table<string, number>;
-  private readonly values: Values;
+  readonly #places: Table<string, number>;
+  readonly #values: Values;
   /** (date, key) of values that expire by themselves. Derived when the rows are from an earlier release, which did not store it. */
-  private readonly expiring: Index<readonly [number, string], number> & { readonly counted: boolean };
+  readonly #expiring: Index<readonly [number, string], number> & { readonly counted: boolean };
 
   constructor(tables: Tables, values: Values) {
-    this.table = tables.openPaged('cache.keys', stringKey, ENTRY_ROW);
-    this.expiring = tables.openPaged('cache.expiring', EXPIRY_KEY, numberRow, true);
-    this.versions = tables.open('cache.versions', numberKey, VERSION_ROW);
-    this.floor = new Floor(tables);
-    this.places = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
-    this.values = values;
+    this.#table = tables.openPaged('cache.keys', stringKey, ENTRY_ROW);
+    this.#expiring = tables.openPaged('cache.expiring', EXPIRY_KEY, numberRow, true);
+    this.#versions = tables.open('cache.versions', numberKey, VERSION_ROW);
+    this.#floor = new Floor(tables);
+    this.#places = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
+    this.#values = values;
     tables.add(VALUES_TABLE, values);
   }
 
   /** `isKept`: true when the value of that key must not expire by itself now. */
   restored(isKept: (key: string) => boolean): void {
-    if (this.expiring.counted) return;
-    for (const [key, { expires }] of this.table.scan())
-      if (expires > 0 && !isKept(key)) this.expiring.put([expires, key], 0);
+    if (this.#expiring.counted) return;
+    for (const [key, { expires }] of this.#table.scan())
+      if (expires > 0 && !isKept(key)) this.#expiring.put([expires, key], 0);
   }
 
   get size(): number {
-    return this.table.size;
+    return this.#table.size;
   }
 
   /** Bytes of all values. */
   get bytes(): number {
-    return this.values.bytes;
+    return this.#values.bytes;
   }
 
   find(key: string): Entry | undefined {
-    return this.table.get(key);
+    return this.#table.get(key);
   }
 
   /** Keys and their entries in order: those behind `after`, and none before `from`. */
   *behind(after: string, from: string): IterableIterator<[string, Entry]> {
-    for (const [key, entry] of this.table.scan(after < from ? from : after)) if (key !== after) yield [key, entry];
+    for (const [key, entry] of this.#table.scan(after < from ? from : after)) if (key !== after) yield [key, entry];
   }
 
   /** The greatest version that the key can have had. */
   versionOf(key: string): number {
-    return this.table.get(key)?.version ?? this.versions.get(counterOf(key)) ?? this.floor.value;
+    return this.#table.get(key)?.version ?? this.#versions.get(counterOf(key)) ?? this.#floor.value;
   }
 
   /** The value, not to be changed nor kept beyond the current entry; null when there is no such key. */
-  valueOf(key: string, entry = this.table.get(key)): Buffer | null {
+  valueOf(key: string, entry = this.#table.get(key)): Buffer | null {
     const place = entry?.place ?? 0;
-    return place === 0 ? null : this.valueAt(place);
+    return place === 0 ? null : this.#valueAt(place);
   }
 
   /** Keeps a row for a key without a value while a cache has its line, so that its version is not lost. */
   keep(key: string): void {
-    if (this.table.get(key) !== undefined) return;
-    this.table.put(key, { place: 0, version: this.versionOf(key), expires: 0, writers: NO_WRITERS });
+    if (this.#table.get(key) !== undefined) return;
+    this.#table.put(key, { place: 0, version: this.versionOf(key), expires: 0, writers: NO_WRITERS });
   }
 
   write(key: string, { value, version, expires, writers }: Written): void {
-    const before = this.table.get(key);
+    const before = this.#table.get(key);
     // Append first: the new value may be a slice of the old one.
-    const place = value === null ? 0 : this.append(key, value);
-    this.removeValue(key, before);
-    this.table.put(key, { place, version, expires, writers });
-    if (expires > 0) this.expiring.put([expires, key], 0);
-    this.tidy();
+    const place = value === null ? 0 : this.#append(key, value);
+    this.#removeValue(key, before);
+    this.#table.put(key, { place, version, expires, writers });
+    if (expires > 0) this.#expiring.put([expires, key], 0);
+    this.#tidy();
   }
 
   /** Skips versions of a key that caches may have seen, but that are lost: none of them is given again. */
   skip(key: string, versions: number): void {
-    const entry = this.table.get(key);
-    if (entry !== undefined) this.table.put(key, { ...entry, version: entry.version + versions });
+    const entry = this.#table.get(key);
+    if (entry !== undefined) this.#table.put(key, { ...entry, version: entry.version + versions });
   }
 
   /**
@@ -133,85 +133,85 @@ export class Entries {
     const before = this.versionOf(key);
     if (before <= VERSION_MAX) return;
     const version = RENUMBERED_FROM + (before % (RENUMBERED_FROM / 2));
-    const entry = this.table.get(key);
-    if (entry === undefined) this.versions.put(counterOf(key), version);
-    else this.table.put(key, { ...entry, version });
+    const entry = this.#table.get(key);
+    if (entry === undefined) this.#versions.put(counterOf(key), version);
+    else this.#table.put(key, { ...entry, version });
   }
 
   /** Stops the value from expiring by itself, or allows it again. */
   hold(key: string, isKept: boolean): void {
-    const expires = this.table.get(key)?.expires ?? 0;
+    const expires = this.#table.get(key)?.expires ?? 0;
     if (expires === 0) return;
-    if (isKept) this.expiring.delete([expires, key]);
-    else this.expiring.put([expires, key], 0);
+    if (isKept) this.#expiring.delete([expires, key]);
+    else this.#expiring.put([expires, key], 0);
   }
 
   /** Forgets a key without a value, except its version. */
   forget(key: string): void {
-    const entry = this.table.get(key);
+    const entry = this.#table.get(key);
     if (entry === undefined || entry.place > 0) return;
-    this.table.delete(key);
+    this.#table.delete(key);
     const counter = counterOf(key);
-    if (entry.version > (this.versions.get(counter) ?? 0)) this.versions.put(counter, entry.version);
+    if (entry.version > (this.#versions.get(counter) ?? 0)) this.#versions.put(counter, entry.version);
   }
 
   /** The key whose value expires next, and when. */
   next(): readonly [date: number, key: string] | undefined {
-    const [key] = this.expiring.first() ?? [];
+    const [key] = this.#expiring.first() ?? [];
     return key;
   }
 
   get nextExpiry(): number {
-    return earliest(this.expiring);
+    return earliest(this.#expiring);
   }
 
-  private append(key: string, value: Buffer): number {
+  #append(key: string, value: Buffer): number {
     const name = Buffer.from(key);
     const body = Buffer.allocUnsafe(2 + name.length + value.length);
     body.writeUInt16BE(name.length);
     name.copy(body, 2);
     value.copy(body, 2 + name.length);
-    return this.store(body);
+    return this.#store(body);
   }
 
-  private store(body: Buffer): number {
-    const place = this.last + 1;
-    this.places.put('last', place);
-    this.values.of('').append(place, body);
+  #store(body: Buffer): number {
+    const place = this.#last + 1;
+    this.#places.put('last', place);
+    this.#values.of('').append(place, body);
     return place;
   }
 
-  private get last(): number {
-    return this.places.get('last') ?? 0;
+  get #last(): number {
+    return this.#places.get('last') ?? 0;
   }
 
-  private valueAt(place: number): Buffer {
-    const body = this.values.find('')?.body(place);
+  #valueAt(place: number): Buffer {
+    const body = this.#values.find('')?.body(place);
     if (body === undefined) throw new Error(`the cache value at position ${place} is missing`);
     return body.subarray(2 + body.readUInt16BE());
   }
 
-  private removeValue(key: string, entry: Entry | undefined): void {
+  #removeValue(key: string, entry: Entry | undefined): void {
     if (entry === undefined) return;
-    if (entry.expires > 0) this.expiring.delete([entry.expires, key]);
-    if (entry.place > 0) this.values.find('')?.remove(entry.place);
+    if (entry.expires > 0) this.#expiring.delete([entry.expires, key]);
+    if (entry.place > 0) this.#values.find('')?.remove(entry.place);
   }
 
   /** Moves some of the oldest values when there are large gaps between them. Uses only what is the same on all replicas. */
-  private tidy(): void {
-    const backlog = this.values.find('');
+  #tidy(): void {
+    const backlog = this.#values.find('');
     for (let i = 0; i < MOVES; i++) {
       const first = backlog?.first();
       if (backlog === undefined || first === undefined) return;
-      if (this.last - first.id < Math.max(PLACES_MIN, SPREAD_MAX * backlog.size)) return;
+      if (this.#last - first.id < Math.max(PLACES_MIN, SPREAD_MAX * backlog.size)) return;
       const body = Buffer.from(first.body);
       const key = body.toString('utf8', 2, 2 + body.readUInt16BE());
-      const entry = this.table.get(key);
+      const entry = this.#table.get(key);
       if (entry?.place !== first.id)
         throw new Error(`the cache value at position ${first.id} does not belong to its key`);
-      const place = this.store(body);
+      const place = this.#store(body);
       backlog.remove(first.id);
-      this.table.put(key, { ...entry, place });
+      this.#table.put(key, { ...entry, place });
     }
   }
 }

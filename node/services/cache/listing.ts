@@ -14,10 +14,10 @@ import { holdOf, type Line, RECALL } from './rows.js';
 import type { LineState } from './state.js';
 
 export class Listing {
-  private readonly state: LineState;
+  readonly #state: LineState;
 
   constructor(state: LineState) {
-    this.state = state;
+    this.#state = state;
   }
 
   /** `line.watch` */
@@ -29,20 +29,20 @@ export class Listing {
   /** Everything that a cache has to give back, or to answer for as a backup. */
   noticesOf(session: number): Notices {
     const recalls: Notices['recalls'][number][] = [];
-    for (const key of this.state.heldBy(session)) {
-      const line = this.state.lines.get(key);
+    for (const key of this.#state.heldBy(session)) {
+      const line = this.#state.lines.get(key);
       const hold = line && holdOf(line, session);
       if (hold !== undefined && hold.recall !== RECALL.none && line?.orphan === false)
         recalls.push([key, hold.grant, kept(hold.recall)]);
     }
-    const orphans = this.state.orphansOf(session).map((key) => [this.state.lines.get(key)?.owner ?? 0, key] as const);
+    const orphans = this.#state.orphansOf(session).map((key) => [this.#state.lines.get(key)?.owner ?? 0, key] as const);
     return { recalls, orphans };
   }
 
   /** The caches that have to give back a line, each with the number of requests that wait for it. */
   *waitedFor(): IterableIterator<readonly [session: number, requests: number]> {
-    for (const key of this.state.waitedFor) {
-      const line = this.state.lines.get(key);
+    for (const key of this.#state.waitedFor) {
+      const line = this.#state.lines.get(key);
       const [first] = line?.waiting ?? [];
       if (line === undefined || first === undefined) continue;
       const asked = readAsked(first);
@@ -54,16 +54,16 @@ export class Listing {
   /** `line.find` */
   find(key: string, date: number): Outcome {
     if (!KEY.fits(key)) return refusal('INVALID', KEY.rule);
-    const entry = this.state.entries.find(key);
-    const line = this.state.lines.get(key);
+    const entry = this.#state.entries.find(key);
+    const line = this.#state.lines.get(key);
     if (entry === undefined && line === undefined) return result(NULL_VALUE);
     const { owner = 0, backup = 0, waiting = [] } = line ?? {};
     const expires = entry?.expires ?? 0;
     const sharers =
       owner > 0 ? [] : (line?.holds ?? []).map(({ session }) => session).slice(0, CACHE.limits.sharers_max.value);
-    const bytes = this.state.entries.valueOf(key)?.length ?? 0;
+    const bytes = this.#state.entries.valueOf(key)?.length ?? 0;
     const left_ms = expires === 0 ? 0 : Math.max(1, expires - date);
-    const version = reported(this.state.entries.versionOf(key));
+    const version = reported(this.#state.entries.versionOf(key));
     return result(encode([version, stateOf(line), owner, backup, sharers, waiting.length, bytes, left_ms]));
   }
 
@@ -73,7 +73,7 @@ export class Listing {
     for (const [key, { version }] of this.#entries(scope, beginningOf(glob), after)) {
       if (page.isFull) break;
       if (glob !== '' && !fitsGlob(key, glob)) continue;
-      const line = this.state.lines.get(key);
+      const line = this.#state.lines.get(key);
       const { owner = 0, waiting = [] } = line ?? {};
       page.add([
         key,
@@ -92,7 +92,7 @@ export class Listing {
     const page = new Page(Math.min(limit, CACHE.limits.lines_per_command_max.value));
     for (const [key, { place, expires }] of this.#entries(scope, prefix, after)) {
       if (page.isFull) break;
-      const isOwned = (this.state.lines.get(key)?.owner ?? 0) > 0;
+      const isOwned = (this.#state.lines.get(key)?.owner ?? 0) > 0;
       // An expired value stays in its row until an entry removes it, and one entry removes at most 1,000.
       const hasExpired = now.rules >= RULES_V4 && expires > 0 && expires <= now.date;
       page.add([key, isOwned ? null : place > 0 && !hasExpired]);
@@ -101,7 +101,7 @@ export class Listing {
   }
 
   #entries(scope: Scope, prefix: string, after: string) {
-    return scope.rows((from) => this.state.entries.behind(after, from), prefix, after);
+    return scope.rows((from) => this.#state.entries.behind(after, from), prefix, after);
   }
 }
 

@@ -22,11 +22,11 @@ export class LineState {
    */
   readonly saved: Table<string, number>;
   /** All holds. */
-  private readonly holds: BySession<null> = makeIndex(BY_SESSION);
+  readonly #holds: BySession<null> = makeIndex(BY_SESSION);
   /** Waiting requests, with the number of each session. */
-  private readonly waiters: BySession<number> = makeIndex(BY_SESSION);
+  readonly #waiters: BySession<number> = makeIndex(BY_SESSION);
   /** Orphaned lines, by the session of their backup. */
-  private readonly orphans: BySession<null> = makeIndex(BY_SESSION);
+  readonly #orphans: BySession<null> = makeIndex(BY_SESSION);
   /**
    * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The times
    * and their order are not stored and differ between replicas, so applying an entry must not depend on them.
@@ -46,26 +46,26 @@ export class LineState {
   restored(time: number): void {
     for (const [key, line] of this.lines.scan()) {
       for (const hold of line.holds) {
-        this.holds.put([hold.session, key], null);
+        this.#holds.put([hold.session, key], null);
         if (hold.recall !== RECALL.none) this.#indexRecall(key, hold.session, time);
       }
-      for (const request of line.waiting) this.count(key, request, 1);
-      if (line.orphan) this.orphans.put([line.backup, key], null);
+      for (const request of line.waiting) this.#count(key, request, 1);
+      if (line.orphan) this.#orphans.put([line.backup, key], null);
     }
-    this.entries.restored((key) => this.isKept(key));
+    this.entries.restored((key) => this.#isKept(key));
   }
 
   get holdCount(): number {
-    return this.holds.size;
+    return this.#holds.size;
   }
 
   get orphanCount(): number {
-    return this.orphans.size;
+    return this.#orphans.size;
   }
 
   /** Keys of the lines that a session has. */
   heldBy(session: number, most?: number): string[] {
-    return keysOf(this.holds, session, most);
+    return keysOf(this.#holds, session, most);
   }
 
   recalledFrom(session: number, most: number): string[] {
@@ -78,23 +78,23 @@ export class LineState {
   }
 
   waitedForBy(session: number): string[] {
-    return keysOf(this.waiters, session);
+    return keysOf(this.#waiters, session);
   }
 
   orphansOf(session: number, most?: number): string[] {
-    return keysOf(this.orphans, session, most);
+    return keysOf(this.#orphans, session, most);
   }
 
   /** Keys that requests wait for, each once. */
   get waitedFor(): ReadonlySet<string> {
-    return new Set([...this.waiters.scan()].map(([[, key]]) => key));
+    return new Set([...this.#waiters.scan()].map(([[, key]]) => key));
   }
 
   /** Sessions of backups that are being asked, each once. */
   *backups(): IterableIterator<number> {
     let last = 0;
     for (;;) {
-      const [next] = this.orphans.scan([last + 1, '']);
+      const [next] = this.#orphans.scan([last + 1, '']);
       if (next === undefined) return;
       [[last]] = next;
       yield last;
@@ -102,20 +102,20 @@ export class LineState {
   }
 
   /** True when the value must not expire by itself: a cache owns the line and lets it expire, or copies have to come back first. */
-  private isKept(key: string): boolean {
+  #isKept(key: string): boolean {
     return (this.lines.get(key)?.owner ?? 0) > 0 || this.isExpiring(key);
   }
 
   /** True when the value has expired and waits for its copies. */
   isExpiring(key: string): boolean {
-    return this.waiters.get([NOBODY, key]) !== undefined;
+    return this.#waiters.get([NOBODY, key]) !== undefined;
   }
 
   // ---- changes
 
   /** Called when the value of a key, its owner or its line have changed: updates whether the value expires by itself. */
   dated(key: string): void {
-    if ((this.entries.find(key)?.expires ?? 0) > 0) this.entries.hold(key, this.isKept(key));
+    if ((this.entries.find(key)?.expires ?? 0) > 0) this.entries.hold(key, this.#isKept(key));
   }
 
   /** Adds a hold behind the others, so that holds are in the order of their grants. */
@@ -123,7 +123,7 @@ export class LineState {
     const others = without(line, hold.session);
     // An array that grows gets room for 17 at once. Most lines have one hold.
     line.holds = others.length === 0 ? [hold] : [...others, hold];
-    this.holds.put([hold.session, key], null);
+    this.#holds.put([hold.session, key], null);
     this.#forgetRecall(key, hold.session);
   }
 
@@ -135,19 +135,19 @@ export class LineState {
 
   release(key: string, line: Line, session: number): void {
     line.holds = without(line, session);
-    this.holds.delete([session, key]);
+    this.#holds.delete([session, key]);
     this.#forgetRecall(key, session);
   }
 
   /** The owner is gone, and its backup is being asked. */
   orphan(key: string, line: Line): void {
     line.orphan = true;
-    this.orphans.put([line.backup, key], null);
+    this.#orphans.put([line.backup, key], null);
   }
 
   /** No cache owns the line any more. */
   disown(key: string, line: Line): void {
-    if (line.orphan) this.orphans.delete([line.backup, key]);
+    if (line.orphan) this.#orphans.delete([line.backup, key]);
     const hold = holdOf(line, line.owner);
     if (hold?.recall === RECALL.share) {
       hold.recall = RECALL.none;
@@ -164,13 +164,13 @@ export class LineState {
   join(key: string, line: Line, request: Request): void {
     this.lines.touch(key);
     line.waiting.push(request);
-    this.count(key, request, 1);
+    this.#count(key, request, 1);
   }
 
   /** Removes the first waiting request, because it is being served. */
   shift(key: string, line: Line): void {
     const request = line.waiting.shift();
-    if (request !== undefined) this.count(key, request, -1);
+    if (request !== undefined) this.#count(key, request, -1);
   }
 
   /** Removes waiting requests; false when there were none of these. */
@@ -180,7 +180,7 @@ export class LineState {
     this.lines.touch(key);
     const stay = line.waiting.filter((request) => !isOut(request));
     line.waiting.splice(0, line.waiting.length, ...stay);
-    for (const request of out) this.count(key, request, -1);
+    for (const request of out) this.#count(key, request, -1);
     return true;
   }
 
@@ -206,10 +206,10 @@ export class LineState {
     this.#recalled.delete([session, key]);
   }
 
-  private count(key: string, { session, body }: Request, by: 1 | -1): void {
-    const requests = (this.waiters.get([session, key]) ?? 0) + by;
-    if (requests === 0) this.waiters.delete([session, key]);
-    else this.waiters.put([session, key], requests);
+  #count(key: string, { session, body }: Request, by: 1 | -1): void {
+    const requests = (this.#waiters.get([session, key]) ?? 0) + by;
+    if (requests === 0) this.#waiters.delete([session, key]);
+    else this.#waiters.put([session, key], requests);
     this.waitingBytes += by * body.length;
   }
 }

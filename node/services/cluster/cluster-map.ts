@@ -66,23 +66,23 @@ const ONLY = 'cluster';
 /** The map. Empty until the cluster is founded. */
 export class ClusterMap implements Service<typeof CLUSTER> {
   readonly declaration = CLUSTER;
-  private readonly rows: Table<string, ClusterFacts>;
-  private readonly membership: Members;
-  private readonly shards: Placements;
+  readonly #rows: Table<string, ClusterFacts>;
+  readonly #membership: Members;
+  readonly #shards: Placements;
   /** The zone of each member that has one. */
   readonly #zones: Table<string, string>;
   readonly handlers: Handlers<typeof CLUSTER> = {
     'member.join': (argument, _command, { index }) => {
       if (this.facts === undefined) return refusal('NOT_FOUNDED');
-      return this.membership.join(argument, index) ?? result(encode(this.welcome(this.facts, index)));
+      return this.#membership.join(argument, index) ?? result(encode(this.#welcome(this.facts, index)));
     },
-    'member.move': (argument, _command, { index }) => this.membership.move(argument, index),
+    'member.move': (argument, _command, { index }) => this.#membership.move(argument, index),
     'member.leave': ([id], _command, { index }) =>
-      this.membership.leave(id, index) ?? result(encode(this.member(id)?.state)),
+      this.#membership.leave(id, index) ?? result(encode(this.member(id)?.state)),
     'member.list': () =>
-      allOrTooBig([...this.membership.all()].map(listed), Number.POSITIVE_INFINITY, 'use member.page'),
+      allOrTooBig([...this.#membership.all()].map(listed), Number.POSITIVE_INFINITY, 'use member.page'),
     'member.page': ([after, most]) => {
-      const members = [...this.membership.all()].filter(({ id }) => id > after);
+      const members = [...this.#membership.all()].filter(({ id }) => id > after);
       const { rows, hasMore } = pageOf(members.map(listed), most);
       return result(encode([rows, hasMore]));
     },
@@ -93,19 +93,19 @@ export class ClusterMap implements Service<typeof CLUSTER> {
 
   constructor(tables: Tables, limits?: MemberLimits) {
     const changed = (index: number): void => this.#markChanged(index);
-    this.rows = tables.open('cluster', stringKey, FACTS_ROW);
+    this.#rows = tables.open('cluster', stringKey, FACTS_ROW);
     this.#zones = tables.open('cluster.zones', stringKey, ZONE_ROW);
-    this.membership = new Members(tables, changed, limits);
-    this.shards = new Placements(tables, changed);
+    this.#membership = new Members(tables, changed, limits);
+    this.#shards = new Placements(tables, changed);
   }
 
   restored(): void {
-    this.membership.restored();
+    this.#membership.restored();
   }
 
   /** Undefined until the cluster is founded. */
   get facts(): ClusterFacts | undefined {
-    return this.rows.get(ONLY);
+    return this.#rows.get(ONLY);
   }
 
   /**
@@ -125,49 +125,49 @@ export class ClusterMap implements Service<typeof CLUSTER> {
 
   /** The present members by id, including those that are leaving. */
   members(): IterableIterator<Member> {
-    return this.membership.current();
+    return this.#membership.current();
   }
 
   /** The member with that id, even if it was removed. */
   member(id: string): Member | undefined {
-    return this.membership.find(id);
+    return this.#membership.find(id);
   }
 
   /** Ids of all present and former members. */
   names(): string[] {
-    return [...this.membership.all()].map(({ id }) => id);
+    return [...this.#membership.all()].map(({ id }) => id);
   }
 
   /** Ids of former members. */
   removed(): string[] {
-    return [...this.membership.all()].filter(({ state }) => state === 'removed').map(({ id }) => id);
+    return [...this.#membership.all()].filter(({ state }) => state === 'removed').map(({ id }) => id);
   }
 
   /** Where that shard should be. */
   placement(group: string): Placement | undefined {
-    return this.shards.find(group);
+    return this.#shards.find(group);
   }
 
   /** Where all shards should be, by name. */
   placements(): IterableIterator<Placement> {
-    return this.shards.all();
+    return this.#shards.all();
   }
 
   housekeep(entry: Housekeeping, { index }: Position): boolean {
     switch (entry.kind) {
       case 'found':
-        this.found(entry, index);
+        this.#found(entry, index);
         return true;
       case 'place': {
         const mayTake = (id: string): boolean => this.member(id)?.state === 'member';
-        for (const move of entry.moves) this.shards.place(move, mayTake, index);
+        for (const move of entry.moves) this.#shards.place(move, mayTake, index);
         return true;
       }
       case 'settled':
-        for (const [group, epoch] of entry.shards) this.shards.settle(group, epoch, index);
+        for (const [group, epoch] of entry.shards) this.#shards.settle(group, epoch, index);
         return true;
       case 'gone':
-        for (const [id, since] of entry.members) if (!this.shards.wants(id)) this.#remove(id, since, index);
+        for (const [id, since] of entry.members) if (!this.#shards.wants(id)) this.#remove(id, since, index);
         return true;
       default:
         return false;
@@ -175,15 +175,15 @@ export class ClusterMap implements Service<typeof CLUSTER> {
   }
 
   holdings(): Holdings {
-    return this.membership.holdings();
+    return this.#membership.holdings();
   }
 
   #markChanged(index: number): void {
-    if (this.facts !== undefined) this.rows.put(ONLY, { ...this.facts, changed: index });
+    if (this.facts !== undefined) this.#rows.put(ONLY, { ...this.facts, changed: index });
   }
 
   #remove(id: string, since: number, index: number): void {
-    this.membership.remove(id, since, index);
+    this.#membership.remove(id, since, index);
     if (this.member(id)?.state === 'removed' && this.zoneOf(id) !== '') this.#zones.delete(id);
   }
 
@@ -203,21 +203,21 @@ export class ClusterMap implements Service<typeof CLUSTER> {
     if (facts === undefined) return refusal('NOT_FOUNDED');
     if (replicas < 1 || replicas > REPLICAS_MAX)
       return refusal('INVALID', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
-    if (replicas !== facts.copies) this.rows.put(ONLY, { ...facts, copies: replicas, changed: index });
+    if (replicas !== facts.copies) this.#rows.put(ONLY, { ...facts, copies: replicas, changed: index });
     return result(encode(facts.copies));
   }
 
-  private found({ cluster, shards, copies, members }: Housekeeping & { kind: 'found' }, index: number): void {
+  #found({ cluster, shards, copies, members }: Housekeeping & { kind: 'found' }, index: number): void {
     if (this.facts !== undefined || members.length === 0) return;
     if (shards === 0 || shards > LIMITS.shards_max || copies === 0) return;
-    this.membership.found(members, index);
+    this.#membership.found(members, index);
     const firstMembers = [...this.members()].map(({ id }) => id);
-    this.rows.put(ONLY, { cluster, shards, copies, firstMembers, changed: index });
-    this.shards.found(shards, firstMembers, index);
+    this.#rows.put(ONLY, { cluster, shards, copies, firstMembers, changed: index });
+    this.#shards.found(shards, firstMembers, index);
   }
 
   /** What a node has to know to take part, as of that index. If the reply is lost, the same one is given again later. */
-  private welcome({ cluster, shards, firstMembers }: ClusterFacts, index: number): unknown {
+  #welcome({ cluster, shards, firstMembers }: ClusterFacts, index: number): unknown {
     return [
       cluster,
       shards,

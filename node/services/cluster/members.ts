@@ -52,63 +52,63 @@ export const MEMBER_ROW: RowForm<string, Member> = {
 };
 
 export class Members {
-  private readonly rows: Table<string, Member>;
+  readonly #rows: Table<string, Member>;
   /** Derived from the rows: the present members. */
-  private readonly inForce: Index<string, Member> = makeIndex(compareStrings);
-  private readonly changed: (index: number) => void;
-  private readonly limits: MemberLimits;
+  readonly #inForce: Index<string, Member> = makeIndex(compareStrings);
+  readonly #changed: (index: number) => void;
+  readonly #limits: MemberLimits;
 
   /** `changed` is called with the index of each entry that changes a member. */
   constructor(tables: Tables, changed: (index: number) => void, limits: MemberLimits = MEMBER_LIMITS) {
-    this.rows = tables.open('cluster.members', stringKey, MEMBER_ROW);
-    this.changed = changed;
-    this.limits = limits;
+    this.#rows = tables.open('cluster.members', stringKey, MEMBER_ROW);
+    this.#changed = changed;
+    this.#limits = limits;
   }
 
   /** Rebuilds the index after the rows were read back. */
   restored(): void {
-    for (const [id, member] of this.rows.scan()) if (member.state !== 'removed') this.inForce.put(id, member);
+    for (const [id, member] of this.#rows.scan()) if (member.state !== 'removed') this.#inForce.put(id, member);
   }
 
   /** The member with that name, even if it was removed. */
   find(id: string): Member | undefined {
-    return this.rows.get(id);
+    return this.#rows.get(id);
   }
 
   /** The present members by id, including those that are leaving. */
   *current(): IterableIterator<Member> {
-    for (const [, member] of this.inForce.scan()) yield member;
+    for (const [, member] of this.#inForce.scan()) yield member;
   }
 
   /** All present and former members. */
   *all(): IterableIterator<Member> {
-    for (const [, member] of this.rows.scan()) yield member;
+    for (const [, member] of this.#rows.scan()) yield member;
   }
 
   /** Adds the first members to an empty cluster. */
   found(newcomers: readonly Newcomer[], index: number): void {
-    for (const newcomer of newcomers) this.admit(newcomer, index);
+    for (const newcomer of newcomers) this.#admit(newcomer, index);
   }
 
   /** Makes a node a member, keeps a leaving one, or changes its address. Returns a refusal, or undefined when it is done. */
   join(newcomer: Newcomer, index: number): Outcome | undefined {
     const [id, address] = newcomer;
-    const known = this.rows.get(id);
-    const refused = this.whyNot(newcomer, known);
+    const known = this.#rows.get(id);
+    const refused = this.#whyNot(newcomer, known);
     if (refused !== undefined) return refused;
-    if (known?.state !== 'member') this.admit(newcomer, index);
-    else if (known.address !== address) this.put({ ...known, address }, index);
+    if (known?.state !== 'member') this.#admit(newcomer, index);
+    else if (known.address !== address) this.#put({ ...known, address }, index);
     return undefined;
   }
 
   /** Records the new address of a member, even of a leaving one. The result is false for any other node. */
   move(newcomer: Newcomer, index: number): Outcome {
     const [id, address] = newcomer;
-    const known = this.rows.get(id);
+    const known = this.#rows.get(id);
     if (known === undefined || known.state === 'removed') return result(encode(false));
-    const refused = this.whyNot(newcomer, known);
+    const refused = this.#whyNot(newcomer, known);
     if (refused !== undefined) return refused;
-    if (known.address !== address) this.put({ ...known, address }, index);
+    if (known.address !== address) this.#put({ ...known, address }, index);
     return result(encode(true));
   }
 
@@ -117,33 +117,33 @@ export class Members {
    * not tell which nodes are up, and its replicas move away by changes of configuration, each of which needs a majority anyway.
    */
   leave(id: string, index: number): Outcome | undefined {
-    const known = this.rows.get(id);
+    const known = this.#rows.get(id);
     if (known === undefined)
       return refusal('UNKNOWN_NODE', `node ${id} has never been a member of this cluster`, { id });
     if (known.state !== 'member') return undefined;
     const others = [...this.current()].some((member) => member.state === 'member' && member.id !== id);
     if (!others) return refusal('LAST_MEMBER', `cannot remove ${id}: it is the last member of the cluster`, { id });
-    this.put({ ...known, state: 'leaving' }, index);
+    this.#put({ ...known, state: 'leaving' }, index);
     return undefined;
   }
 
   /** Removes a leaving member. `since` has to be the entry that made it a member. */
   remove(id: string, since: number, index: number): void {
-    const known = this.rows.get(id);
+    const known = this.#rows.get(id);
     if (known?.state === 'leaving' && known.since === since)
-      this.put({ ...known, address: '', state: 'removed' }, index);
+      this.#put({ ...known, address: '', state: 'removed' }, index);
   }
 
   holdings(): Holdings {
-    const { members_max, names_max } = this.limits;
+    const { members_max, names_max } = this.#limits;
     return {
-      members: { held: this.inForce.size, limit: members_max },
-      member_names: { held: this.rows.size, limit: names_max },
+      members: { held: this.#inForce.size, limit: members_max },
+      member_names: { held: this.#rows.size, limit: names_max },
     };
   }
 
-  private whyNot([id, address, incarnation]: Newcomer, known: Member | undefined): Outcome | undefined {
-    const { members_max, names_max } = this.limits;
+  #whyNot([id, address, incarnation]: Newcomer, known: Member | undefined): Outcome | undefined {
+    const { members_max, names_max } = this.#limits;
     if (!NODE_ID.test(id)) return refusal('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))
       return refusal('INVALID', 'a node address must have the form host:port');
@@ -155,21 +155,21 @@ export class Members {
         `the node ID ${id} belongs to another data directory, and IDs are never reused: choose another ID`,
         { id },
       );
-    if (known === undefined && this.rows.size >= names_max)
+    if (known === undefined && this.#rows.size >= names_max)
       return refusal('MEMBER_LIMIT', `node ID limit reached (${names_max} per cluster, including removed nodes)`);
-    if ((known === undefined || known.state === 'removed') && this.inForce.size >= members_max)
+    if ((known === undefined || known.state === 'removed') && this.#inForce.size >= members_max)
       return refusal('MEMBER_LIMIT', `member limit reached (${members_max} per cluster): remove a node first`);
     return undefined;
   }
 
-  private admit([id, address, incarnation]: Newcomer, index: number): void {
-    this.put({ id, address, incarnation, state: 'member', since: index }, index);
+  #admit([id, address, incarnation]: Newcomer, index: number): void {
+    this.#put({ id, address, incarnation, state: 'member', since: index }, index);
   }
 
-  private put(member: Member, index: number): void {
-    this.rows.put(member.id, member);
-    if (member.state === 'removed') this.inForce.delete(member.id);
-    else this.inForce.put(member.id, member);
-    this.changed(index);
+  #put(member: Member, index: number): void {
+    this.#rows.put(member.id, member);
+    if (member.state === 'removed') this.#inForce.delete(member.id);
+    else this.#inForce.put(member.id, member);
+    this.#changed(index);
   }
 }

@@ -35,23 +35,23 @@ export const PLACEMENT_ROW: RowForm<string, Placement> = {
 };
 
 export class Placements {
-  private readonly rows: Table<string, Placement>;
-  private readonly changed: (index: number) => void;
+  readonly #rows: Table<string, Placement>;
+  readonly #changed: (index: number) => void;
 
   /** `changed` is called with the index of each entry that changes a placement. */
   constructor(tables: Tables, changed: (index: number) => void) {
-    this.rows = tables.open('cluster.shards', stringKey, PLACEMENT_ROW);
-    this.changed = changed;
+    this.#rows = tables.open('cluster.shards', stringKey, PLACEMENT_ROW);
+    this.#changed = changed;
   }
 
   /** The placement of a shard; undefined when there is no such shard. */
   find(group: string): Placement | undefined {
-    return this.rows.get(group);
+    return this.#rows.get(group);
   }
 
   /** All placements, by the names of the shards. */
   *all(): IterableIterator<Placement> {
-    for (const [, placement] of this.rows.scan()) yield placement;
+    for (const [, placement] of this.#rows.scan()) yield placement;
   }
 
   /** True while some shard should have a replica on that node. */
@@ -62,12 +62,12 @@ export class Placements {
   /** Places all shards on the first members. */
   found(shards: number, replicas: readonly string[], index: number): void {
     for (const group of groupsOfShards(shards))
-      this.put({ group, replicas, leader: '', epoch: 1, settled: true }, index);
+      this.#put({ group, replicas, leader: '', epoch: 1, settled: true }, index);
   }
 
   /** Changes where a shard should be, if the move was planned for the present epoch. `mayTake`: true for nodes that may get a new replica. */
   place([group, epoch, nodes, leader]: Move, mayTake: (node: string) => boolean, index: number): void {
-    const now = this.rows.get(group);
+    const now = this.#rows.get(group);
     if (now?.epoch !== epoch) return;
     const replicas = [...new Set(nodes)].sort(compareStrings);
     const isKept = (node: string): boolean => now.replicas.includes(node);
@@ -75,17 +75,17 @@ export class Placements {
     if (leader !== '' && !replicas.includes(leader)) return;
     const stays = replicas.length === now.replicas.length && replicas.every(isKept);
     if (stays && leader === now.leader) return;
-    this.put({ group, replicas, leader, epoch: epoch + 1, settled: stays && now.settled }, index);
+    this.#put({ group, replicas, leader, epoch: epoch + 1, settled: stays && now.settled }, index);
   }
 
   /** The shard has the replicas that were wanted at that epoch. */
   settle(group: string, epoch: number, index: number): void {
-    const now = this.rows.get(group);
-    if (now?.epoch === epoch && !now.settled) this.put({ ...now, settled: true }, index);
+    const now = this.#rows.get(group);
+    if (now?.epoch === epoch && !now.settled) this.#put({ ...now, settled: true }, index);
   }
 
-  private put(placement: Placement, index: number): void {
-    this.rows.put(placement.group, placement);
-    this.changed(index);
+  #put(placement: Placement, index: number): void {
+    this.#rows.put(placement.group, placement);
+    this.#changed(index);
   }
 }

@@ -94,42 +94,42 @@ export interface CopyQuorum {
 
 export class Files implements Service<typeof FILES> {
   readonly declaration = FILES;
-  private readonly rows: Table<string, FileRow>;
+  readonly #rows: Table<string, FileRow>;
   /** `last` -> number of the last change. */
-  private readonly changes: Table<string, number>;
+  readonly #changes: Table<string, number>;
   /** What each node has reported, by its name. */
-  private readonly holders: Table<string, Holder>;
+  readonly #holders: Table<string, Holder>;
   /** By number of the version, of those that somebody has described. */
-  private readonly descriptions: Table<number, Description>;
+  readonly #descriptions: Table<number, Description>;
   // The following fields are derived from the rows.
   /** Number of each version -> path of its file. */
-  private readonly paths: Index<number, string> = makeIndex(compareNumbers);
+  readonly #paths: Index<number, string> = makeIndex(compareNumbers);
   /** (date at which it is forgotten, path) of each removed file. */
-  private readonly removed: Index<readonly [number, string], null> = makeIndex(BY_DATE);
-  private chunkCount = 0;
-  private readonly members: () => Iterable<Member>;
-  private readonly limits: FileLimits;
-  private readonly forgotten: Forgotten;
+  readonly #removed: Index<readonly [number, string], null> = makeIndex(BY_DATE);
+  #chunkCount = 0;
+  readonly #members: () => Iterable<Member>;
+  readonly #limits: FileLimits;
+  readonly #forgotten: Forgotten;
   readonly #replication: Replication;
   readonly handlers: Handlers<typeof FILES> = {
     'file.put': (argument, _command, at) => {
       const [, , , , , , , condition] = argument;
-      return this.put(argument, at, this.descriptionOf(expectedVersion(condition) ?? 0));
+      return this.#put(argument, at, this.#descriptionOf(expectedVersion(condition) ?? 0));
     },
-    'file.describe': ([argument, description], _command, at) => this.put(argument, at, description),
-    'file.remove': (argument, _command, at) => this.remove(argument, at),
-    'file.move': (argument, _command, at) => this.move(argument, at),
-    'file.revert': (argument, _command, at) => this.revert(argument, at),
-    'file.holds': (argument) => this.hear(argument),
-    'file.find': (argument, _asked, { date }) => result(encode(this.find(argument, date) ?? null)),
+    'file.describe': ([argument, description], _command, at) => this.#put(argument, at, description),
+    'file.remove': (argument, _command, at) => this.#remove(argument, at),
+    'file.move': (argument, _command, at) => this.#move(argument, at),
+    'file.revert': (argument, _command, at) => this.#revert(argument, at),
+    'file.holds': (argument) => this.#hear(argument),
+    'file.find': (argument, _asked, { date }) => result(encode(this.#find(argument, date) ?? null)),
     'file.look': (argument, _asked, { date }) => {
-      const found = this.find(argument, date);
+      const found = this.#find(argument, date);
       const [number] = found ?? [];
-      return result(encode(number === undefined ? null : [found, this.descriptionOf(number)]));
+      return result(encode(number === undefined ? null : [found, this.#descriptionOf(number)]));
     },
-    'file.list': (argument, _asked, { date }) => this.list(argument, date),
-    'file.list_scoped': ([patterns, argument], _asked, { date }) => this.list(argument, date, new Scope(patterns)),
-    'file.versions': (argument, _asked, { date }) => this.history(argument, date),
+    'file.list': (argument, _asked, { date }) => this.#list(argument, date),
+    'file.list_scoped': ([patterns, argument], _asked, { date }) => this.#list(argument, date, new Scope(patterns)),
+    'file.versions': (argument, _asked, { date }) => this.#history(argument, date),
   };
 
   /** `members`: the present members, including those that are leaving. */
@@ -142,19 +142,19 @@ export class Files implements Service<typeof FILES> {
   ) {
     this.#replication = replication;
     const since = 3;
-    this.rows = tables.open('files', stringKey, FILE_ROW);
-    this.changes = tables.open('files.changes', stringKey, { ...numberRow, since });
-    this.holders = tables.open('files.holders', stringKey, HOLDER_ROW);
-    this.descriptions = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
-    this.members = members;
-    this.limits = limits;
-    this.forgotten = forgotten;
+    this.#rows = tables.open('files', stringKey, FILE_ROW);
+    this.#changes = tables.open('files.changes', stringKey, { ...numberRow, since });
+    this.#holders = tables.open('files.holders', stringKey, HOLDER_ROW);
+    this.#descriptions = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
+    this.#members = members;
+    this.#limits = limits;
+    this.#forgotten = forgotten;
   }
 
   restored(): void {
-    for (const [path, { versions, removed, removedAt }] of this.rows.scan()) {
-      for (const version of versions) this.remember(path, version);
-      if (removed > 0) this.removed.put([removedAt + this.limits.removed_ms, path], null);
+    for (const [path, { versions, removed, removedAt }] of this.#rows.scan()) {
+      for (const version of versions) this.#remember(path, version);
+      if (removed > 0) this.#removed.put([removedAt + this.#limits.removed_ms, path], null);
     }
   }
 
@@ -162,17 +162,17 @@ export class Files implements Service<typeof FILES> {
 
   /** Chunks of all versions. A chunk that several versions have counts several times. */
   get chunks(): number {
-    return this.chunkCount;
+    return this.#chunkCount;
   }
 
   /** Number of the last change. */
   get last(): number {
-    return this.changes.get(LAST) ?? 0;
+    return this.#changes.get(LAST) ?? 0;
   }
 
   /** The stored versions with greater numbers than that, oldest first. */
   *behind(number: number): IterableIterator<Version> {
-    for (const [next] of this.paths.scan(number + 1)) {
+    for (const [next] of this.#paths.scan(number + 1)) {
       const version = this.version(next);
       if (version !== undefined) yield version;
     }
@@ -180,33 +180,33 @@ export class Files implements Service<typeof FILES> {
 
   /** The version with that number, if it is still stored. */
   version(number: number): Version | undefined {
-    return this.rows.get(this.paths.get(number) ?? '')?.versions.find((one) => one.number === number);
+    return this.#rows.get(this.#paths.get(number) ?? '')?.versions.find((one) => one.number === number);
   }
 
   /** The next file behind that path, including files that were removed lately. */
   fileAfter(after: string): [path: string, file: FileRow] | undefined {
-    for (const [path, file] of this.rows.scan(after)) if (path !== after) return [path, file];
+    for (const [path, file] of this.#rows.scan(after)) if (path !== after) return [path, file];
     return undefined;
   }
 
   /** The newest version of a file; undefined when there is none. */
   newest(path: string): Version | undefined {
-    return this.present(path)?.versions[0];
+    return this.#present(path)?.versions[0];
   }
 
   /** The stored versions of a file, also of one that was removed lately; undefined when there is none. */
   versionsOf(path: string): readonly Version[] | undefined {
-    return this.rows.get(path)?.versions;
+    return this.#rows.get(path)?.versions;
   }
 
   /** What the node has reported last about its bytes. */
   holder(node: string): Holder | undefined {
-    return this.holders.get(node);
+    return this.#holders.get(node);
   }
 
   /** True when the node has reported that it has all bytes of the version. */
   has(node: string, { number, nodes }: Version): boolean {
-    const holder = this.holders.get(node);
+    const holder = this.#holders.get(node);
     if (holder !== undefined && number <= holder.upTo) return !holder.missing.has(number);
     return nodes.split(' ').includes(node);
   }
@@ -214,7 +214,7 @@ export class Files implements Service<typeof FILES> {
   /** The members that have reported to have all bytes of a version. */
   nodesWith(version: Version): string[] {
     const nodes: string[] = [];
-    for (const { id } of this.members()) if (this.has(id, version)) nodes.push(id);
+    for (const { id } of this.#members()) if (this.has(id, version)) nodes.push(id);
     return nodes;
   }
 
@@ -231,41 +231,41 @@ export class Files implements Service<typeof FILES> {
     const files: RecentFile[] = [];
     const { last } = this;
     for (let number = last; number > Math.max(0, last - RECENT_CHANGES) && files.length < RECENT_MAX; number--) {
-      const path = this.paths.get(number);
+      const path = this.#paths.get(number);
       const newest = path === undefined ? undefined : this.newest(path);
       if (path === undefined || newest?.number !== number) continue;
       const on = this.nodesWith(newest);
-      files.push({ path, version: number, size: newest.size, on, missing: this.without(on) });
+      files.push({ path, version: number, size: newest.size, on, missing: this.#without(on) });
     }
     return files;
   }
 
   // ---- commands
 
-  private put(argument: ArgumentOf<'file.put'>, at: Position, description: Description): Outcome {
+  #put(argument: ArgumentOf<'file.put'>, at: Position, description: Description): Outcome {
     const [path, root, size, sha256, hashState, staged_at, nodes, condition] = argument;
-    const refused = this.whyNot(path, condition);
+    const refused = this.#whyNot(path, condition);
     if (refused !== undefined) return refused;
     if (size > FILES.limits.file_bytes_max.value)
       return refusal('TOO_BIG', `${path} is too large: ${size} bytes (maximum: ${FILES.limits.file_bytes_max.value})`);
     const isLong = size > CHUNK_BYTES;
     if (isLong && sha256 === null)
       return bad('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
-    if (staged_at > at.time || at.time - staged_at > this.limits.staged_ms)
+    if (staged_at > at.time || at.time - staged_at > this.#limits.staged_ms)
       return refusal('RESTAGE', `the upload of ${path} expired before it was committed: upload the file again`);
-    const present = [...this.members()].filter(({ state }) => state === 'member').map(({ id }) => id);
+    const present = [...this.#members()].filter(({ state }) => state === 'member').map(({ id }) => id);
     const staged = present.filter((id) => nodes.includes(id));
     if (!this.quorumOf(present).isMetBy(staged))
       return refusal(
         'RESTAGE',
         `the contents of ${path} are on only ${staged.length} of ${present.length} members: upload the file again`,
       );
-    const { described_max } = this.limits;
-    if (isSaid(description) && this.descriptions.size >= described_max)
+    const { described_max } = this.#limits;
+    if (isSaid(description) && this.#descriptions.size >= described_max)
       return refusal('FILE_LIMIT', `limit reached: at most ${described_max} file versions can have a description`);
-    const number = this.next();
-    this.describe(number, description);
-    return this.write(path, {
+    const number = this.#next();
+    this.#describe(number, description);
+    return this.#write(path, {
       number,
       size,
       date: at.date,
@@ -276,57 +276,57 @@ export class Files implements Service<typeof FILES> {
     });
   }
 
-  private remove([path, condition]: ArgumentOf<'file.remove'>, at: Position): Outcome {
-    const row = this.present(path);
+  #remove([path, condition]: ArgumentOf<'file.remove'>, at: Position): Outcome {
+    const row = this.#present(path);
     if (row === undefined) return noSuchFile(path);
-    return this.conflict(path, condition) ?? versionResult(this.bury(path, row, at));
+    return this.#conflict(path, condition) ?? versionResult(this.#bury(path, row, at));
   }
 
-  private move([from, to, condition]: ArgumentOf<'file.move'>, at: Position): Outcome {
-    const row = this.present(from);
+  #move([from, to, condition]: ArgumentOf<'file.move'>, at: Position): Outcome {
+    const row = this.#present(from);
     const [newest] = row?.versions ?? [];
     if (row === undefined || newest === undefined) return noSuchFile(from);
     if (from === to) return bad(`cannot move ${from} to the same path`);
-    const refused = this.whyNot(to, condition);
+    const refused = this.#whyNot(to, condition);
     if (refused !== undefined) return refused;
-    this.bury(from, row, at);
-    return this.write(to, this.again(newest, at));
+    this.#bury(from, row, at);
+    return this.#write(to, this.#again(newest, at));
   }
 
-  private revert([path, number]: ArgumentOf<'file.revert'>, at: Position): Outcome {
-    const row = this.rows.get(path);
+  #revert([path, number]: ArgumentOf<'file.revert'>, at: Position): Outcome {
+    const row = this.#rows.get(path);
     const wanted = row?.versions.find((one) => one.number === number);
     if (wanted === undefined)
       return refusal('NO_SUCH_FILE', `version ${number} of ${path} does not exist or is no longer retained`, {
         path,
         number,
       });
-    return this.write(path, this.again(wanted, at));
+    return this.#write(path, this.#again(wanted, at));
   }
 
-  private hear([node, upTo, missing]: ArgumentOf<'file.holds'>): Outcome {
-    const members = new Set([...this.members()].map(({ id }) => id));
-    for (const [id] of [...this.holders.scan()]) if (!members.has(id)) this.holders.delete(id);
+  #hear([node, upTo, missing]: ArgumentOf<'file.holds'>): Outcome {
+    const members = new Set([...this.#members()].map(({ id }) => id));
+    for (const [id] of [...this.#holders.scan()]) if (!members.has(id)) this.#holders.delete(id);
     if (!members.has(node) || upTo > this.last) return result(FALSE_VALUE);
-    this.holders.put(node, { upTo, missing: new Set(missing) });
+    this.#holders.put(node, { upTo, missing: new Set(missing) });
     return result(TRUE_VALUE);
   }
 
   /** Why nothing can be written to that path; undefined when it is possible. */
-  private whyNot(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
+  #whyNot(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
     const problem = pathProblem(path);
     if (problem !== undefined) return refusal('BAD_PATH', `${path} ${problem}`, { path });
-    const conflict = this.conflict(path, condition);
+    const conflict = this.#conflict(path, condition);
     if (conflict !== undefined) return conflict;
-    const { files_max } = this.limits;
-    if (this.rows.size < files_max || this.rows.get(path) !== undefined) return undefined;
+    const { files_max } = this.#limits;
+    if (this.#rows.size < files_max || this.#rows.get(path) !== undefined) return undefined;
     return refusal(
       'FILE_LIMIT',
       `file limit reached (${files_max} per cluster): delete files that are no longer needed`,
     );
   }
 
-  private conflict(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
+  #conflict(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
     const now = this.newest(path)?.number ?? 0;
     if ((expectedVersion(condition) ?? now) === now) return undefined;
     const message =
@@ -336,88 +336,88 @@ export class Files implements Service<typeof FILES> {
     return refusal('CONFLICT', message, { version: now });
   }
 
-  private write(path: string, newest: Version): Outcome {
-    const before = this.rows.get(path);
-    const { versions_max, removed_ms } = this.limits;
+  #write(path: string, newest: Version): Outcome {
+    const before = this.#rows.get(path);
+    const { versions_max, removed_ms } = this.#limits;
     const versions = [newest, ...(before?.versions ?? [])];
     const gone = versions.splice(versions_max);
-    if (before !== undefined && before.removed > 0) this.removed.delete([before.removedAt + removed_ms, path]);
-    this.rows.put(path, { versions, removed: 0, removedAt: 0 });
-    this.remember(path, newest);
-    this.forget(gone);
+    if (before !== undefined && before.removed > 0) this.#removed.delete([before.removedAt + removed_ms, path]);
+    this.#rows.put(path, { versions, removed: 0, removedAt: 0 });
+    this.#remember(path, newest);
+    this.#forget(gone);
     return versionResult(newest.number);
   }
 
   /** Removes a file; its versions can still be read for a while. Returns the number of the removal. */
-  private bury(path: string, row: FileRow, { date }: Position): number {
-    const removed = this.next();
-    this.rows.put(path, { ...row, removed, removedAt: date });
-    this.removed.put([date + this.limits.removed_ms, path], null);
+  #bury(path: string, row: FileRow, { date }: Position): number {
+    const removed = this.#next();
+    this.#rows.put(path, { ...row, removed, removedAt: date });
+    this.#removed.put([date + this.#limits.removed_ms, path], null);
     return removed;
   }
 
   /** A new version with the same bytes. */
-  private again(one: Version, { date }: Position): Version {
-    const number = this.next();
-    this.describe(number, this.descriptionOf(one.number));
+  #again(one: Version, { date }: Position): Version {
+    const number = this.#next();
+    this.#describe(number, this.#descriptionOf(one.number));
     return { ...one, number, date, nodes: this.nodesWith(one).join(' ') };
   }
 
-  private descriptionOf(number: number): Description {
-    return this.descriptions.size === 0 ? NOT_DESCRIBED : (this.descriptions.get(number) ?? NOT_DESCRIBED);
+  #descriptionOf(number: number): Description {
+    return this.#descriptions.size === 0 ? NOT_DESCRIBED : (this.#descriptions.get(number) ?? NOT_DESCRIBED);
   }
 
-  private describe(number: number, description: Description): void {
-    if (isSaid(description)) this.descriptions.put(number, description);
+  #describe(number: number, description: Description): void {
+    if (isSaid(description)) this.#descriptions.put(number, description);
   }
 
-  private remember(path: string, { number, size }: Version): void {
-    this.paths.put(number, path);
-    this.chunkCount += chunksOf(size);
+  #remember(path: string, { number, size }: Version): void {
+    this.#paths.put(number, path);
+    this.#chunkCount += chunksOf(size);
   }
 
-  private forget(versions: readonly Version[]): void {
+  #forget(versions: readonly Version[]): void {
     for (const one of versions) {
-      this.paths.delete(one.number);
-      if (this.descriptions.size > 0) this.descriptions.delete(one.number);
-      this.chunkCount -= chunksOf(one.size);
-      this.forgotten(one);
+      this.#paths.delete(one.number);
+      if (this.#descriptions.size > 0) this.#descriptions.delete(one.number);
+      this.#chunkCount -= chunksOf(one.size);
+      this.#forgotten(one);
     }
   }
 
-  private next(): number {
+  #next(): number {
     const number = this.last + 1;
-    this.changes.put(LAST, number);
+    this.#changes.put(LAST, number);
     return number;
   }
 
-  private present(path: string): FileRow | undefined {
-    const row = this.rows.get(path);
+  #present(path: string): FileRow | undefined {
+    const row = this.#rows.get(path);
     return row === undefined || row.removed > 0 ? undefined : row;
   }
 
   // ---- reads
 
-  private find([path, number]: ArgumentOf<'file.find'>, now: number): NonNullable<ResultOf<'file.find'>> | undefined {
-    const row = number === 0 ? this.present(path) : this.rows.get(path);
+  #find([path, number]: ArgumentOf<'file.find'>, now: number): NonNullable<ResultOf<'file.find'>> | undefined {
+    const row = number === 0 ? this.#present(path) : this.#rows.get(path);
     const found = number === 0 ? row?.versions[0] : row?.versions.find((one) => one.number === number);
     if (found === undefined) return undefined;
     const { size, root, hashState } = found;
     const nodes = this.nodesWith(found);
     const state = hashState === '' ? null : hashBytes(hashState);
     const age_ms = ageOf(found.date, now);
-    return [found.number, hashBytes(root), size, sha256Of(found), state, age_ms, nodes, this.without(nodes)];
+    return [found.number, hashBytes(root), size, sha256Of(found), state, age_ms, nodes, this.#without(nodes)];
   }
 
   /** The members that are not among `nodes`. */
-  private without(nodes: readonly string[]): string[] {
-    return [...this.members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
+  #without(nodes: readonly string[]): string[] {
+    return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
 
-  private list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = Scope.ALL): Outcome {
+  #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = Scope.ALL): Outcome {
     const page = new Page(Math.min(limit, FILES.limits.files_per_list_max.value));
     let bytes = 0;
-    for (const [path, { versions, removed }] of scope.rows((from) => this.rows.scan(from), prefix, after)) {
+    for (const [path, { versions, removed }] of scope.rows((from) => this.#rows.scan(from), prefix, after)) {
       if (page.isFull || bytes > LIST_BYTES_MAX) break;
       const [newest] = versions;
       if (removed > 0 || newest === undefined) continue;
@@ -428,8 +428,8 @@ export class Files implements Service<typeof FILES> {
     return result(encode(page.rows));
   }
 
-  private history([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
-    const { versions, removed, removedAt } = this.rows.get(path) ?? { versions: [], removed: 0, removedAt: 0 };
+  #history([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
+    const { versions, removed, removedAt } = this.#rows.get(path) ?? { versions: [], removed: 0, removedAt: 0 };
     const rows: unknown[] = versions.map((one) => [one.number, one.size, sha256Of(one), ageOf(one.date, now)]);
     if (removed > 0) rows.unshift([removed, 0, null, ageOf(removedAt, now)]);
     return result(encode(rows));
@@ -439,28 +439,28 @@ export class Files implements Service<typeof FILES> {
 
   advance({ date }: Position): void {
     for (let i = 0; i < FORGOTTEN_MAX; i++) {
-      const [next] = this.removed.first() ?? [];
+      const [next] = this.#removed.first() ?? [];
       if (next === undefined) return;
       const [due, path] = next;
       if (due > date) return;
-      this.removed.delete(next);
-      const versions = this.rows.get(path)?.versions ?? [];
-      this.rows.delete(path);
-      this.forget(versions);
+      this.#removed.delete(next);
+      const versions = this.#rows.get(path)?.versions ?? [];
+      this.#rows.delete(path);
+      this.#forget(versions);
     }
   }
 
   /** Nodes date the bytes that they are sent by the last entry. Without entries for a long time, new bytes would look old. */
   get quiet_ms(): number {
-    return this.limits.staged_ms * QUIET_SHARE;
+    return this.#limits.staged_ms * QUIET_SHARE;
   }
 
   dateDeadline(): number {
-    return earliest(this.removed);
+    return earliest(this.#removed);
   }
 
   holdings(): Holdings {
-    return { files: { held: this.rows.size, limit: this.limits.files_max } };
+    return { files: { held: this.#rows.size, limit: this.#limits.files_max } };
   }
 }
 

@@ -25,18 +25,18 @@ import { writeGrant } from './wire.js';
 const VICTIMS_MAX = 16;
 
 export class Asking {
-  private readonly state: LockState;
-  private readonly granting: Granting;
-  private readonly refusals: Refusals;
-  private readonly counts: LockCounts;
-  private readonly limits: LockLimits;
+  readonly #state: LockState;
+  readonly #granting: Granting;
+  readonly #refusals: Refusals;
+  readonly #counts: LockCounts;
+  readonly #limits: LockLimits;
 
   constructor(granting: Granting, refusals: Refusals, counts: LockCounts, limits: LockLimits) {
-    this.state = granting.state;
-    this.granting = granting;
-    this.refusals = refusals;
-    this.counts = counts;
-    this.limits = limits;
+    this.#state = granting.state;
+    this.#granting = granting;
+    this.#refusals = refusals;
+    this.#counts = counts;
+    this.#limits = limits;
   }
 
   /** `lock.acquire`: grants all of the locks or none; at once, or later if the command may wait. */
@@ -45,14 +45,14 @@ export class Asking {
     const { index } = now.at;
     const wrong = wrongIn(locks);
     if (wrong !== undefined) return refusal('INVALID', wrong);
-    const owner = this.state.owner(command.session, number, index);
+    const owner = this.#state.owner(command.session, number, index);
     const request = requestOf(command, owner, wait_ms, now, { form: 'acquire', hold_ms, delay_ms, note });
     for (const [name, mode] of locks) {
-      const lock = this.state.lock(name, index);
+      const lock = this.#state.lock(name, index);
       const hold = holdOf(lock, owner);
-      if (hold !== undefined && hold.count >= this.limits.reentrancy_max) {
+      if (hold !== undefined && hold.count >= this.#limits.reentrancy_max) {
         const details = { lock: name, count: hold.count };
-        return this.refuse(
+        return this.#refuse(
           request,
           refusal(
             'REENTRANCY_LIMIT',
@@ -64,7 +64,7 @@ export class Asking {
       // `wrongIn` has checked the mode.
       add(request, lock, mode as Mode, hold?.mode);
     }
-    return this.ask(request, birth, wait_ms, now);
+    return this.#ask(request, birth, wait_ms, now);
   }
 
   /** `lock.convert`: a weaker mode at once; a stronger one at once, or later if the command may wait. */
@@ -72,74 +72,73 @@ export class Asking {
     const [number, name, mode, wait_ms, birth] = argument;
     const { index } = now.at;
     if (!isMode(mode)) return refusal('INVALID', MODE_RULE);
-    const owner = this.state.owner(command.session, number, index);
-    const lock = this.state.lock(name, index);
+    const owner = this.#state.owner(command.session, number, index);
+    const lock = this.#state.lock(name, index);
     const hold = holdOf(lock, owner);
-    if (hold === undefined) return this.refusals.notHolder(name);
+    if (hold === undefined) return this.#refusals.notHolder(name);
     if (hold.mode > mode) {
       // The lock was granted in this very entry: its token cannot rise again, and the owner cannot know yet that it holds the lock.
-      if (lock.token === index) return this.refusals.notHolder(name);
-      this.granting.weaken(hold, mode, now);
-      this.granting.serve(now);
+      if (lock.token === index) return this.#refusals.notHolder(name);
+      this.#granting.weaken(hold, mode, now);
+      this.#granting.serve(now);
     }
     if (hold.mode === mode) return result(writeGrant(lock, mode));
     const request = requestOf(command, owner, wait_ms, now, CONVERSION);
     add(request, lock, mode, hold.mode);
-    return this.ask(request, birth, wait_ms, now);
+    return this.#ask(request, birth, wait_ms, now);
   }
 
-  private ask(request: Request, birth: number, wait_ms: number, now: Moment): Outcome {
-    const limit = this.overLimit(request);
-    if (limit !== undefined) return this.refuse(request, limit);
+  #ask(request: Request, birth: number, wait_ms: number, now: Moment): Outcome {
+    const limit = this.#overLimit(request);
+    if (limit !== undefined) return this.#refuse(request, limit);
     const { owner } = request;
-    if (this.granting.mayHave(request)) {
-      if (birth > 0) this.state.age(owner, birth);
-      const outcome = this.granting.grant(request, now);
-      this.counts.acquired(request, 'granted');
+    if (this.#granting.mayHave(request)) {
+      if (birth > 0) this.#state.age(owner, birth);
+      const outcome = this.#granting.grant(request, now);
+      this.#counts.acquired(request, 'granted');
       // A conversion overtakes waiting requests. So other requests of this owner may have become part of a deadlock.
-      if (owner.requests.length > 0) this.breakCircles(owner, now);
+      if (owner.requests.length > 0) this.#breakCircles(owner, now);
       return outcome;
     }
     const upgrade = secondUpgrade(request);
-    if (upgrade !== undefined) return this.refuse(request, this.refusals.upgrade(...upgrade), 'deadlock');
+    if (upgrade !== undefined) return this.#refuse(request, this.#refusals.upgrade(...upgrade), 'deadlock');
     const { time } = now.at;
-    if (wait_ms === 0) return this.refuse(request, this.refusals.wouldBlock(request, time), 'would_block');
-    const full = this.overWaits(request, now);
-    if (full !== undefined) return this.refuse(request, full);
-    if (birth > 0) this.state.age(owner, birth);
-    return this.granting.wait(request, () => this.breakCircles(owner, now));
+    if (wait_ms === 0) return this.#refuse(request, this.#refusals.wouldBlock(request, time), 'would_block');
+    const full = this.#overWaits(request, now);
+    if (full !== undefined) return this.#refuse(request, full);
+    if (birth > 0) this.#state.age(owner, birth);
+    return this.#granting.wait(request, () => this.#breakCircles(owner, now));
   }
 
-  private refuse(request: Request, outcome: Outcome, as: AcquireResult = 'refused'): Outcome {
-    if (as === 'deadlock') this.counts.deadlocks++;
-    this.counts.acquired(request, as);
+  #refuse(request: Request, outcome: Outcome, as: AcquireResult = 'refused'): Outcome {
+    if (as === 'deadlock') this.#counts.deadlocks++;
+    this.#counts.acquired(request, as);
     return outcome;
   }
 
   /** While the owner is part of a deadlock, fails the youngest request in it. */
-  private breakCircles(owner: Owner, now: Moment): void {
+  #breakCircles(owner: Owner, now: Moment): void {
     for (let broken = 0; owner.requests.length > 0; broken++) {
-      const cycle = findCycle(owner, () => this.counts.searched++);
+      const cycle = findCycle(owner, () => this.#counts.searched++);
       if (cycle === undefined) return;
       // All new cycles pass through the owner, so failing its requests ends them all without further searches.
       const givesUp = broken === VICTIMS_MAX && now.at.rules >= RULES_V4;
       const victims = givesUp ? [...owner.requests] : [cycle.victim];
-      const outcome = this.refusals.deadlock({
+      const outcome = this.#refusals.deadlock({
         edges: cycle.edges,
         victim: givesUp ? requestIn(cycle, owner) : cycle.victim,
       });
       for (const victim of victims) {
-        this.counts.deadlocks++;
-        this.counts.acquired(victim, 'deadlock');
-        this.granting.fail(victim, outcome, now);
+        this.#counts.deadlocks++;
+        this.#counts.acquired(victim, 'deadlock');
+        this.#granting.fail(victim, outcome, now);
       }
-      this.granting.serve(now);
+      this.#granting.serve(now);
     }
   }
 
-  private overLimit({ session, items }: Request): Outcome | undefined {
-    const { state } = this;
-    const { locks_max, lock_holds_max, session_holds_max } = this.limits;
+  #overLimit({ session, items }: Request): Outcome | undefined {
+    const { locks_max, lock_holds_max, session_holds_max } = this.#limits;
     let added = 0;
     let made = 0;
     for (const { lock, covered } of items) {
@@ -148,20 +147,21 @@ export class Asking {
       if (isUnknown(lock)) made++;
     }
     if (added === 0) return undefined;
-    if (made > 0 && state.locks.size + made > locks_max) return limit(`lock limit reached (${locks_max} per cluster)`);
-    if (state.claimed + added > lock_holds_max)
+    if (made > 0 && this.#state.locks.size + made > locks_max)
+      return limit(`lock limit reached (${locks_max} per cluster)`);
+    if (this.#state.claimed + added > lock_holds_max)
       return limit(`limit of lock holds and waits reached (${lock_holds_max} per cluster)`);
-    if (state.claimedBy(session) + added > session_holds_max)
+    if (this.#state.claimedBy(session) + added > session_holds_max)
       return limit(
         `limit of lock holds and waits reached (${session_holds_max} per session): release some locks first`,
       );
     return undefined;
   }
 
-  private overWaits({ session, items }: Request, { effects }: Moment): Outcome | undefined {
-    const { lock_waiters_max, lock_queue_max } = this.limits;
+  #overWaits({ session, items }: Request, { effects }: Moment): Outcome | undefined {
+    const { lock_waiters_max, lock_queue_max } = this.#limits;
     if (!effects.mayWait(session)) return TOO_MANY_PENDING;
-    if (this.state.requests.size >= lock_waiters_max)
+    if (this.#state.requests.size >= lock_waiters_max)
       return refusal('WAIT_LIMIT', 'too many commands are waiting for locks');
     const full = items.find(({ lock }) => (lock.queue?.size ?? 0) >= lock_queue_max);
     return (

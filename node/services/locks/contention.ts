@@ -20,11 +20,11 @@ export interface Contended {
  * over.
  */
 export class Contention {
-  private readonly rows = new Map<string, { waits: number; wait_ms: number }>();
+  readonly #rows = new Map<string, { waits: number; wait_ms: number }>();
 
   /** A request has waited for the lock for that time. */
   waited(lock: string, ms: number): void {
-    const row = this.rows.get(lock) ?? this.add(lock);
+    const row = this.#rows.get(lock) ?? this.#add(lock);
     row.waits++;
     row.wait_ms += ms;
   }
@@ -37,17 +37,17 @@ export class Contention {
   }
 
   #all(): Contended[] {
-    return [...this.rows].map(([lock, { waits, wait_ms }]) => ({ lock, waits, wait_ms }));
+    return [...this.#rows].map(([lock, { waits, wait_ms }]) => ({ lock, waits, wait_ms }));
   }
 
-  private add(lock: string): { waits: number; wait_ms: number } {
+  #add(lock: string): { waits: number; wait_ms: number } {
     let row = { waits: 0, wait_ms: 0 };
-    if (this.rows.size >= NAMES_MAX) {
+    if (this.#rows.size >= NAMES_MAX) {
       const { lock: least } = this.#all().reduce((a, b) => (b.wait_ms < a.wait_ms ? b : a));
-      row = this.rows.get(least) ?? row;
-      this.rows.delete(least);
+      row = this.#rows.get(least) ?? row;
+      this.#rows.delete(least);
     }
-    this.rows.set(lock, row);
+    this.#rows.set(lock, row);
     return row;
   }
 }

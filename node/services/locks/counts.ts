@@ -36,18 +36,18 @@ export class LockCounts {
   /** Durations of holds, however they ended. */
   readonly holds = new Histogram(1000);
   readonly contention = new Contention();
-  private readonly acquires = new Map<AcquireResult, Record<Mode, number>>(
+  readonly #acquires = new Map<AcquireResult, Record<Mode, number>>(
     ACQUIRE_RESULTS.map((result) => [result, { 1: 0, 2: 0, 3: 0 }]),
   );
 
   /** Locks that were requested in that mode, with that result. */
   acquiresIn(mode: Mode, result: AcquireResult): number {
-    return this.acquires.get(result)?.[mode] ?? 0;
+    return this.#acquires.get(result)?.[mode] ?? 0;
   }
 
   /** Counts a result once for each lock of the request. */
   acquired({ items }: Request, result: AcquireResult): void {
-    const byMode = this.acquires.get(result);
+    const byMode = this.#acquires.get(result);
     if (byMode !== undefined) for (const { mode } of items) byMode[mode]++;
   }
 

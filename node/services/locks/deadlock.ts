@@ -91,18 +91,18 @@ function* search(start: Owner, edgesOf: EdgesOf, far: (edge: Edge) => Owner): Ge
 
 /** What a search has looked at already for each lock. */
 class Seen {
-  private readonly holders = new Set<Lock>();
-  private readonly lines = new Map<Lock, Record<Mode, number>>();
+  readonly #holders = new Set<Lock>();
+  readonly #lines = new Map<Lock, Record<Mode, number>>();
 
   /** True on the first call for a lock: its holders have not been looked at. */
   isFirst(lock: Lock): boolean {
-    const { size } = this.holders;
-    return this.holders.add(lock).size > size;
+    const { size } = this.#holders;
+    return this.#holders.add(lock).size > size;
   }
 
   /** Returns how many items of one mode were looked at, from one end of the lock's queue, and notes that `count` of them are now. */
   inLine(lock: Lock, mode: Mode, count: number): number {
-    const counts = getOrInsert(this.lines, lock, () => ({ 1: 0, 2: 0, 3: 0 }));
+    const counts = getOrInsert(this.#lines, lock, () => ({ 1: 0, 2: 0, 3: 0 }));
     const before = counts[mode];
     counts[mode] = Math.max(before, count);
     return before;

@@ -17,18 +17,18 @@ export interface Moment {
 /** Grants and ends holds for all parts of the service. */
 export class Granting {
   readonly state: LockState;
-  private readonly counts: LockCounts;
-  private readonly refusals: Refusals;
+  readonly #counts: LockCounts;
+  readonly #refusals: Refusals;
   /** Locks whose queues have to be looked at, because a hold has ended or a request has left. */
-  private touched: Lock[] = [];
+  #touched: Lock[] = [];
   /** The request of the current command once it is in its queues, and its outcome. */
-  private current: Request | undefined;
-  private outcome: Outcome = PENDING;
+  #current: Request | undefined;
+  #outcome: Outcome = PENDING;
 
   constructor(state: LockState, counts: LockCounts, refusals: Refusals) {
     this.state = state;
-    this.counts = counts;
-    this.refusals = refusals;
+    this.#counts = counts;
+    this.#refusals = refusals;
   }
 
   /** True when the owner can have all locks of the request now. */
@@ -39,7 +39,7 @@ export class Granting {
 
   /** Grants all locks of a request. Returns the answer to its command. */
   grant(request: Request, { at }: Moment): Outcome {
-    for (const item of request.items) this.give(item, at);
+    for (const item of request.items) this.#give(item, at);
     const [first] = request.items;
     if (request.form === 'convert' && first !== undefined) return result(writeGrant(first.lock, modeHeld(first)));
     return result(writeGrants(request.items, modeHeld));
@@ -51,24 +51,24 @@ export class Granting {
    */
   wait(request: Request, settle: () => void): Outcome {
     this.state.enqueue(request);
-    this.current = request;
-    this.outcome = PENDING;
+    this.#current = request;
+    this.#outcome = PENDING;
     settle();
-    this.current = undefined;
-    return this.outcome;
+    this.#current = undefined;
+    return this.#outcome;
   }
 
   /** Removes a request from its queues, and answers it with that outcome. */
   fail(request: Request, outcome: Outcome, now: Moment): void {
     this.leave(request, now.at.time);
-    this.tell(request, outcome, now);
+    this.#tell(request, outcome, now);
   }
 
   /** Removes a request from its queues. */
   leave(request: Request, time: number): void {
     this.state.dequeue(request);
-    this.counts.waited(request, time);
-    for (const { lock } of request.items) this.touch(lock);
+    this.#counts.waited(request, time);
+    for (const { lock } of request.items) this.#touch(lock);
   }
 
   /**
@@ -83,13 +83,13 @@ export class Granting {
     const { index, time } = now.at;
     const fresh = lock.token === index;
     this.state.unhold(hold);
-    this.counts.held(hold, time);
+    this.#counts.held(hold, time);
     if (fresh) this.state.delay(lock, Math.max(lock.delayUntil, time + 1));
     else if (hold.mode === EXCLUSIVE) this.state.renew(lock, index);
-    this.touch(lock);
+    this.#touch(lock);
     for (const request of owner.requests) {
       if (request.items.some((item) => item.lock === lock && (item.covered || isConversion(item))))
-        this.fail(request, this.refusals.notHolder(lock.name), now);
+        this.fail(request, this.#refusals.notHolder(lock.name), now);
     }
   }
 
@@ -99,84 +99,84 @@ export class Granting {
     const left = hold.mode === EXCLUSIVE;
     this.state.convert(hold, mode);
     if (left) this.state.renew(lock, now.at.index);
-    this.touch(lock);
+    this.#touch(lock);
     for (const request of owner.requests) {
       if (request.items.some((item) => item.lock === lock && item.covered && item.mode > mode))
-        this.fail(request, this.refusals.notHolder(lock.name), now);
+        this.fail(request, this.#refusals.notHolder(lock.name), now);
     }
   }
 
   /** The delay of a lock is over. */
   undelay(lock: Lock): void {
     this.state.delay(lock, 0);
-    this.touch(lock);
+    this.#touch(lock);
   }
 
   /** Serves the queues of all locks where a hold has ended or a request has left. Called after each event. */
   serve(now: Moment): void {
-    if (this.touched.length === 0) return;
+    if (this.#touched.length === 0) return;
     // A request that is served or fails may touch further locks.
-    for (let i = 0; i < this.touched.length; i++) {
-      const lock = this.touched[i] as Lock;
+    for (let i = 0; i < this.#touched.length; i++) {
+      const lock = this.#touched[i] as Lock;
       lock.touched = false;
-      while (lock.queue !== undefined && lock.delayUntil === 0 && this.pass(lock, lock.queue, now));
+      while (lock.queue !== undefined && lock.delayUntil === 0 && this.#pass(lock, lock.queue, now));
     }
-    this.touched = [];
+    this.#touched = [];
   }
 
   /**
    * Tries the requests of a queue that could be next: those before the first exclusive one, then that one. While the lock is held exclusively, only further
    * requests of its owner. False when none was served.
    */
-  private pass(lock: Lock, queue: LockQueue<Item>, now: Moment): boolean {
+  #pass(lock: Lock, queue: LockQueue<Item>, now: Moment): boolean {
     const { strong } = lock;
-    if (strong?.mode === EXCLUSIVE) return this.serveAny(strong.owner.requests, now);
+    if (strong?.mode === EXCLUSIVE) return this.#serveAny(strong.owner.requests, now);
     const exclusive = queue.first(EXCLUSIVE);
     let served = false;
-    for (const { request } of queue.beforeExclusive()) if (this.tryToServe(request, now)) served = true;
-    return served || (exclusive !== undefined && this.tryToServe(exclusive.request, now));
+    for (const { request } of queue.beforeExclusive()) if (this.#tryToServe(request, now)) served = true;
+    return served || (exclusive !== undefined && this.#tryToServe(exclusive.request, now));
   }
 
-  private serveAny(requests: readonly Request[], now: Moment): boolean {
+  #serveAny(requests: readonly Request[], now: Moment): boolean {
     let served = false;
-    for (const request of requests) if (this.tryToServe(request, now)) served = true;
+    for (const request of requests) if (this.#tryToServe(request, now)) served = true;
     return served;
   }
 
   /** Grants a request if it can have all its locks. Earlier requests of the same owner are granted first, because their settings decide about a new hold. */
-  private tryToServe(request: Request, now: Moment): boolean {
-    this.counts.looked++;
+  #tryToServe(request: Request, now: Moment): boolean {
+    this.#counts.looked++;
     if (!this.mayHave(request)) return false;
     for (const earlier of request.owner.requests) {
-      if (earlier.place < request.place && this.mayHave(earlier)) this.answer(earlier, now);
+      if (earlier.place < request.place && this.mayHave(earlier)) this.#answer(earlier, now);
     }
     // The loop may have answered this request already, through a request that came before it.
-    if (request.owner.requests.includes(request)) this.answer(request, now);
+    if (request.owner.requests.includes(request)) this.#answer(request, now);
     return true;
   }
 
-  private answer(request: Request, now: Moment): void {
+  #answer(request: Request, now: Moment): void {
     const { owner, session } = request;
     if (!now.effects.hasRoom(session)) {
-      this.counts.acquired(request, 'refused');
+      this.#counts.acquired(request, 'refused');
       this.fail(request, NO_ROOM, now);
       return;
     }
     const outcome = this.grant(request, now);
     this.state.dequeue(request);
     // A request that conflicts with this one also conflicts with the hold, unless it has the same owner.
-    if (owner.requests.length > 0) for (const { lock } of request.items) this.touch(lock);
-    this.counts.waited(request, now.at.time);
-    this.counts.acquired(request, 'waited');
-    this.tell(request, outcome, now);
+    if (owner.requests.length > 0) for (const { lock } of request.items) this.#touch(lock);
+    this.#counts.waited(request, now.at.time);
+    this.#counts.acquired(request, 'waited');
+    this.#tell(request, outcome, now);
   }
 
-  private tell(request: Request, outcome: Outcome, { effects }: Moment): void {
-    if (request === this.current) this.outcome = outcome;
+  #tell(request: Request, outcome: Outcome, { effects }: Moment): void {
+    if (request === this.#current) this.#outcome = outcome;
     else effects.settle(request.session, request.lane, outcome);
   }
 
-  private give({ request, lock, mode }: Item, { index, time }: Position): void {
+  #give({ request, lock, mode }: Item, { index, time }: Position): void {
     const hold = holdOf(lock, request.owner);
     if (hold === undefined) {
       this.state.hold(lock, request.owner, mode, request, time, index);
@@ -189,10 +189,10 @@ export class Granting {
     if (mode === EXCLUSIVE) this.state.renew(lock, index);
   }
 
-  private touch(lock: Lock): void {
+  #touch(lock: Lock): void {
     if (lock.touched) return;
     lock.touched = true;
-    this.touched.push(lock);
+    this.#touched.push(lock);
   }
 }
 

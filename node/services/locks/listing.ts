@@ -36,25 +36,25 @@ export interface LockView {
 }
 
 export class Listing {
-  private readonly state: LockState;
-  private readonly clientOf: ClientOf;
+  readonly #state: LockState;
+  readonly #clientOf: ClientOf;
 
   constructor(state: LockState, clientOf: ClientOf) {
-    this.state = state;
-    this.clientOf = clientOf;
+    this.#state = state;
+    this.#clientOf = clientOf;
   }
 
   /** `lock.find`: holders and queue share the rows of one answer. Of both it has the first rows that the client does not know yet. */
   find([name, knownHolders = 0, knownQueue = 0]: readonly [string, number?, number?], time: number): Outcome {
-    const lock = this.state.locks.get(name);
+    const lock = this.#state.locks.get(name);
     if (lock === undefined) return result(NULL_VALUE);
     const { token, holds, queue, delayUntil } = lock;
     const waiting = queue?.size ?? 0;
     const holders_max = Math.max(ROWS_MAX / 2, ROWS_MAX - Math.max(0, waiting - knownQueue));
     const told = holds.slice(knownHolders, knownHolders + holders_max);
-    const holders = told.map((hold) => this.holderRow(hold, time));
+    const holders = told.map((hold) => this.#holderRow(hold, time));
     const line = queue?.front(knownQueue + ROWS_MAX - holders.length) ?? [];
-    const waiters = line.slice(knownQueue).map((item) => this.waiterRow(item, time));
+    const waiters = line.slice(knownQueue).map((item) => this.#waiterRow(item, time));
     const delay_left_ms = Math.max(0, delayUntil - time);
     return result(encode([name, token, holders, waiters, holds.length, waiting, delay_left_ms]));
   }
@@ -63,12 +63,12 @@ export class Listing {
   recent(): LockView[] {
     const names = new Set<string>();
     let looked = 0;
-    for (const [, { items }] of this.state.requests.scan()) {
+    for (const [, { items }] of this.#state.requests.scan()) {
       if (looked++ === LOOKED_MAX || names.size >= RECENT_MAX) break;
       for (const { lock, covered } of items) if (!covered) names.add(lock.name);
     }
-    for (const name of [...this.state.recent.all()].reverse()) names.add(name);
-    const locks = [...names].flatMap((name) => this.state.locks.get(name) ?? []);
+    for (const name of [...this.#state.recent.all()].reverse()) names.add(name);
+    const locks = [...names].flatMap((name) => this.#state.locks.get(name) ?? []);
     return locks
       .filter(({ holds, queue }) => holds.length > 0 || queue !== undefined)
       .slice(0, RECENT_MAX)
@@ -79,8 +79,8 @@ export class Listing {
   list([glob, session, limit, after]: readonly [string, number, number, string?], scope = Scope.ALL): Outcome {
     const page = new Page(Math.min(limit, ROWS_MAX));
     for (const lock of session > 0
-      ? this.heldBy(session, scope)
-      : this.beginningWith(beginningOf(glob), after, scope)) {
+      ? this.#heldBy(session, scope)
+      : this.#beginningWith(beginningOf(glob), after, scope)) {
       if (page.isFull) break;
       if (after !== undefined && lock.name <= after) continue;
       if (glob === '' || fitsGlob(lock.name, glob)) page.add(lockRow(lock));
@@ -92,7 +92,7 @@ export class Listing {
   waits([limit, skip = 0]: readonly [number, number?], scope = Scope.ALL): Outcome {
     const page = new Page(Math.min(limit, ROWS_MAX));
     let toSkip = skip;
-    for (const [, { session, owner, items }] of this.state.requests.scan()) {
+    for (const [, { session, owner, items }] of this.#state.requests.scan()) {
       for (const item of items) {
         if (page.isFull) return result(encode(page.rows));
         if (item.covered || !scope.has(item.lock.name)) continue;
@@ -109,32 +109,32 @@ export class Listing {
 
   /** `lock.fence`: whether the lock is held with that token. */
   fence([name, token]: ArgumentOf<'lock.fence'>): Outcome {
-    const lock = this.state.locks.get(name);
+    const lock = this.#state.locks.get(name);
     const valid = lock !== undefined && lock.holds.length > 0 && lock.token === token;
     return result(encode([valid, lock?.token ?? 0]));
   }
 
-  private holderRow({ owner, mode, count, since, end, note }: Hold, time: number): unknown {
+  #holderRow({ owner, mode, count, since, end, note }: Hold, time: number): unknown {
     const { session, number } = owner;
     const left = end > 0 ? Math.max(1, end - time) : 0;
-    return [session, this.clientOf(session), number, mode, count, Math.max(0, time - since), left, note];
+    return [session, this.#clientOf(session), number, mode, count, Math.max(0, time - since), left, note];
   }
 
-  private waiterRow(item: Item, time: number): unknown {
+  #waiterRow(item: Item, time: number): unknown {
     const { session, owner, since, deadline } = item.request;
     const waited = Math.max(0, time - since);
     const left = Math.max(0, deadline - time);
-    return [session, this.clientOf(session), owner.number, item.mode, waited, left, isConversion(item)];
+    return [session, this.#clientOf(session), owner.number, item.mode, waited, left, isConversion(item)];
   }
 
-  private *beginningWith(beginning: string, after: string | undefined, scope: Scope): IterableIterator<Lock> {
-    for (const [, lock] of scope.rows((from) => this.state.locks.scan(from), beginning, after)) yield lock;
+  *#beginningWith(beginning: string, after: string | undefined, scope: Scope): IterableIterator<Lock> {
+    for (const [, lock] of scope.rows((from) => this.#state.locks.scan(from), beginning, after)) yield lock;
   }
 
-  private heldBy(session: number, scope: Scope): Lock[] {
+  #heldBy(session: number, scope: Scope): Lock[] {
     const locks = new Map<string, Lock>();
-    for (const owner of this.state.ownersOf(session)) {
-      for (const { lock } of this.state.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
+    for (const owner of this.#state.ownersOf(session)) {
+      for (const { lock } of this.#state.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
     }
     return [...locks.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }

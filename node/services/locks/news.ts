@@ -56,56 +56,56 @@ const NO_NEWS = result(encode([]));
 /** The news of all sessions. */
 export class News {
   /** (session, seq) -> event. Sequence numbers rise over all sessions together. */
-  private readonly rows: Table<Pair, NewsRow>;
-  private readonly numbers: Table<string, number>;
+  readonly #rows: Table<Pair, NewsRow>;
+  readonly #numbers: Table<string, number>;
   /** session -> listener. */
-  private readonly listeners: Table<number, Listener>;
+  readonly #listeners: Table<number, Listener>;
   /** Derived from `listeners`: (deadline, session). */
-  private readonly byDeadline: Index<Pair, null> = makeIndex(comparePairs);
-  private readonly limits: LockLimits;
+  readonly #byDeadline: Index<Pair, null> = makeIndex(comparePairs);
+  readonly #limits: LockLimits;
   /** Derived from `rows`: how many events each session has. */
-  private readonly counts = new Map<number, number>();
+  readonly #counts = new Map<number, number>();
   /** Sessions with a listener that have got an event in this entry. */
-  private told: number[] = [];
+  #told: number[] = [];
 
   constructor(tables: Tables, limits: LockLimits) {
-    this.rows = openNews(tables);
-    this.numbers = tables.open('locks.numbers', stringKey, numberRow);
-    this.listeners = tables.open('locks.listeners', numberKey, LISTENER_ROW);
-    this.limits = limits;
+    this.#rows = openNews(tables);
+    this.#numbers = tables.open('locks.numbers', stringKey, numberRow);
+    this.#listeners = tables.open('locks.listeners', numberKey, LISTENER_ROW);
+    this.#limits = limits;
   }
 
   /** Rebuilds the derived fields after the rows were read back. */
   restored(): void {
-    for (const [[session]] of this.rows.scan()) addCount(this.counts, session, 1);
-    for (const [session, { deadline }] of this.listeners.scan()) this.byDeadline.put([deadline, session], null);
+    for (const [[session]] of this.#rows.scan()) addCount(this.#counts, session, 1);
+    for (const [session, { deadline }] of this.#listeners.scan()) this.#byDeadline.put([deadline, session], null);
   }
 
   /** Number of events. */
   get size(): number {
-    return this.rows.size;
+    return this.#rows.size;
   }
 
   /** True while a command of the session waits for news. */
   isListening(session: number): boolean {
-    return this.listeners.get(session) !== undefined;
+    return this.#listeners.get(session) !== undefined;
   }
 
   /** Adds an event about a hold of that owner. */
   add({ session, number }: Owner, kind: number, lock: string, token: number, ms: number): void {
-    const count = this.counts.get(session) ?? 0;
-    if (count >= this.limits.session_news_max || this.rows.size >= this.limits.lock_news_max) {
+    const count = this.#counts.get(session) ?? 0;
+    if (count >= this.#limits.session_news_max || this.#rows.size >= this.#limits.lock_news_max) {
       if (count === 0) return;
-      for (const [key] of this.rows.scan([session, 0])) {
-        this.forget(key);
+      for (const [key] of this.#rows.scan([session, 0])) {
+        this.#forget(key);
         break;
       }
     }
-    const seq = (this.numbers.get(NUMBERED) ?? 0) + 1;
-    this.numbers.put(NUMBERED, seq);
-    this.rows.put([session, seq], { kind, owner: number, lock, token, ms });
-    addCount(this.counts, session, 1);
-    if (this.listeners.get(session) !== undefined) this.told.push(session);
+    const seq = (this.#numbers.get(NUMBERED) ?? 0) + 1;
+    this.#numbers.put(NUMBERED, seq);
+    this.#rows.put([session, seq], { kind, owner: number, lock, token, ms });
+    addCount(this.#counts, session, 1);
+    if (this.#listeners.get(session) !== undefined) this.#told.push(session);
   }
 
   /** `lock.news`: forgets the confirmed events, then answers with the others, or waits for one. Only one command of a session waits at a time. */
@@ -114,78 +114,78 @@ export class News {
     [confirmed, wait_ms]: ArgumentOf<'lock.news'>,
     { at, effects }: Moment,
   ): Outcome {
-    for (const [key] of this.rows.scan([session, 0], [session, confirmed + 1])) this.forget(key);
-    const before = this.listeners.get(session);
+    for (const [key] of this.#rows.scan([session, 0], [session, confirmed + 1])) this.#forget(key);
+    const before = this.#listeners.get(session);
     if (before !== undefined) {
-      this.remove(session, before);
+      this.#remove(session, before);
       effects.settle(session, before.lane, NO_NEWS);
     }
-    if (wait_ms === 0 || this.counts.has(session)) return this.newsOf(session);
+    if (wait_ms === 0 || this.#counts.has(session)) return this.#newsOf(session);
     if (!effects.mayWait(session)) return TOO_MANY_PENDING;
     const listener = { lane, deadline: at.time + wait_ms };
-    this.listeners.put(session, listener);
-    this.byDeadline.put([listener.deadline, session], null);
+    this.#listeners.put(session, listener);
+    this.#byDeadline.put([listener.deadline, session], null);
     return PENDING;
   }
 
   /** Answers listeners whose sessions have got events. Called after everything that may add events. */
   deliver(effects: Effects): void {
-    for (const session of this.told) {
-      const listener = this.listeners.get(session);
+    for (const session of this.#told) {
+      const listener = this.#listeners.get(session);
       if (listener === undefined) continue;
-      this.remove(session, listener);
+      this.#remove(session, listener);
       const room = effects.hasRoom(session);
-      effects.settle(session, listener.lane, room ? this.newsOf(session) : NO_ROOM);
+      effects.settle(session, listener.lane, room ? this.#newsOf(session) : NO_ROOM);
     }
-    this.told = [];
+    this.#told = [];
   }
 
   /** Answers listeners whose deadline has passed. */
   expire(time: number, effects: Effects): void {
-    for (const [[deadline, session]] of this.byDeadline.scan()) {
+    for (const [[deadline, session]] of this.#byDeadline.scan()) {
       if (deadline > time) return;
-      const listener = this.listeners.get(session);
-      this.byDeadline.delete([deadline, session]);
-      this.listeners.delete(session);
+      const listener = this.#listeners.get(session);
+      this.#byDeadline.delete([deadline, session]);
+      this.#listeners.delete(session);
       if (listener !== undefined) effects.settle(session, listener.lane, NO_NEWS);
     }
   }
 
   /** Removes a waiting command; false when there is no such command. */
   abandon(session: number, lane: number): boolean {
-    const listener = this.listeners.get(session);
+    const listener = this.#listeners.get(session);
     if (listener?.lane !== lane) return false;
-    this.remove(session, listener);
+    this.#remove(session, listener);
     return true;
   }
 
   /** The session has ended. */
   endSession(session: number): void {
-    for (const [key] of this.rows.scan([session, 0], [session + 1, 0])) this.forget(key);
-    const listener = this.listeners.get(session);
-    if (listener !== undefined) this.remove(session, listener);
+    for (const [key] of this.#rows.scan([session, 0], [session + 1, 0])) this.#forget(key);
+    const listener = this.#listeners.get(session);
+    if (listener !== undefined) this.#remove(session, listener);
   }
 
   /** The earliest deadline of a listener, in cluster time, or Infinity. */
   deadline(): number {
-    return earliest(this.byDeadline);
+    return earliest(this.#byDeadline);
   }
 
-  private newsOf(session: number): Outcome {
-    const rows = [...this.rows.scan([session, 0], [session + 1, 0])];
+  #newsOf(session: number): Outcome {
+    const rows = [...this.#rows.scan([session, 0], [session + 1, 0])];
     return result(
       encode(rows.map(([[, seq], { kind, owner, lock, token, ms }]) => [seq, kind, owner, lock, token, ms])),
     );
   }
 
-  private remove(session: number, { deadline }: Listener): void {
-    this.listeners.delete(session);
-    this.byDeadline.delete([deadline, session]);
+  #remove(session: number, { deadline }: Listener): void {
+    this.#listeners.delete(session);
+    this.#byDeadline.delete([deadline, session]);
   }
 
-  private forget(key: Pair): void {
+  #forget(key: Pair): void {
     const [session] = key;
-    if (this.rows.delete(key)) addCount(this.counts, session, -1);
+    if (this.#rows.delete(key)) addCount(this.#counts, session, -1);
   }
 }
 

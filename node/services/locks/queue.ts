@@ -13,23 +13,23 @@ export interface InLine {
 
 /** A queue, ordered by `order`. */
 export class LockQueue<Item extends InLine> {
-  private readonly lines: Readonly<Record<Mode, Line<Item>>> = { 1: new Line(), 2: new Line(), 3: new Line() };
+  readonly #lines: Readonly<Record<Mode, Line<Item>>> = { 1: new Line(), 2: new Line(), 3: new Line() };
 
   get size(): number {
-    return this.lines[SHARED].size + this.lines[UPDATE].size + this.lines[EXCLUSIVE].size;
+    return this.#lines[SHARED].size + this.#lines[UPDATE].size + this.#lines[EXCLUSIVE].size;
   }
 
   add(item: Item): void {
-    this.lines[item.mode].add(item);
+    this.#lines[item.mode].add(item);
   }
 
   remove(item: Item): void {
-    this.lines[item.mode].remove(item);
+    this.#lines[item.mode].remove(item);
   }
 
   /** The first item of that mode. */
   first(mode: Mode): Item | undefined {
-    return this.lines[mode].at(0);
+    return this.#lines[mode].at(0);
   }
 
   /** True when an item before `order` conflicts with that mode. */
@@ -48,22 +48,22 @@ export class LockQueue<Item extends InLine> {
 
   /** Number of items of that mode before `order`. */
   aheadIn(mode: Mode, order: number): number {
-    return this.lines[mode].ahead(order);
+    return this.#lines[mode].ahead(order);
   }
 
   /** Number of items of that mode. */
   sizeOf(mode: Mode): number {
-    return this.lines[mode].size;
+    return this.#lines[mode].size;
   }
 
   /** The item at that place among those of the mode, from 0. */
   at(mode: Mode, place: number): Item | undefined {
-    return this.lines[mode].at(place);
+    return this.#lines[mode].at(place);
   }
 
   /** The items of that mode before `order`, as a copy. */
   before(mode: Mode, order: number): readonly Item[] {
-    return this.lines[mode].before(order);
+    return this.#lines[mode].before(order);
   }
 
   /** The items that may be served next, before the first exclusive one: all shared ones and the first update one, as a copy. */
@@ -78,41 +78,41 @@ export class LockQueue<Item extends InLine> {
 
   /** The first `count` items of the queue. */
   front(count: number): Item[] {
-    const items = MODES.flatMap((mode) => this.lines[mode].slice(count));
+    const items = MODES.flatMap((mode) => this.#lines[mode].slice(count));
     return items.sort((a, b) => a.order - b.order).slice(0, count);
   }
 }
 
 /** Items of one mode by order. An item that leaves from the front leaves a gap, so that a long line is not moved each time. */
 class Line<Item extends InLine> {
-  private items: (Item | undefined)[] = [];
-  private gaps = 0;
+  #items: (Item | undefined)[] = [];
+  #gaps = 0;
 
   get size(): number {
-    return this.items.length - this.gaps;
+    return this.#items.length - this.#gaps;
   }
 
   at(place: number): Item | undefined {
-    return this.items[this.gaps + place];
+    return this.#items[this.#gaps + place];
   }
 
   add(item: Item): void {
     const place = this.ahead(item.order);
-    if (place === this.size) this.items.push(item);
-    else this.items.splice(this.gaps + place, 0, item);
+    if (place === this.size) this.#items.push(item);
+    else this.#items.splice(this.#gaps + place, 0, item);
   }
 
   remove(item: Item): void {
     const place = this.ahead(item.order);
     if (this.at(place) !== item) return;
     if (place > 0) {
-      this.items.splice(this.gaps + place, 1);
+      this.#items.splice(this.#gaps + place, 1);
       return;
     }
-    this.items[this.gaps++] = undefined;
-    if (this.gaps < GAPS_MAX || this.gaps < this.size) return;
-    this.items = this.items.slice(this.gaps);
-    this.gaps = 0;
+    this.#items[this.#gaps++] = undefined;
+    if (this.#gaps < GAPS_MAX || this.#gaps < this.size) return;
+    this.#items = this.#items.slice(this.#gaps);
+    this.#gaps = 0;
   }
 
   /** Number of items before `order`. */
@@ -134,6 +134,6 @@ class Line<Item extends InLine> {
   }
 
   slice(count: number): readonly Item[] {
-    return this.items.slice(this.gaps, this.gaps + count) as Item[];
+    return this.#items.slice(this.#gaps, this.#gaps + count) as Item[];
   }
 }

@@ -17,21 +17,21 @@ const CYCLE_TOLD_MAX = 8;
 export type ClientOf = (session: number) => string;
 
 export class Refusals {
-  private readonly clientOf: ClientOf;
+  readonly #clientOf: ClientOf;
 
   constructor(clientOf: ClientOf) {
-    this.clientOf = clientOf;
+    this.#clientOf = clientOf;
   }
 
   /** The request would have to wait, but may not. */
   wouldBlock(request: Request, time: number): Outcome {
-    const { why, details } = this.obstacle(request, time);
+    const { why, details } = this.#obstacle(request, time);
     return refusal('WOULD_BLOCK', why, details);
   }
 
   /** The request has waited until its deadline. */
   timeout(request: Request, time: number): Outcome {
-    const { why, details } = this.obstacle(request, time);
+    const { why, details } = this.#obstacle(request, time);
     return refusal('LOCK_TIMEOUT', `${why}; timed out after ${time - request.since} ms`, details);
   }
 
@@ -60,7 +60,7 @@ export class Refusals {
   deadlock({ edges, victim }: Cycle): Outcome {
     const ordered = beginningWith(edges, victim);
     const told = ordered.slice(0, CYCLE_TOLD_MAX).map(({ item, to }) => {
-      return `${this.nameOf(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.nameOf(to)}`;
+      return `${this.#nameOf(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.#nameOf(to)}`;
     });
     const more = ordered.length > told.length ? `, and so on (${ordered.length} waits in total)` : '';
     const why = clip(`deadlock cycle: ${told.join(', ')}${more}`, LIMITS.message_length_max);
@@ -68,7 +68,7 @@ export class Refusals {
   }
 
   /** The first lock of a request that it cannot have, and what is in the way. */
-  private obstacle(request: Request, time: number): { why: string; details: Record<string, unknown> } {
+  #obstacle(request: Request, time: number): { why: string; details: Record<string, unknown> } {
     const holders: unknown[] = [];
     let first: Item | undefined;
     for (const item of request.items) {
@@ -77,7 +77,7 @@ export class Refusals {
       const against = holdsAgainst(lock, mode, request.owner, HOLDERS_NAMED_MAX - holders.length);
       for (const hold of against) {
         const { session, number } = hold.owner;
-        const client = this.clientOf(session);
+        const client = this.#clientOf(session);
         holders.push({ session, client, owner: number, lock: lock.name, mode: hold.mode });
       }
       const blocked = against.length > 0 || lock.delayUntil > 0 || lock.queue?.isBlocked(mode, item.order);
@@ -88,14 +88,14 @@ export class Refusals {
     const position = (lock.queue?.ahead(order) ?? 0) + 1;
     const delay_left_ms = Math.max(0, lock.delayUntil - time);
     const details = { lock: lock.name, holders, position, ...(delay_left_ms > 0 ? { delay_left_ms } : {}) };
-    return { why: `${lock.name} ${this.why(first, time)}`, details };
+    return { why: `${lock.name} ${this.#why(first, time)}`, details };
   }
 
-  private why({ lock, mode, request }: Item, time: number): string {
+  #why({ lock, mode, request }: Item, time: number): string {
     const [holder] = holdsAgainst(lock, mode, request.owner, 1);
     if (holder !== undefined) {
       const { session } = holder.owner;
-      return `is held by ${this.clientOf(session) || 'another client'} (session ${session}) in mode ${lockModeName(holder.mode)}`;
+      return `is held by ${this.#clientOf(session) || 'another client'} (session ${session}) in mode ${lockModeName(holder.mode)}`;
     }
     if (lock.delayUntil > 0) {
       return `is unavailable for another ${Math.max(0, lock.delayUntil - time)} ms (lock delay), because its holder's session ended`;
@@ -104,8 +104,8 @@ export class Refusals {
   }
 
   /** Names an owner by its client, session and number, because a client may have several. */
-  private nameOf({ session, number }: Owner): string {
-    return `${this.clientOf(session) || 'somebody'} (${session}/${number})`;
+  #nameOf({ session, number }: Owner): string {
+    return `${this.#clientOf(session) || 'somebody'} (${session}/${number})`;
   }
 }
 

@@ -18,50 +18,50 @@ const delayKey = tupleKey('number', 'string');
 
 /** Indexes by time. Derived from locks, holds and requests. */
 export class Timetable {
-  private readonly ends: Index<EndKey, Hold> = makeIndex(endKey.compare);
-  private readonly delays: Index<DelayKey, Lock> = makeIndex(delayKey.compare);
-  private readonly deadlines: Index<DeadlineKey, Request> = makeIndex(comparePairs);
+  readonly #ends: Index<EndKey, Hold> = makeIndex(endKey.compare);
+  readonly #delays: Index<DelayKey, Lock> = makeIndex(delayKey.compare);
+  readonly #deadlines: Index<DeadlineKey, Request> = makeIndex(comparePairs);
 
   /** Adds the end of a hold, if it has one. */
   addEnd(hold: Hold): void {
-    if (hold.end > 0) this.ends.put(keyOf(hold), hold);
+    if (hold.end > 0) this.#ends.put(keyOf(hold), hold);
   }
 
   removeEnd(hold: Hold): void {
-    if (hold.end > 0) this.ends.delete(keyOf(hold));
+    if (hold.end > 0) this.#ends.delete(keyOf(hold));
   }
 
   /** Adds the end of a lock's delay, if it has one. */
   addDelay(lock: Lock): void {
-    if (lock.delayUntil > 0) this.delays.put([lock.delayUntil, lock.name], lock);
+    if (lock.delayUntil > 0) this.#delays.put([lock.delayUntil, lock.name], lock);
   }
 
   removeDelay(lock: Lock): void {
-    if (lock.delayUntil > 0) this.delays.delete([lock.delayUntil, lock.name]);
+    if (lock.delayUntil > 0) this.#delays.delete([lock.delayUntil, lock.name]);
   }
 
   addDeadline(request: Request): void {
-    this.deadlines.put([request.deadline, request.place], request);
+    this.#deadlines.put([request.deadline, request.place], request);
   }
 
   removeDeadline(request: Request): void {
-    this.deadlines.delete([request.deadline, request.place]);
+    this.#deadlines.delete([request.deadline, request.place]);
   }
 
   /** The next cluster time at which something is due, ms, or Infinity. */
   next(): number {
-    return Math.min(earliest(this.ends), earliest(this.delays), earliest(this.deadlines));
+    return Math.min(earliest(this.#ends), earliest(this.#delays), earliest(this.#deadlines));
   }
 
   /** The first thing that is due by that cluster time. At the same time, holds end first, then delays, and only then requests. */
   due(time: number): Due | undefined {
     const next = this.next();
     if (next > time) return undefined;
-    const [, hold] = this.ends.first() ?? [];
-    if (hold !== undefined && earliest(this.ends) === next) return { what: 'end', hold };
-    const [, lock] = this.delays.first() ?? [];
-    if (lock !== undefined && earliest(this.delays) === next) return { what: 'delay', lock };
-    const [, request] = this.deadlines.first() ?? [];
+    const [, hold] = this.#ends.first() ?? [];
+    if (hold !== undefined && earliest(this.#ends) === next) return { what: 'end', hold };
+    const [, lock] = this.#delays.first() ?? [];
+    if (lock !== undefined && earliest(this.#delays) === next) return { what: 'delay', lock };
+    const [, request] = this.#deadlines.first() ?? [];
     return request && { what: 'request_timeout', request };
   }
 }

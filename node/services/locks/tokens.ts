@@ -9,38 +9,38 @@ const OUTDATED_MAX = 1000;
  * the first row that is not.
  */
 export class Tokens {
-  private locks: Lock[] = [];
-  private tokens: number[] = [];
-  private outdated = 0;
+  #locks: Lock[] = [];
+  #tokens: number[] = [];
+  #outdated = 0;
 
   /** Adds the new token of a lock that is held. It is the greatest so far. `held`: number of locks that are held now. */
   given(lock: Lock, held: number): void {
-    this.locks.push(lock);
-    this.tokens.push(lock.token);
-    if (this.locks.length - this.outdated > 2 * held + OUTDATED_MAX) this.tidy();
+    this.#locks.push(lock);
+    this.#tokens.push(lock.token);
+    if (this.#locks.length - this.#outdated > 2 * held + OUTDATED_MAX) this.#tidy();
   }
 
   /** The lowest token of a lock that is held, or Infinity. */
   lowest(): number {
-    for (; this.outdated < this.locks.length; this.outdated++) {
-      const token = this.tokens[this.outdated] as number;
-      if (this.counts(this.outdated)) return token;
+    for (; this.#outdated < this.#locks.length; this.#outdated++) {
+      const token = this.#tokens[this.#outdated] as number;
+      if (this.#counts(this.#outdated)) return token;
     }
-    this.locks = [];
-    this.tokens = [];
-    this.outdated = 0;
+    this.#locks = [];
+    this.#tokens = [];
+    this.#outdated = 0;
     return Number.POSITIVE_INFINITY;
   }
 
-  private counts(row: number): boolean {
-    const lock = this.locks[row] as Lock;
-    return lock.holds.length > 0 && lock.token === this.tokens[row];
+  #counts(row: number): boolean {
+    const lock = this.#locks[row] as Lock;
+    return lock.holds.length > 0 && lock.token === this.#tokens[row];
   }
 
-  private tidy(): void {
-    const kept = [...this.locks.keys()].filter((row) => this.counts(row));
-    this.locks = kept.map((row) => this.locks[row] as Lock);
-    this.tokens = kept.map((row) => this.tokens[row] as number);
-    this.outdated = 0;
+  #tidy(): void {
+    const kept = [...this.#locks.keys()].filter((row) => this.#counts(row));
+    this.#locks = kept.map((row) => this.#locks[row] as Lock);
+    this.#tokens = kept.map((row) => this.#tokens[row] as number);
+    this.#outdated = 0;
   }
 }

@@ -34,28 +34,28 @@ export class Backlog {
   ready = 0;
   /** Ascending by `base`. The last chunk may be empty as long as the state store does not know it: it takes the next messages. */
   readonly chunks: Chunk[] = [];
-  private readonly ledger: Ledger<Chunk, Backlog>;
-  private readonly tally: Tally;
+  readonly #ledger: Ledger<Chunk, Backlog>;
+  readonly #tally: Tally;
   /** Bytes that may be fetched ahead: consumed messages add to them. */
-  private credit = 0;
+  #credit = 0;
   /** Chunks before this index have no ready messages. */
-  private opening = 0;
+  #opening = 0;
 
   /** `tally`: the one of its queue. */
   constructor(name: string, ledger: Ledger<Chunk, Backlog>, tally: Tally) {
     this.name = name;
-    this.ledger = ledger;
-    this.tally = tally;
+    this.#ledger = ledger;
+    this.#tally = tally;
   }
 
   /** Adds a message. Its id has to be above all ids that this queue ever had. The body is copied. */
   append(id: number, body: Buffer, fate = FRESH): void {
-    const chunk = this.chunkFor(id, body.length);
+    const chunk = this.#chunkFor(id, body.length);
     const { ready } = chunk;
     chunk.append(id, body, fate);
-    this.opening = Math.min(this.opening, this.chunks.length - 1);
+    this.#opening = Math.min(this.#opening, this.chunks.length - 1);
     this.ready += chunk.ready - ready;
-    this.count(1, body.length);
+    this.#count(1, body.length);
   }
 
   /**
@@ -63,11 +63,11 @@ export class Backlog {
    * bodies
    */
   load(base: number, value: Buffer, keep: boolean): void {
-    const chunk = new Chunk(this.name, base, this.ledger, this.tally.states);
+    const chunk = new Chunk(this.name, base, this.#ledger, this.#tally.states);
     chunk.load(value, keep);
     this.chunks.push(chunk);
     this.ready += chunk.ready;
-    this.count(chunk.live, chunk.bytes);
+    this.#count(chunk.live, chunk.bytes);
   }
 
   /** Takes over the row of states of the chunk that was loaded last. @throws Error when the row is no row of states */
@@ -77,7 +77,7 @@ export class Backlog {
     const { live, bytes, ready } = chunk;
     chunk.loadStates(value);
     this.ready += chunk.ready - ready;
-    this.count(chunk.live - live, chunk.bytes - bytes);
+    this.#count(chunk.live - live, chunk.bytes - bytes);
   }
 
   /** The first message that is ready. */
@@ -85,12 +85,12 @@ export class Backlog {
     if (this.ready === 0) return undefined;
     const chunk = this.#firstReadyChunk();
     const slot = chunk.first();
-    return { backlog: this, id: chunk.idAt(slot), chunk, at: this.opening, slot, body: this.bodyOf(chunk, slot) };
+    return { backlog: this, id: chunk.idAt(slot), chunk, at: this.#opening, slot, body: this.bodyOf(chunk, slot) };
   }
 
   /** Where a message is; undefined when it is not here. */
   find(id: number): Spot | undefined {
-    const at = this.at(id);
+    const at = this.#at(id);
     const chunk = this.chunks[at];
     const slot = chunk?.find(id) ?? -1;
     return chunk === undefined || slot === -1 ? undefined : { backlog: this, id, chunk, at, slot };
@@ -107,7 +107,7 @@ export class Backlog {
     const { ready } = chunk;
     chunk.turn(slot, fate);
     this.ready += chunk.ready - ready;
-    this.opening = Math.min(this.opening, at);
+    this.#opening = Math.min(this.#opening, at);
   }
 
   /** Removes a message. */
@@ -115,14 +115,14 @@ export class Backlog {
     const length = chunk.lengthAt(slot);
     if (chunk.stateAt(slot) === STATES.ready) this.ready--;
     chunk.remove(slot);
-    this.count(-1, -length);
-    this.earn(2 * (length + MESSAGE_BYTES));
-    if (chunk.live === 0 && (chunk.known || at < this.chunks.length - 1)) this.discard(at, chunk);
+    this.#count(-1, -length);
+    this.#earn(2 * (length + MESSAGE_BYTES));
+    if (chunk.live === 0 && (chunk.known || at < this.chunks.length - 1)) this.#discard(at, chunk);
   }
 
   /** Messages with greater ids than `id`, ascending, in the states whose bits are set in `states`. No message may be added or removed meanwhile. */
   *behind(id: number, states: number): IterableIterator<Spot> {
-    for (let at = this.at(id); at < this.chunks.length; at++) {
+    for (let at = this.#at(id); at < this.chunks.length; at++) {
       const chunk = this.chunks[at] as Chunk;
       for (let slot = 0; slot < chunk.index.rows; slot++)
         if (((states >>> chunk.countedStateAt(slot)) & 1) === 1 && chunk.idAt(slot) > id)
@@ -132,7 +132,7 @@ export class Backlog {
 
   /** The ids below `id` in the states whose bits are set, descending. No message may be added or removed meanwhile. */
   *idsBelow(id: number, states: number): IterableIterator<number> {
-    for (let at = Math.min(this.at(id), this.chunks.length - 1); at >= 0; at--) {
+    for (let at = Math.min(this.#at(id), this.chunks.length - 1); at >= 0; at--) {
       const chunk = this.chunks[at] as Chunk;
       for (let slot = chunk.index.rows - 1; slot >= 0; slot--)
         if (((states >>> chunk.countedStateAt(slot)) & 1) === 1 && chunk.idAt(slot) < id) yield chunk.idAt(slot);
@@ -146,8 +146,8 @@ export class Backlog {
 
   /** Some message must be ready. Chunks without one, of dead letters for example, are skipped only once. */
   #firstReadyChunk(): Chunk {
-    while (this.chunks[this.opening]?.ready === 0) this.opening++;
-    return this.chunks[this.opening] as Chunk;
+    while (this.chunks[this.#opening]?.ready === 0) this.#opening++;
+    return this.chunks[this.#opening] as Chunk;
   }
 
   /** The rows of all messages, by id, as a new queue would store them: the same whatever was added, removed and stored before. */
@@ -168,7 +168,7 @@ export class Backlog {
 
   /** True while consumed messages allow that more bodies are fetched. */
   get wants(): boolean {
-    return this.credit > 0;
+    return this.#credit > 0;
   }
 
   /** Reads bodies at the front into memory, chunk by chunk, as far ahead as consumed messages allow, until `bytes_max` is passed. Returns the bytes fetched. */
@@ -181,12 +181,12 @@ export class Backlog {
       if (chunk.away) {
         chunk.fetch();
         fetched += bytes;
-        this.credit = Math.max(0, this.credit - bytes);
-        if (fetched >= bytes_max || this.credit === 0) return fetched;
+        this.#credit = Math.max(0, this.#credit - bytes);
+        if (fetched >= bytes_max || this.#credit === 0) return fetched;
       }
       if (ahead >= AHEAD_BYTES_MAX) break;
     }
-    this.credit = 0;
+    this.#credit = 0;
     return fetched;
   }
 
@@ -197,42 +197,41 @@ export class Backlog {
   }
 
   /** Counts messages that were added, or removed when the numbers are negative, and the bytes of their bodies. */
-  private count(messages: number, bytes: number): void {
-    const { ledger, tally } = this;
-    if (tally.size === 0) ledger.queues++;
+  #count(messages: number, bytes: number): void {
+    if (this.#tally.size === 0) this.#ledger.queues++;
     this.size += messages;
-    tally.size += messages;
-    if (tally.size === 0) ledger.queues--;
-    tally.bytes += bytes;
-    ledger.bytes += bytes;
+    this.#tally.size += messages;
+    if (this.#tally.size === 0) this.#ledger.queues--;
+    this.#tally.bytes += bytes;
+    this.#ledger.bytes += bytes;
   }
 
-  private earn(bytes: number): void {
-    if (this.credit === 0) this.ledger.consumed.add(this);
-    this.credit = Math.min(this.credit + bytes, AHEAD_BYTES_MAX);
+  #earn(bytes: number): void {
+    if (this.#credit === 0) this.#ledger.consumed.add(this);
+    this.#credit = Math.min(this.#credit + bytes, AHEAD_BYTES_MAX);
   }
 
   /** The chunk that takes the next message. */
-  private chunkFor(id: number, length: number): Chunk {
+  #chunkFor(id: number, length: number): Chunk {
     const at = this.chunks.length - 1;
     const last = this.chunks[at];
     if (last?.takes(id, length)) return last;
-    if (last?.live === 0) this.discard(at, last);
+    if (last?.live === 0) this.#discard(at, last);
     // Most queues are short. One that has filled a chunk is likely to fill the next.
-    const chunk = new Chunk(this.name, id, this.ledger, this.tally.states, last?.arena.used);
+    const chunk = new Chunk(this.name, id, this.#ledger, this.#tally.states, last?.arena.used);
     this.chunks.push(chunk);
     return chunk;
   }
 
-  private discard(at: number, chunk: Chunk): void {
+  #discard(at: number, chunk: Chunk): void {
     if (at === 0) this.chunks.shift();
     else this.chunks.splice(at, 1);
-    if (at < this.opening) this.opening--;
+    if (at < this.#opening) this.#opening--;
     chunk.retire();
   }
 
   /** The index of the chunk that would have the message. */
-  private at(id: number): number {
+  #at(id: number): number {
     const second = this.chunks[1];
     if (second === undefined || id < second.base) return 0;
     let low = 1;

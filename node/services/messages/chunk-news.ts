@@ -20,52 +20,52 @@ export interface ChunkSource {
 
 /** The rows of a chunk that are still to be written. */
 export class ChunkNews {
-  private readonly source: ChunkSource;
-  private readonly rows: number;
-  private readonly bytes: number;
-  private bodies: RowNews;
-  private readonly states: RowNews;
-  private packed: Buffer | undefined;
+  readonly #source: ChunkSource;
+  readonly #rows: number;
+  readonly #bytes: number;
+  #bodies: RowNews;
+  readonly #states: RowNews;
+  #packed: Buffer | undefined;
 
   /** `rows`: number of slots that the rows cover. When the bodies are written, every slot has a message, and `bytes` is the length of all bodies. */
   constructor(source: ChunkSource, rows: number, bytes: number, bodies: RowNews, states: RowNews) {
-    this.source = source;
-    this.rows = rows;
-    this.bytes = bytes;
-    this.bodies = bodies;
-    this.states = states;
+    this.#source = source;
+    this.#rows = rows;
+    this.#bytes = bytes;
+    this.#bodies = bodies;
+    this.#states = states;
   }
 
   /** Copies the states if they are still to be written: one of them is about to change. */
   keepStates(): void {
-    if (this.states === 'put') this.packed ??= this.packStates();
+    if (this.#states === 'put') this.#packed ??= this.#packStates();
   }
 
   /** Writes rows until `out` is full. True when none is left. */
   tell(out: RowSink): boolean {
-    const { queue, base } = this.source;
-    if (this.bodies !== 'none') {
+    const { queue, base } = this.#source;
+    if (this.#bodies !== 'none') {
       if (out.full) return false;
       const key = chunkKey(queue, base, KIND.bodies);
-      if (this.bodies === 'put') this.packBodies((bytes) => out.room(key, bytes));
+      if (this.#bodies === 'put') this.#packBodies((bytes) => out.room(key, bytes));
       else out.delete(key);
-      this.bodies = 'none';
+      this.#bodies = 'none';
     }
-    if (this.states !== 'none') {
+    if (this.#states !== 'none') {
       if (out.full) return false;
-      if (this.states === 'put') out.put(chunkKey(queue, base, KIND.states), this.packed ?? this.packStates());
+      if (this.#states === 'put') out.put(chunkKey(queue, base, KIND.states), this.#packed ?? this.#packStates());
       else out.delete(chunkKey(queue, base, KIND.states));
     }
     return true;
   }
 
   /** Bodies are in the order of their slots, but bodies of removed messages may be between them. */
-  private packBodies(room: (bytes: number) => Buffer): void {
-    const { index, arena } = this.source;
-    const writer = new BodiesWriter(this.rows, this.bytes, room);
+  #packBodies(room: (bytes: number) => Buffer): void {
+    const { index, arena } = this.#source;
+    const writer = new BodiesWriter(this.#rows, this.#bytes, room);
     let start = 0;
     let end = 0;
-    for (let slot = 0; slot < this.rows; slot++) {
+    for (let slot = 0; slot < this.#rows; slot++) {
       const length = index.get(slot, LENGTH);
       const place = index.get(slot, PLACE);
       writer.add(index.get(slot, OFFSET), length);
@@ -78,7 +78,7 @@ export class ChunkNews {
     writer.fill(arena.at(start, end - start));
   }
 
-  private packStates(): Buffer {
-    return statesValue(this.source.index, this.rows);
+  #packStates(): Buffer {
+    return statesValue(this.#source.index, this.#rows);
   }
 }

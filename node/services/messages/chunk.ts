@@ -59,40 +59,40 @@ export class Chunk implements ChunkSource {
   readonly arena: Arena;
   readonly index: RowIndex;
   /** Since when there have always been ready messages, cluster time in ms; 0: not known. */
-  private since = 0;
+  #since = 0;
   /** For each clock, the time under which the chunk is among the timers: no state of its messages changes by itself before that. */
-  private readonly wakes: [number, number] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
+  readonly #wakes: [number, number] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
   /** Messages of the queue by state. */
-  private readonly counts: StateCounts;
+  readonly #counts: StateCounts;
   /** No message is before this slot. */
-  private front = 0;
+  #front = 0;
   /** No ready message is before this slot. */
-  private open = 0;
+  #open = 0;
   /** Messages whose state words have to be stored, because they are not as new. */
-  private worded = 0;
+  #worded = 0;
   /** Slots below this one are in the stored row of bodies, or will be once the current cut is flushed. 0: there is no such row. */
-  private stored = 0;
+  #stored = 0;
   /** Messages that are not in the stored row of bodies. */
-  private unstored = 0;
+  #unstored = 0;
   /** True when a row of states is stored, or will be. */
-  private marked = false;
+  #marked = false;
   /** True when states have changed since that row was written. */
-  private stale = false;
-  private sealed = false;
-  private changedIn = 0;
+  #stale = false;
+  #sealed = false;
+  #changedIn = 0;
   /** What the current cut has yet to write of this chunk. */
-  private news: ChunkNews | undefined;
+  #news: ChunkNews | undefined;
   /** True when the current cut has written the rows of this chunk, but is not flushed yet. */
-  private told = false;
+  #told = false;
   /** True when the chunk is empty and stays so: it is kept only until its rows are written. */
-  private retired = false;
+  #retired = false;
 
   /** `counts`: messages of the queue by state; the chunk updates them. `expected`: bytes of bodies that are likely to come. */
   constructor(queue: string, base: number, ledger: Ledger<Chunk>, counts: StateCounts, expected = 0) {
     this.queue = queue;
     this.base = base;
     this.ledger = ledger;
-    this.counts = counts;
+    this.#counts = counts;
     this.arena = new Arena(ledger, expected);
     this.index = new RowIndex(ledger);
   }
@@ -100,7 +100,7 @@ export class Chunk implements ChunkSource {
   /** True when a message with that id and a body of `length` bytes may be added behind the others. */
   takes(id: number, length: number): boolean {
     const { rows } = this.index;
-    if (this.sealed || rows >= ROWS_MAX || id - this.base > OFFSET_MAX) return false;
+    if (this.#sealed || rows >= ROWS_MAX || id - this.base > OFFSET_MAX) return false;
     return rows === 0 || (this.away ? this.bytes : this.arena.used) + length <= ARENA_BYTES_MAX;
   }
 
@@ -109,21 +109,21 @@ export class Chunk implements ChunkSource {
     const { ledger } = this;
     this.fetch();
     this.index.add(id - this.base, body.length, this.arena.keep(body));
-    if (this.ready === 0) this.since = ledger.now;
+    if (this.ready === 0) this.#since = ledger.now;
     this.ready++;
-    this.counts.add(STATES.ready, 1);
-    if (fate !== FRESH) this.become(this.index.rows - 1, fate);
+    this.#counts.add(STATES.ready, 1);
+    if (fate !== FRESH) this.#become(this.index.rows - 1, fate);
     this.live++;
-    this.unstored++;
+    this.#unstored++;
     this.bytes += body.length;
     ledger.size++;
     ledger.dirty += COLUMNS_BYTES + body.length;
-    this.changes();
+    this.#changes();
   }
 
   /** The slot of the first ready message; there has to be one. */
   first(): number {
-    return this.open;
+    return this.#open;
   }
 
   /** The slot of the next ready message behind a slot, or -1. */
@@ -177,7 +177,7 @@ export class Chunk implements ChunkSource {
 
   /** Changes the state of a message that stays in the chunk. */
   turn(slot: number, fate: Fate): void {
-    this.change(slot, fate);
+    this.#change(slot, fate);
   }
 
   /** The slot of the message whose state changes first by itself on that clock, or -1. */
@@ -201,10 +201,10 @@ export class Chunk implements ChunkSource {
 
   /** Sets the time under which the chunk is among the timers of a clock; Infinity: it is not among them. */
   wakeAt(clock: Clock, time: number): void {
-    const { queue, base, wakes } = this;
+    const { queue, base } = this;
     const timers = this.ledger.timers[clock];
-    if (wakes[clock] < Number.POSITIVE_INFINITY) timers.delete([wakes[clock], queue, base]);
-    wakes[clock] = time;
+    if (this.#wakes[clock] < Number.POSITIVE_INFINITY) timers.delete([this.#wakes[clock], queue, base]);
+    this.#wakes[clock] = time;
     if (time < Number.POSITIVE_INFINITY) timers.put([time, queue, base], this);
   }
 
@@ -217,29 +217,29 @@ export class Chunk implements ChunkSource {
 
   /** How long some of the messages have been ready, ms. For messages that were read back from the state store, it may have been longer. */
   age(now: number): number {
-    if (this.since === 0) this.since = now;
-    return Math.max(0, now - this.since);
+    if (this.#since === 0) this.#since = now;
+    return Math.max(0, now - this.#since);
   }
 
   /** Removes a message. */
   remove(slot: number): void {
     const { ledger } = this;
     const length = this.lengthAt(slot);
-    this.change(slot, REMOVED);
-    if (slot >= this.stored) {
+    this.#change(slot, REMOVED);
+    if (slot >= this.#stored) {
       // The state store never hears of a message that was added and removed between two cuts.
-      this.unstored--;
+      this.#unstored--;
       ledger.dirty -= COLUMNS_BYTES + length;
     }
     this.live--;
     this.bytes -= length;
     ledger.size--;
-    if (slot === this.front) this.front = this.messageFrom(slot + 1);
+    if (slot === this.#front) this.#front = this.#messageFrom(slot + 1);
   }
 
   /** All messages, ascending. Bodies that are in the state store are read from there, and not kept in memory. */
   *messages(): IterableIterator<[id: number, body: Buffer, fate: Fate]> {
-    const row = this.away ? this.readBack() : undefined;
+    const row = this.away ? this.#readBack() : undefined;
     let place = 0;
     for (let slot = 0; slot < this.index.rows; slot++) {
       const length = this.lengthAt(slot);
@@ -252,20 +252,20 @@ export class Chunk implements ChunkSource {
 
   /** Retires an empty chunk that gets no more messages: it is kept only until its rows are written. */
   retire(): void {
-    this.retired = true;
+    this.#retired = true;
     for (const clock of Object.values(CLOCKS)) this.wakeAt(clock, Number.POSITIVE_INFINITY);
-    if (this.stored === 0) this.ledger.changed.delete(this);
-    if (this.news === undefined) this.free();
+    if (this.#stored === 0) this.ledger.changed.delete(this);
+    if (this.#news === undefined) this.#free();
   }
 
   /** True when the state store has the chunk, or will once the current cut is flushed. */
   get known(): boolean {
-    return this.stored > 0;
+    return this.#stored > 0;
   }
 
   /** True when the bodies may leave memory: the state store has all of them. */
   get droppable(): boolean {
-    return this.arena.size > 0 && this.unstored === 0 && this.news === undefined && !this.told;
+    return this.arena.size > 0 && this.#unstored === 0 && this.#news === undefined && !this.#told;
   }
 
   /** Frees the memory of the bodies. */
@@ -278,11 +278,11 @@ export class Chunk implements ChunkSource {
   fetch(): void {
     if (!this.away) return;
     const { index } = this;
-    const { bodies } = this.readBack();
+    const { bodies } = this.#readBack();
     let place = 0;
     let start = 0;
-    for (let slot = 0; slot < this.stored; slot++) {
-      if (slot === this.front) start = place;
+    for (let slot = 0; slot < this.#stored; slot++) {
+      if (slot === this.#front) start = place;
       index.set(slot, PLACE, place - start);
       place += this.lengthAt(slot);
     }
@@ -301,11 +301,11 @@ export class Chunk implements ChunkSource {
       index.add(row.offset(slot), length, place);
       place += length;
     }
-    this.live = this.ready = this.stored = row.count;
-    this.counts.add(STATES.ready, row.count);
+    this.live = this.ready = this.#stored = row.count;
+    this.#counts.add(STATES.ready, row.count);
     this.bytes = place;
     ledger.size += row.count;
-    this.seal();
+    this.#seal();
     if (keep) this.arena.keep(row.bodies);
     else this.away = true;
   }
@@ -313,69 +313,69 @@ export class Chunk implements ChunkSource {
   /** Loads the row of states of this chunk. @throws Error when the row is no row of states */
   loadStates(value: Buffer): void {
     const { index, ledger } = this;
-    eachState(value, this.stored, (slot, word, due, holder, end) => {
-      if (word !== NEW) this.become(slot, { word, due, holder, end });
+    eachState(value, this.#stored, (slot, word, due, holder, end) => {
+      if (word !== NEW) this.#become(slot, { word, due, holder, end });
       if (word !== GONE) return;
       this.live--;
       this.bytes -= this.lengthAt(slot);
       ledger.size--;
     });
-    this.marked = true;
-    this.front = this.messageFrom(0);
-    if (this.front === index.rows)
+    this.#marked = true;
+    this.#front = this.#messageFrom(0);
+    if (this.#front === index.rows)
       throw new Error('a row of message states marks all its messages as deleted, so it should not exist');
   }
 
   /** Begins a cut: true when the chunk has rows to write. */
   freeze(): boolean {
-    const gone = this.marked ? 'delete' : 'none';
-    if (this.live === 0 && this.stored > 0) {
-      this.news = new ChunkNews(this, 0, 0, 'delete', gone);
-    } else if (this.unstored > 0 || this.isSparse) {
+    const gone = this.#marked ? 'delete' : 'none';
+    if (this.live === 0 && this.#stored > 0) {
+      this.#news = new ChunkNews(this, 0, 0, 'delete', gone);
+    } else if (this.#unstored > 0 || this.#isSparse) {
       this.index.compact();
-      this.front = 0;
-      this.open = this.ready === 0 ? this.index.rows : this.next(-1);
-      this.stored = this.index.rows;
-      this.unstored = 0;
-      this.news = new ChunkNews(this, this.stored, this.bytes, 'put', this.worded > 0 ? 'put' : gone);
-      this.marked = this.worded > 0;
-      this.seal();
-    } else if (this.stale) {
-      this.news = new ChunkNews(this, this.stored, 0, 'none', 'put');
-      this.marked = true;
+      this.#front = 0;
+      this.#open = this.ready === 0 ? this.index.rows : this.next(-1);
+      this.#stored = this.index.rows;
+      this.#unstored = 0;
+      this.#news = new ChunkNews(this, this.#stored, this.bytes, 'put', this.#worded > 0 ? 'put' : gone);
+      this.#marked = this.#worded > 0;
+      this.#seal();
+    } else if (this.#stale) {
+      this.#news = new ChunkNews(this, this.#stored, 0, 'none', 'put');
+      this.#marked = true;
     }
-    this.stale = false;
-    return this.news !== undefined;
+    this.#stale = false;
+    return this.#news !== undefined;
   }
 
   /** Writes the rows as they were at the cut, until `out` is full. True when none is left. */
   tell(out: RowSink): boolean {
-    if (this.news?.tell(out) === false) return false;
-    this.news = undefined;
-    this.told = true;
-    if (this.retired) this.free();
+    if (this.#news?.tell(out) === false) return false;
+    this.#news = undefined;
+    this.#told = true;
+    if (this.#retired) this.#free();
     return true;
   }
 
   /** The cut was flushed to the state store. */
   settle(): void {
-    this.told = false;
+    this.#told = false;
   }
 
   /** Changes the state of a message, and marks it as news for the state store. */
-  private change(slot: number, fate: Fate): void {
-    if (slot < this.stored) {
-      this.news?.keepStates();
-      this.stale = true;
+  #change(slot: number, fate: Fate): void {
+    if (slot < this.#stored) {
+      this.#news?.keepStates();
+      this.#stale = true;
       this.ledger.dirty += STATE_BYTES;
-      this.changes();
+      this.#changes();
     }
-    this.become(slot, fate);
+    this.#become(slot, fate);
   }
 
   /** Records the new state of a message, and updates all counts. */
-  private become(slot: number, { word, due, holder, end }: Fate): void {
-    const { index, counts, ledger } = this;
+  #become(slot: number, { word, due, holder, end }: Fate): void {
+    const { index, ledger } = this;
     const before = index.get(slot, STATE);
     const was = stateOf(before) === STATES.delayed ? this.countedStateAt(slot) : stateOf(before);
     const is = stateOf(word) === STATES.delayed && due === ITS_TURN ? BLOCKED : stateOf(word);
@@ -387,64 +387,64 @@ export class Chunk implements ChunkSource {
       index.setTime(slot, HOLDER, holder);
       index.setTime(slot, END, end);
       const clock = clockOf(is);
-      if (due > 0 && due < this.wakes[clock]) this.wakeAt(clock, due);
+      if (due > 0 && due < this.#wakes[clock]) this.wakeAt(clock, due);
     }
     const worded = Number(isWorded(word)) - Number(isWorded(before));
-    this.worded += worded;
+    this.#worded += worded;
     ledger.worded += worded;
     if (was === is) return;
-    if (was === STATES.dead) counts.bury(-1, -this.lengthAt(slot));
-    else if (is === STATES.dead) counts.bury(1, this.lengthAt(slot));
-    counts.add(was, -1);
-    counts.add(is, 1);
+    if (was === STATES.dead) this.#counts.bury(-1, -this.lengthAt(slot));
+    else if (is === STATES.dead) this.#counts.bury(1, this.lengthAt(slot));
+    this.#counts.add(was, -1);
+    this.#counts.add(is, 1);
     this.taken += Number(is === STATES.taken) - Number(was === STATES.taken);
     const isReady = is === STATES.ready;
     if (!isReady && was !== STATES.ready) return;
-    if (isReady && this.ready === 0) this.since = this.ledger.now;
+    if (isReady && this.ready === 0) this.#since = this.ledger.now;
     this.ready += isReady ? 1 : -1;
-    if (isReady) this.open = Math.min(this.open, slot);
-    else if (slot === this.open) this.open = this.ready === 0 ? this.index.rows : this.next(slot);
+    if (isReady) this.#open = Math.min(this.#open, slot);
+    else if (slot === this.#open) this.#open = this.ready === 0 ? this.index.rows : this.next(slot);
   }
 
   /** True when few messages are left, and the state store has not been told so. */
-  private get isSparse(): boolean {
-    return this.stale && !this.away && this.live < this.stored * LEFT_SHARE;
+  get #isSparse(): boolean {
+    return this.#stale && !this.away && this.live < this.#stored * LEFT_SHARE;
   }
 
   /** The first slot from `slot` on whose message was not removed, or the number of slots. */
-  private messageFrom(slot: number): number {
+  #messageFrom(slot: number): number {
     const { index } = this;
     let at = slot;
     while (at < index.rows && index.get(at, STATE) === GONE) at++;
     return at;
   }
 
-  private changes(): void {
+  #changes(): void {
     const { ledger } = this;
-    if (this.changedIn === ledger.generation) return;
-    this.changedIn = ledger.generation;
+    if (this.#changedIn === ledger.generation) return;
+    this.#changedIn = ledger.generation;
     ledger.changed.add(this);
   }
 
-  private seal(): void {
-    this.sealed = this.stored >= ROWS_MAX * SEALED_SHARE || this.bytes >= ARENA_BYTES_MAX * SEALED_SHARE;
+  #seal(): void {
+    this.#sealed = this.#stored >= ROWS_MAX * SEALED_SHARE || this.bytes >= ARENA_BYTES_MAX * SEALED_SHARE;
   }
 
-  private free(): void {
+  #free(): void {
     this.arena.clear();
     this.index.clear();
   }
 
   /** Reads the stored row of bodies. @throws Error when it is missing or another one: then more than this chunk is damaged */
-  private readBack(): BodiesRow {
+  #readBack(): BodiesRow {
     const { queue, base } = this;
     const value = this.ledger.read(chunkKey(queue, base, KIND.bodies));
     if (value === undefined)
       throw new Error(`the message page at ${base} of queue ${queue} is neither in memory nor in the state store`);
     const row = new BodiesRow(value);
-    if (row.count !== this.stored)
+    if (row.count !== this.#stored)
       throw new Error(
-        `the message page at ${base} of queue ${queue} should have ${this.stored} messages, but the state store has ${row.count}`,
+        `the message page at ${base} of queue ${queue} should have ${this.#stored} messages, but the state store has ${row.count}`,
       );
     for (let slot = 0; slot < row.count; slot++) {
       const length = this.lengthAt(slot);

@@ -29,12 +29,12 @@ export function readName(name: string): { readonly queue: string; readonly prior
 
 export class MessageQueue {
   readonly name: string;
-  private readonly ledger: Ledger<Chunk, Backlog>;
-  private readonly tally: Tally;
+  readonly #ledger: Ledger<Chunk, Backlog>;
+  readonly #tally: Tally;
   /** The priority of the message that was given out or found last: the next one is likely to have it too. */
-  private likely: number = PRIORITY.normal;
+  #likely: number = PRIORITY.normal;
   /** By priority. */
-  private readonly levels: (Backlog | undefined)[] = new Array(PRIORITY.highest + 1).fill(undefined);
+  readonly #levels: (Backlog | undefined)[] = new Array(PRIORITY.highest + 1).fill(undefined);
   /**
    * Backlogs of priorities above the highest, which schedules can fill before the switch. As in release 0.2.0, their
    * messages count as ready but cannot be found or delivered. Undefined if there are none.
@@ -43,18 +43,18 @@ export class MessageQueue {
 
   constructor(name: string, ledger: Ledger<Chunk, Backlog>) {
     this.name = name;
-    this.ledger = ledger;
-    this.tally = new Tally(ledger.states);
+    this.#ledger = ledger;
+    this.#tally = new Tally(ledger.states);
   }
 
   /** Messages, whatever their states. */
   get size(): number {
-    return this.tally.size;
+    return this.#tally.size;
   }
 
   /** Bytes of all bodies. */
   get bytes(): number {
-    return this.tally.bytes;
+    return this.#tally.bytes;
   }
 
   /** Messages that are ready. */
@@ -64,17 +64,17 @@ export class MessageQueue {
 
   /** Messages in that state (states.ts). */
   in(state: number): number {
-    return this.tally.states.in(state);
+    return this.#tally.states.in(state);
   }
 
   /** Dead messages. */
   get dead(): Load {
-    return this.tally.states.dead;
+    return this.#tally.states.dead;
   }
 
   /** Messages in the states whose bits are set. */
   within(states: number): number {
-    return this.tally.states.within(states);
+    return this.#tally.states.within(states);
   }
 
   /** Adds a message. Its id has to be above all ids that this queue ever had. The body is copied. */
@@ -85,10 +85,10 @@ export class MessageQueue {
   /** The backlog of a priority, to add messages to. Makes it when it is missing. */
   level(priority: number): Backlog {
     const isValid = priority <= PRIORITY.highest;
-    const known = isValid ? this.levels[priority] : this.#misfiled?.get(priority);
+    const known = isValid ? this.#levels[priority] : this.#misfiled?.get(priority);
     if (known !== undefined) return known;
-    const backlog = new Backlog(nameOf(this.name, priority), this.ledger, this.tally);
-    if (isValid) this.levels[priority] = backlog;
+    const backlog = new Backlog(nameOf(this.name, priority), this.#ledger, this.#tally);
+    if (isValid) this.#levels[priority] = backlog;
     else {
       this.#misfiled ??= makeIndex(compareNumbers);
       this.#misfiled.put(priority, backlog);
@@ -120,9 +120,9 @@ export class MessageQueue {
   first(): Message | undefined {
     if (this.ready === 0) return undefined;
     for (let priority = PRIORITY.highest; priority >= PRIORITY.lowest; priority--) {
-      const first = this.levels[priority]?.first();
+      const first = this.#levels[priority]?.first();
       if (first === undefined) continue;
-      this.likely = priority;
+      this.#likely = priority;
       return first;
     }
     return undefined;
@@ -130,17 +130,17 @@ export class MessageQueue {
 
   /** The priority of a message. */
   priorityOf({ backlog }: Spot): number {
-    return this.levels.indexOf(backlog);
+    return this.#levels.indexOf(backlog);
   }
 
   /** Where a message is; undefined when it is not here. */
   find(id: number): Spot | undefined {
-    const likely = this.levels[this.likely]?.find(id);
+    const likely = this.#levels[this.#likely]?.find(id);
     if (likely !== undefined) return likely;
     for (let priority = PRIORITY.highest; priority >= PRIORITY.lowest; priority--) {
-      const spot = priority === this.likely ? undefined : this.levels[priority]?.find(id);
+      const spot = priority === this.#likely ? undefined : this.#levels[priority]?.find(id);
       if (spot === undefined) continue;
-      this.likely = priority;
+      this.#likely = priority;
       return spot;
     }
     return undefined;
@@ -175,22 +175,22 @@ export class MessageQueue {
   drop(spot: Spot): void {
     const { backlog } = spot;
     backlog.remove(spot);
-    if (backlog.size > 0 || backlog === this.levels[PRIORITY.normal]) return;
-    this.levels[this.levels.indexOf(backlog)] = undefined;
+    if (backlog.size > 0 || backlog === this.#levels[PRIORITY.normal]) return;
+    this.#levels[this.#levels.indexOf(backlog)] = undefined;
     backlog.retire();
   }
 
   /** The messages behind a given one, in the order in which they are given out, with their priorities. See `Backlog.behind`. */
   *behind(from: number, id: number, states: number): IterableIterator<readonly [Spot, number]> {
     for (let priority = Math.min(from, PRIORITY.highest); priority >= PRIORITY.lowest; priority--)
-      for (const spot of this.levels[priority]?.behind(priority === from ? id : 0, states) ?? [])
+      for (const spot of this.#levels[priority]?.behind(priority === from ? id : 0, states) ?? [])
         yield [spot, priority];
   }
 
   /** The `most` highest ids below `id` in the states whose bits are set, descending, across all priorities. */
   idsBelow(id: number, states: number, most: number): number[] {
     const ids: number[] = [];
-    for (const backlog of this.levels) {
+    for (const backlog of this.#levels) {
       const end = ids.length + most;
       for (const one of backlog?.idsBelow(id, states) ?? []) if (ids.push(one) === end) break;
     }
@@ -210,7 +210,7 @@ export class MessageQueue {
   }
 
   backlogs(): Backlog[] {
-    const backlogs = this.levels.filter((backlog) => backlog !== undefined);
+    const backlogs = this.#levels.filter((backlog) => backlog !== undefined);
     for (const [, backlog] of this.#misfiled?.scan() ?? []) backlogs.push(backlog);
     return backlogs;
   }

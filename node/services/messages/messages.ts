@@ -44,52 +44,52 @@ interface Waking {
 /** The messages of a shard, by (queue, id). */
 export class Messages implements Part {
   /** True when all bodies stay in memory, because there is no state store that has them. */
-  private readonly keeps: boolean;
-  private readonly ledger: Ledger<Chunk, Backlog>;
-  private readonly all = new Map<string, MessageQueue>();
+  readonly #keeps: boolean;
+  readonly #ledger: Ledger<Chunk, Backlog>;
+  readonly #all = new Map<string, MessageQueue>();
   /** The chunks that the current cut has to write, by key; and the index of the next one. */
-  private frozen: readonly Chunk[] | undefined;
-  private telling = 0;
+  #frozen: readonly Chunk[] | undefined;
+  #telling = 0;
   /** Bytes that bodies took when no more could leave memory: until that number changes, there is no need to try again. */
-  private stuck = 0;
+  #stuck = 0;
 
   /**
    * `read` reads a row of the state store; its key has no table name. It is called only for rows that exist. Without it, `shrink` must not be called.
    */
   constructor(read?: ReadRow) {
-    this.keeps = read === undefined;
-    this.ledger = new Ledger(read ?? (() => undefined));
+    this.#keeps = read === undefined;
+    this.#ledger = new Ledger(read ?? (() => undefined));
   }
 
   /** The messages of one queue; undefined when it has none and is forgotten. */
   find(queue: string): MessageQueue | undefined {
-    return this.all.get(queue);
+    return this.#all.get(queue);
   }
 
   /** The messages of one queue, to add one. Valid until the next call for another queue, which may forget empty queues. */
   of(queue: string): MessageQueue {
-    const known = this.all.get(queue);
+    const known = this.#all.get(queue);
     if (known !== undefined) return known;
     // At least half of the queues are empty now: so looking at all of them costs little for each one that was made.
-    if (this.all.size >= 2 * this.ledger.queues + EMPTY_MAX) this.forgetEmpty();
-    const made = new MessageQueue(queue, this.ledger);
-    this.all.set(queue, made);
+    if (this.#all.size >= 2 * this.#ledger.queues + EMPTY_MAX) this.#forgetEmpty();
+    const made = new MessageQueue(queue, this.#ledger);
+    this.#all.set(queue, made);
     return made;
   }
 
   /** All queues that have messages. Their order has no meaning. */
   *filled(): IterableIterator<MessageQueue> {
-    for (const queue of this.all.values()) if (queue.size > 0) yield queue;
+    for (const queue of this.#all.values()) if (queue.size > 0) yield queue;
   }
 
   /** Messages of all queues in the states whose bits are set. */
   within(states: number): number {
-    return this.ledger.states.within(states);
+    return this.#ledger.states.within(states);
   }
 
   /** Dead messages of all queues. */
   get dead(): Load {
-    return this.ledger.states.dead;
+    return this.#ledger.states.dead;
   }
 
   /**
@@ -104,16 +104,16 @@ export class Messages implements Part {
 
   /** Sets the cluster time, ms. */
   pass(time: number): void {
-    this.ledger.now = time;
+    this.#ledger.now = time;
   }
 
   get time(): number {
-    return this.ledger.now;
+    return this.#ledger.now;
   }
 
   /** No message changes by itself before this time of the clock. */
   wake(clock: Clock): number {
-    return earliest(this.ledger.timers[clock]);
+    return earliest(this.#ledger.timers[clock]);
   }
 
   /**
@@ -121,8 +121,8 @@ export class Messages implements Part {
    * come first.
    */
   due({ time, date }: Instant): Due | undefined {
-    const counted = this.first(CLOCKS.counted, time);
-    const dated = this.first(CLOCKS.date, date);
+    const counted = this.#first(CLOCKS.counted, time);
+    const dated = this.#first(CLOCKS.date, date);
     const first = counted === undefined || (dated !== undefined && isBefore(dated, counted)) ? dated : counted;
     if (first === undefined) return undefined;
     const { chunk, slot, late } = first;
@@ -131,7 +131,7 @@ export class Messages implements Part {
 
   /** How many messages each session has taken. */
   get hands(): Hands {
-    return this.ledger.hands;
+    return this.#ledger.hands;
   }
 
   /** Messages that workers of these sessions have: queue, id and session, in this order. */
@@ -140,7 +140,7 @@ export class Messages implements Part {
     let left = 0;
     for (const session of sessions) left += this.hands.of(session);
     if (left === 0) return found;
-    for (const [, chunk] of this.ledger.timers[CLOCKS.counted].scan())
+    for (const [, chunk] of this.#ledger.timers[CLOCKS.counted].scan())
       chunk.eachTaken((id, session) => {
         if (sessions.has(session)) found.push([readName(chunk.queue).queue, id, session]);
       });
@@ -148,75 +148,74 @@ export class Messages implements Part {
   }
 
   get size(): number {
-    return this.ledger.size;
+    return this.#ledger.size;
   }
 
   /** Bytes of all bodies, in memory or not. */
   get bytes(): number {
-    return this.ledger.bytes;
+    return this.#ledger.bytes;
   }
 
   /** Queues with messages. */
   get queues(): number {
-    return this.ledger.queues;
+    return this.#ledger.queues;
   }
 
   get dirty(): number {
-    return this.ledger.dirty;
+    return this.#ledger.dirty;
   }
 
   get version(): number {
-    return this.ledger.worded > 0 ? 3 : ROWS_VERSION.oldest;
+    return this.#ledger.worded > 0 ? 3 : ROWS_VERSION.oldest;
   }
 
   /** Bytes of memory that bodies take. */
   get resident(): number {
-    return this.ledger.resident;
+    return this.#ledger.resident;
   }
 
   /** Bytes of memory that the index takes. It always stays in memory. */
   get indexed(): number {
-    return this.ledger.indexed;
+    return this.#ledger.indexed;
   }
 
   *rows(): IterableIterator<[Buffer, Buffer]> {
-    const backlogs = [...this.all.values()].flatMap((queue) => queue.backlogs());
+    const backlogs = [...this.#all.values()].flatMap((queue) => queue.backlogs());
     backlogs.sort((a, b) => compareStrings(a.name, b.name));
     for (const backlog of backlogs) yield* backlog.rows();
   }
 
   cut(): void {
-    const { ledger } = this;
-    if (this.frozen !== undefined)
+    if (this.#frozen !== undefined)
       throw new Error('a checkpoint view of the messages began before the previous one was flushed');
-    const chunks = [...ledger.changed].filter((chunk) => chunk.freeze());
-    this.frozen = chunks.sort((a, b) => compareStrings(a.queue, b.queue) || a.base - b.base);
-    this.telling = 0;
-    ledger.generation++;
-    ledger.changed = new Set();
-    ledger.dirty = 0;
+    const chunks = [...this.#ledger.changed].filter((chunk) => chunk.freeze());
+    this.#frozen = chunks.sort((a, b) => compareStrings(a.queue, b.queue) || a.base - b.base);
+    this.#telling = 0;
+    this.#ledger.generation++;
+    this.#ledger.changed = new Set();
+    this.#ledger.dirty = 0;
   }
 
   write(out: RowSink): boolean {
-    const { frozen = [] } = this;
-    for (; this.telling < frozen.length; this.telling++) if (!frozen[this.telling]?.tell(out)) return false;
+    const frozen = this.#frozen ?? [];
+    for (; this.#telling < frozen.length; this.#telling++) if (!frozen[this.#telling]?.tell(out)) return false;
     return true;
   }
 
   flushed(): void {
-    const { frozen = [] } = this;
-    if (this.telling < frozen.length)
+    const frozen = this.#frozen ?? [];
+    if (this.#telling < frozen.length)
       throw new Error('a checkpoint view of the messages was flushed before all its rows were read');
     for (const chunk of frozen) chunk.settle();
-    this.frozen = undefined;
-    this.stuck = 0;
+    this.#frozen = undefined;
+    this.#stuck = 0;
   }
 
   load(key: Buffer, value: Buffer): void {
     const [name, base, kind] = CHUNK_KEY.decode(key);
     const { queue, priority } = readName(name);
     const backlog = this.of(queue).level(priority);
-    if (kind === KIND.bodies) backlog.load(base, value, this.keeps);
+    if (kind === KIND.bodies) backlog.load(base, value, this.#keeps);
     else if (kind === KIND.states) backlog.loadStates(base, value);
     else throw new Error(`a stored row of queue messages has the unknown kind ${kind}`);
   }
@@ -226,10 +225,9 @@ export class Messages implements Part {
    * consumed last go first. To be called after a cut was flushed, and when `resident` has grown.
    */
   shrink(bytes_max: number): void {
-    const { ledger } = this;
-    if (ledger.resident <= Math.max(bytes_max, this.stuck)) return;
+    if (this.#ledger.resident <= Math.max(bytes_max, this.#stuck)) return;
     const found: { chunk: Chunk; ahead: number }[] = [];
-    for (const queue of this.all.values())
+    for (const queue of this.#all.values())
       for (const { chunks } of queue.backlogs()) {
         let ahead = 0;
         for (const chunk of chunks) {
@@ -240,10 +238,10 @@ export class Messages implements Part {
     found.sort((a, b) => b.ahead - a.ahead);
     const goal = bytes_max * (1 - SPARE_SHARE);
     for (const { chunk } of found) {
-      if (ledger.resident <= goal) return;
+      if (this.#ledger.resident <= goal) return;
       chunk.drop();
     }
-    this.stuck = ledger.resident + bytes_max * SPARE_SHARE;
+    this.#stuck = this.#ledger.resident + bytes_max * SPARE_SHARE;
   }
 
   /**
@@ -251,7 +249,7 @@ export class Messages implements Part {
    * `bytes_max` by at most one chunk. Returns the bytes that were read.
    */
   prefetch(bytes_max: number): number {
-    const { consumed } = this.ledger;
+    const { consumed } = this.#ledger;
     let left = bytes_max;
     for (const backlog of consumed) {
       if (left <= 0) break;
@@ -264,8 +262,8 @@ export class Messages implements Part {
   }
 
   /** The first message that is due to change by itself on that clock; undefined when none is due. */
-  private first(clock: Clock, now: number): Waking | undefined {
-    const timers = this.ledger.timers[clock];
+  #first(clock: Clock, now: number): Waking | undefined {
+    const timers = this.#ledger.timers[clock];
     for (;;) {
       const first = timers.first();
       if (first === undefined) return undefined;
@@ -280,10 +278,10 @@ export class Messages implements Part {
     }
   }
 
-  private forgetEmpty(): void {
-    for (const [name, queue] of this.all) {
+  #forgetEmpty(): void {
+    for (const [name, queue] of this.#all) {
       if (queue.size > 0) continue;
-      this.all.delete(name);
+      this.#all.delete(name);
       queue.retire();
     }
   }

@@ -38,47 +38,47 @@ const NO_TIMES = new Float64Array(0);
 export class RowIndex {
   /** Number of slots. */
   rows = 0;
-  private readonly books: { indexed: number };
-  private numbers = NOTHING;
+  readonly #books: { indexed: number };
+  #numbers = NOTHING;
   /** Empty until a message has a time. */
-  private times = NO_TIMES;
+  #times = NO_TIMES;
 
   /** `books` counts the memory. */
   constructor(books: { indexed: number }) {
-    this.books = books;
+    this.#books = books;
   }
 
   get(slot: number, column: Column): number {
-    return this.numbers[slot * WIDTH + column] as number;
+    return this.#numbers[slot * WIDTH + column] as number;
   }
 
   set(slot: number, column: Column, value: number): void {
-    this.numbers[slot * WIDTH + column] = value;
+    this.#numbers[slot * WIDTH + column] = value;
   }
 
   /** True when some messages may have times. */
   get timed(): boolean {
-    return this.times.length > 0;
+    return this.#times.length > 0;
   }
 
   time(slot: number, column: Time): number {
-    return this.times.length === 0 ? 0 : (this.times[slot * TIMES + column] as number);
+    return this.#times.length === 0 ? 0 : (this.#times[slot * TIMES + column] as number);
   }
 
   setTime(slot: number, column: Time, value: number): void {
-    if (this.times.length === 0) {
+    if (this.#times.length === 0) {
       if (value === 0) return;
-      this.times = new Float64Array((this.numbers.length / WIDTH) * TIMES);
-      this.books.indexed += this.times.byteLength;
+      this.#times = new Float64Array((this.#numbers.length / WIDTH) * TIMES);
+      this.#books.indexed += this.#times.byteLength;
     }
-    this.times[slot * TIMES + column] = value;
+    this.#times[slot * TIMES + column] = value;
   }
 
   /** Adds a message behind the others. */
   add(offset: number, length: number, place: number): void {
     const at = this.rows * WIDTH;
-    if (at >= this.numbers.length) this.reserve(Math.max(2 * this.rows, ROWS_MIN));
-    const { numbers } = this;
+    if (at >= this.#numbers.length) this.reserve(Math.max(2 * this.rows, ROWS_MIN));
+    const numbers = this.#numbers;
     numbers[at + OFFSET] = offset;
     numbers[at + LENGTH] = length;
     numbers[at + PLACE] = place;
@@ -102,7 +102,8 @@ export class RowIndex {
 
   /** Takes out removed messages: the others move up. */
   compact(): void {
-    const { numbers, times } = this;
+    const numbers = this.#numbers;
+    const times = this.#times;
     let kept = 0;
     for (let slot = 0; slot < this.rows; slot++) {
       if (this.get(slot, STATE) === GONE) continue;
@@ -114,32 +115,31 @@ export class RowIndex {
     }
     this.rows = kept;
     times.fill(0, kept * TIMES);
-    if (numbers.length >= SPARE_MAX * Math.max(kept, ROWS_MIN) * WIDTH) this.resize(Math.max(kept, ROWS_MIN));
+    if (numbers.length >= SPARE_MAX * Math.max(kept, ROWS_MIN) * WIDTH) this.#resize(Math.max(kept, ROWS_MIN));
   }
 
   /** Makes room for that many messages. */
   reserve(rows: number): void {
-    if (rows * WIDTH > this.numbers.length) this.resize(rows);
+    if (rows * WIDTH > this.#numbers.length) this.#resize(rows);
   }
 
   /** Gives the memory back. No messages are left. */
   clear(): void {
-    this.books.indexed -= this.numbers.byteLength + this.times.byteLength;
-    this.numbers = NOTHING;
-    this.times = NO_TIMES;
+    this.#books.indexed -= this.#numbers.byteLength + this.#times.byteLength;
+    this.#numbers = NOTHING;
+    this.#times = NO_TIMES;
     this.rows = 0;
   }
 
-  private resize(rows: number): void {
-    const { books } = this;
+  #resize(rows: number): void {
     const numbers = new Uint32Array(rows * WIDTH);
-    numbers.set(this.numbers.subarray(0, numbers.length));
-    books.indexed += numbers.byteLength - this.numbers.byteLength;
-    this.numbers = numbers;
+    numbers.set(this.#numbers.subarray(0, numbers.length));
+    this.#books.indexed += numbers.byteLength - this.#numbers.byteLength;
+    this.#numbers = numbers;
     if (!this.timed) return;
     const times = new Float64Array(rows * TIMES);
-    times.set(this.times.subarray(0, times.length));
-    books.indexed += times.byteLength - this.times.byteLength;
-    this.times = times;
+    times.set(this.#times.subarray(0, times.length));
+    this.#books.indexed += times.byteLength - this.#times.byteLength;
+    this.#times = times;
   }
 }

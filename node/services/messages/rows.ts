@@ -42,32 +42,32 @@ export function chunkKey(queue: string, base: number, kind: Kind): Buffer {
 
 /** Writes a row of bodies: head, ids, lengths, bodies. `count` is the number of messages, `bytes` the length of all bodies. */
 export class BodiesWriter {
-  private readonly value: Buffer;
-  private readonly lengths: number;
-  private message = HEAD_BYTES;
-  private at: number;
+  readonly #value: Buffer;
+  readonly #lengths: number;
+  #message = HEAD_BYTES;
+  #at: number;
 
   /** `room` returns memory of the wanted size. */
   constructor(count: number, bytes: number, room: (bytes: number) => Buffer) {
     const bodies = HEAD_BYTES + count * COLUMNS_BYTES;
-    this.value = room(bodies + bytes);
-    this.lengths = count * NUMBER_BYTES;
-    this.at = bodies;
-    this.value[0] = BODIES_VERSION;
-    this.value.writeUInt16LE(count, 1);
+    this.#value = room(bodies + bytes);
+    this.#lengths = count * NUMBER_BYTES;
+    this.#at = bodies;
+    this.#value[0] = BODIES_VERSION;
+    this.#value.writeUInt16LE(count, 1);
   }
 
   /** Adds the id and the length of the next message. */
   add(offset: number, length: number): void {
-    const { value, message } = this;
-    value.writeUInt32LE(offset, message);
-    value.writeUInt32LE(length, message + this.lengths);
-    this.message = message + NUMBER_BYTES;
+    const message = this.#message;
+    this.#value.writeUInt32LE(offset, message);
+    this.#value.writeUInt32LE(length, message + this.#lengths);
+    this.#message = message + NUMBER_BYTES;
   }
 
   /** Adds the next bodies, of one message or of several. */
   fill(bodies: Buffer): void {
-    this.at += bodies.copy(this.value, this.at);
+    this.#at += bodies.copy(this.#value, this.#at);
   }
 }
 
@@ -77,7 +77,7 @@ export class BodiesRow {
   readonly count: number;
   /** All bodies, one after the other: a slice of the value. */
   readonly bodies: Buffer;
-  private readonly value: Buffer;
+  readonly #value: Buffer;
 
   /** @throws Error when the value is no row of bodies, or has another format */
   constructor(value: Buffer) {
@@ -86,7 +86,7 @@ export class BodiesRow {
     const start = HEAD_BYTES + count * COLUMNS_BYTES;
     if (count === 0 || start > value.length) throw new Error('a row of messages is truncated');
     this.count = count;
-    this.value = value;
+    this.#value = value;
     this.bodies = value.subarray(start);
     let bytes = 0;
     for (let slot = 0; slot < count; slot++) {
@@ -98,11 +98,11 @@ export class BodiesRow {
   }
 
   offset(slot: number): number {
-    return this.value.readUInt32LE(HEAD_BYTES + slot * NUMBER_BYTES);
+    return this.#value.readUInt32LE(HEAD_BYTES + slot * NUMBER_BYTES);
   }
 
   length(slot: number): number {
-    return this.value.readUInt32LE(HEAD_BYTES + (this.count + slot) * NUMBER_BYTES);
+    return this.#value.readUInt32LE(HEAD_BYTES + (this.count + slot) * NUMBER_BYTES);
   }
 }
 

@@ -27,35 +27,34 @@ function textRow(length_max: number, since: number): PagedRow<Message, string> {
 }
 
 export class Ends {
-  private readonly reasons: Index<Message, string>;
-  private readonly stacks: Index<Message, string>;
-  private readonly limits: QueueLimits;
+  readonly #reasons: Index<Message, string>;
+  readonly #stacks: Index<Message, string>;
+  readonly #limits: QueueLimits;
 
   constructor(tables: Tables, limits: QueueLimits) {
-    this.reasons = openPagedV5(tables, 'queues.reasons', MESSAGE, textRow(reason_length_max.value, 3));
-    this.stacks = openPagedV5(tables, 'queues.stacks', MESSAGE, textRow(stack_length_max.value, 4));
-    this.limits = limits;
+    this.#reasons = openPagedV5(tables, 'queues.reasons', MESSAGE, textRow(reason_length_max.value, 3));
+    this.#stacks = openPagedV5(tables, 'queues.stacks', MESSAGE, textRow(stack_length_max.value, 4));
+    this.#limits = limits;
   }
 
   /** A message is dead, for this reason. */
   keep(queue: string, id: number, { reason, stack }: End): void {
-    const { reasons, stacks, limits } = this;
-    if (stacks.size > 0) stacks.delete([queue, id]);
-    if (reason !== '' && reasons.size < limits.reasons_max) reasons.put([queue, id], reason);
-    if (stack !== '' && stacks.size < limits.stacks_max) stacks.put([queue, id], stack);
+    if (this.#stacks.size > 0) this.#stacks.delete([queue, id]);
+    if (reason !== '' && this.#reasons.size < this.#limits.reasons_max) this.#reasons.put([queue, id], reason);
+    if (stack !== '' && this.#stacks.size < this.#limits.stacks_max) this.#stacks.put([queue, id], stack);
   }
 
   reasonOf(queue: string, id: number): string {
-    return this.reasons.size === 0 ? '' : (this.reasons.get([queue, id]) ?? '');
+    return this.#reasons.size === 0 ? '' : (this.#reasons.get([queue, id]) ?? '');
   }
 
   stackOf(queue: string, id: number): string {
-    return this.stacks.size === 0 ? '' : (this.stacks.get([queue, id]) ?? '');
+    return this.#stacks.size === 0 ? '' : (this.#stacks.get([queue, id]) ?? '');
   }
 
   /** A message is gone, or tried again. */
   forget(queue: string, id: number): void {
-    if (this.reasons.size > 0) this.reasons.delete([queue, id]);
-    if (this.stacks.size > 0) this.stacks.delete([queue, id]);
+    if (this.#reasons.size > 0) this.#reasons.delete([queue, id]);
+    if (this.#stacks.size > 0) this.#stacks.delete([queue, id]);
   }
 }

@@ -65,68 +65,68 @@ const KEEPING_ROW: RowForm<unknown, Keeping> = {
 const BY_DATE = tupleKey('number', 'string').compare;
 
 export class JobEvents {
-  private readonly queues: Table<string, Keeping>;
-  private readonly log: EventLog;
-  private readonly listeners: EventListeners;
-  private readonly limits: QueueLimits;
+  readonly #queues: Table<string, Keeping>;
+  readonly #log: EventLog;
+  readonly #listeners: EventListeners;
+  readonly #limits: QueueLimits;
   // Derived from the rows.
   /** (date at which the first event of a queue expires, queue). */
-  private readonly expiring: Index<readonly [number, string], null> = makeIndex(BY_DATE);
+  readonly #expiring: Index<readonly [number, string], null> = makeIndex(BY_DATE);
   readonly #byCount = new UsageRanking((queue) => {
-    const { first, last } = this.queues.get(queue) ?? { first: 1, last: 0 };
+    const { first, last } = this.#queues.get(queue) ?? { first: 1, last: 0 };
     return last - first + 1;
   });
-  readonly #byBytes = new UsageRanking((queue) => this.log.bytesOf(queue));
+  readonly #byBytes = new UsageRanking((queue) => this.#log.bytesOf(queue));
 
   constructor(tables: Tables, limits: QueueLimits) {
-    this.queues = tables.open('queues.kept', stringKey, KEEPING_ROW);
-    this.log = new EventLog(tables);
-    this.listeners = new EventListeners(tables, {
-      last: (queue) => this.queues.get(queue)?.last ?? 0,
-      page: (queue, after, most, allKinds, at) => this.page(queue, after, most, allKinds, at),
+    this.#queues = tables.open('queues.kept', stringKey, KEEPING_ROW);
+    this.#log = new EventLog(tables);
+    this.#listeners = new EventListeners(tables, {
+      last: (queue) => this.#queues.get(queue)?.last ?? 0,
+      page: (queue, after, most, allKinds, at) => this.#page(queue, after, most, allKinds, at),
     });
-    this.limits = limits;
+    this.#limits = limits;
   }
 
   restored(): void {
-    this.listeners.restored();
-    for (const [queue, oldest] of this.log.restored()) {
-      this.plan(queue, undefined, endOf(oldest, this.keptBy(queue)));
+    this.#listeners.restored();
+    for (const [queue, oldest] of this.#log.restored()) {
+      this.#plan(queue, undefined, endOf(oldest, this.keptBy(queue)));
       this.#usageChanged(queue);
     }
   }
 
   /** How long a queue keeps events, ms; 0 when it records none. */
   keptBy(queue: string): number {
-    return this.queues.size === 0 ? 0 : (this.queues.get(queue)?.keep_ms ?? 0);
+    return this.#queues.size === 0 ? 0 : (this.#queues.get(queue)?.keep_ms ?? 0);
   }
 
   /** The queues that keep events, by name. */
   *names(): IterableIterator<string> {
-    for (const [queue, { keep_ms }] of this.queues.scan()) if (keep_ms > 0) yield queue;
+    for (const [queue, { keep_ms }] of this.#queues.scan()) if (keep_ms > 0) yield queue;
   }
 
   /** False if the queue has never retained events, and the shard has reached its limit of queues that have. */
   canKeep(queue: string): boolean {
-    return this.queues.size < this.limits.queues_max || this.queues.get(queue) !== undefined;
+    return this.#queues.size < this.#limits.queues_max || this.#queues.get(queue) !== undefined;
   }
 
   /** Sets the retention period. Event numbers continue after a change, because clients may be listening. */
   keep(queue: string, keep_ms: number, at: Instant): void {
     // Otherwise listeners would learn only at their timeout that no more events will come.
-    if (keep_ms === 0 && at.rules >= RULES_V4 && this.listeners.isWaiting(queue))
+    if (keep_ms === 0 && at.rules >= RULES_V4 && this.#listeners.isWaiting(queue))
       this.#append(queue, 0, WAKE_UP, null, at);
-    const before = this.queues.get(queue);
+    const before = this.#queues.get(queue);
     if (before === undefined && keep_ms === 0) return;
     const { first, last } = before ?? { first: 1, last: 0 };
-    this.queues.put(queue, { keep_ms, first, last });
-    const oldest = this.log.oldest(queue);
-    this.plan(queue, endOf(oldest, before?.keep_ms ?? 0), endOf(oldest, keep_ms));
+    this.#queues.put(queue, { keep_ms, first, last });
+    const oldest = this.#log.oldest(queue);
+    this.#plan(queue, endOf(oldest, before?.keep_ms ?? 0), endOf(oldest, keep_ms));
   }
 
   /** Records an event. `value` is copied. */
   note(queue: string, id: number, event: JobEvent, value: Buffer | null, at: Instant): void {
-    if (this.queues.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
+    if (this.#queues.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
   }
 
   /** Records an event that release 0.2.0 did not record, so only after the switch. */
@@ -146,18 +146,18 @@ export class JobEvents {
   }
 
   #append(queue: string, id: number, event: number, value: Buffer | null, { date, rules }: Instant): void {
-    const keeping = this.queues.get(queue);
+    const keeping = this.#queues.get(queue);
     if (keeping === undefined || keeping.keep_ms === 0) return;
     const { keep_ms, first } = keeping;
     const last = keeping.last + 1;
-    this.log.append(queue, last, { date, event, id, value: value && Buffer.from(value) });
-    this.queues.put(queue, { keep_ms, first, last });
+    this.#log.append(queue, last, { date, event, id, value: value && Buffer.from(value) });
+    this.#queues.put(queue, { keep_ms, first, last });
     this.#usageChanged(queue);
-    if (first === last) this.plan(queue, undefined, endOf(date, keep_ms));
+    if (first === last) this.#plan(queue, undefined, endOf(date, keep_ms));
     if (rules >= RULES_V4) this.#evict();
     // Release 0.2.0 evicted from the queue that records the event.
-    else while (this.#isOverLimit && this.drop(queue));
-    this.listeners.wake(queue);
+    else while (this.#isOverLimit && this.#drop(queue));
+    this.#listeners.wake(queue);
   }
 
   /** Returns the events after a number, and waits when there are none. With null it returns only the last number, from which a client can go on. */
@@ -169,23 +169,23 @@ export class JobEvents {
     at: Position,
     effects: Effects,
   ): Outcome {
-    const keeping = this.queues.get(queue);
+    const keeping = this.#queues.get(queue);
     if (keeping === undefined || keeping.keep_ms === 0)
       return refusal('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
     if (after === null) return result(encode([keeping.last, 0, []]));
-    if (after !== keeping.last || wait_ms === 0) return this.page(queue, after, most, allKinds, at);
+    if (after !== keeping.last || wait_ms === 0) return this.#page(queue, after, most, allKinds, at);
     if (!effects.mayWait(who.session)) return TOO_MANY_PENDING;
-    if (this.listeners.size >= this.limits.waiters_max)
+    if (this.#listeners.size >= this.#limits.waiters_max)
       return refusal('WAIT_LIMIT', 'too many commands are waiting for job events');
     const { session, lane } = who;
     const deadline = at.time + wait_ms;
-    this.listeners.add({ name: queue, place: at.index, session, lane, deadline, after, most, allKinds });
+    this.#listeners.add({ name: queue, place: at.index, session, lane, deadline, after, most, allKinds });
     return PENDING;
   }
 
   /** The last event of a job, or null if none is retained. */
   find(queue: string, id: number, date: number): Report | null {
-    const kept = this.keptBy(queue) === 0 ? undefined : this.log.newest(queue, id);
+    const kept = this.keptBy(queue) === 0 ? undefined : this.#log.newest(queue, id);
     const event = kept && JOB_EVENTS[kept.event];
     if (kept === undefined || event === undefined) return null;
     return [event, Math.max(0, date - kept.date), isRangeEvent(event, kept.value) ? null : kept.value];
@@ -193,53 +193,53 @@ export class JobEvents {
 
   /** The progress of jobs that were reported last, in percent, the newest first. */
   progress(queue: string): number[] {
-    const keeping = this.queues.size === 0 ? undefined : this.queues.get(queue);
-    return keeping === undefined ? [] : this.log.progress(queue, keeping.first);
+    const keeping = this.#queues.size === 0 ? undefined : this.#queues.get(queue);
+    return keeping === undefined ? [] : this.#log.progress(queue, keeping.first);
   }
 
   /** Answers listeners that have new events. Called at the end of each entry that may have recorded some. */
   tell(at: Position, effects: Effects): void {
-    this.listeners.answerUnread(at, effects);
+    this.#listeners.answerUnread(at, effects);
   }
 
   /** Removes evicted and expired events, and answers listeners whose time is over. */
   advance(at: Position, effects: Effects): void {
-    const bytes_min = at.rules < RULES_V4 ? -1 : this.log.bytes - FORGOTTEN_BYTES_MAX;
-    for (let i = 0; i < FORGOTTEN_MAX && this.log.bytes > bytes_min; i++) {
-      const [[end, expired]] = this.expiring.first() ?? [[Number.POSITIVE_INFINITY]];
+    const bytes_min = at.rules < RULES_V4 ? -1 : this.#log.bytes - FORGOTTEN_BYTES_MAX;
+    for (let i = 0; i < FORGOTTEN_MAX && this.#log.bytes > bytes_min; i++) {
+      const [[end, expired]] = this.#expiring.first() ?? [[Number.POSITIVE_INFINITY]];
       const queue = end <= at.date ? expired : this.#victim();
       if (queue === undefined) break;
-      this.drop(queue);
+      this.#drop(queue);
     }
-    this.listeners.answerExpired(at, effects);
+    this.#listeners.answerExpired(at, effects);
   }
 
   listenersOf(session: number): Iterable<Listener> {
-    return this.listeners.ofSession(session);
+    return this.#listeners.ofSession(session);
   }
 
   abandon(session: number, lane: number): void {
-    this.listeners.abandon(session, lane);
+    this.#listeners.abandon(session, lane);
   }
 
   endSession(session: number): void {
-    this.listeners.endSession(session);
+    this.#listeners.endSession(session);
   }
 
   deadline(): number {
-    return this.#isOverLimit ? 0 : this.listeners.deadline();
+    return this.#isOverLimit ? 0 : this.#listeners.deadline();
   }
 
   dateDeadline(): number {
-    return earliest(this.expiring);
+    return earliest(this.#expiring);
   }
 
   /** The response to `queue.listen`: [number of its last event, events missed, [[id, event, ms ago, value]...]]. */
-  private page(queue: string, after: number, most: number, allKinds: boolean, { date, rules }: Position): Outcome {
-    const { first, last } = this.queues.get(queue) ?? { first: 1, last: 0 };
+  #page(queue: string, after: number, most: number, allKinds: boolean, { date, rules }: Position): Outcome {
+    const { first, last } = this.#queues.get(queue) ?? { first: 1, last: 0 };
     const seen = Math.min(after, last);
     const begin = Math.max(first, seen + 1);
-    const rowsUpTo = (count: number) => this.rows(queue, begin, Math.min(last, begin + count - 1), date);
+    const rowsUpTo = (count: number) => this.#rows(queue, begin, Math.min(last, begin + count - 1), date);
     // Release 0.2.0 ignored the declared length of the list. Its responses stay as they were unless they crashed it.
     let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(most, V3_EVENTS_MAX + 1))] : undefined;
     if (rows === undefined || rows.length > V3_EVENTS_MAX)
@@ -249,10 +249,10 @@ export class JobEvents {
   }
 
   /** The response rows of events `from` to `to` (included), up to ANSWER_BYTES_MAX bytes of values. */
-  private *rows(queue: string, from: number, to: number, date: number): IterableIterator<EventRow> {
+  *#rows(queue: string, from: number, to: number, date: number): IterableIterator<EventRow> {
     let bytes = 0;
     for (let number = from; number <= to; number++) {
-      const kept = this.log.get(queue, number);
+      const kept = this.#log.get(queue, number);
       bytes += kept?.value?.length ?? 0;
       if (kept === undefined || (number > from && bytes > ANSWER_BYTES_MAX)) return;
       yield [kept.id, JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value];
@@ -260,13 +260,13 @@ export class JobEvents {
   }
 
   get #isOverLimit(): boolean {
-    return this.log.size > this.limits.job_events_max || this.log.bytes > this.limits.job_events_bytes_max;
+    return this.#log.size > this.#limits.job_events_max || this.#log.bytes > this.#limits.job_events_bytes_max;
   }
 
   /** The queue that must lose its oldest event: it holds the most of the exceeded resource. Undefined within limits. */
   #victim(): string | undefined {
-    if (this.log.size > this.limits.job_events_max) return this.#byCount.largest();
-    return this.log.bytes > this.limits.job_events_bytes_max ? this.#byBytes.largest() : undefined;
+    if (this.#log.size > this.#limits.job_events_max) return this.#byCount.largest();
+    return this.#log.bytes > this.#limits.job_events_bytes_max ? this.#byBytes.largest() : undefined;
   }
 
   /** One large value can displace thousands of small events, so the store can exceed its limit until `advance` runs. */
@@ -274,7 +274,7 @@ export class JobEvents {
     for (let i = 0; i < EVICTED_MAX; i++) {
       const queue = this.#victim();
       if (queue === undefined) return;
-      this.drop(queue);
+      this.#drop(queue);
     }
   }
 
@@ -284,23 +284,23 @@ export class JobEvents {
   }
 
   /** Removes the first event of a queue; false when it has none. */
-  private drop(queue: string): boolean {
-    const keeping = this.queues.get(queue);
+  #drop(queue: string): boolean {
+    const keeping = this.#queues.get(queue);
     if (keeping === undefined || keeping.first > keeping.last) return false;
     const { keep_ms, first, last } = keeping;
-    const was = endOf(this.log.oldest(queue), keep_ms);
-    this.log.shift(queue, first, first === last);
-    this.queues.put(queue, { keep_ms, first: first + 1, last });
-    this.plan(queue, was, endOf(this.log.oldest(queue), keep_ms));
+    const was = endOf(this.#log.oldest(queue), keep_ms);
+    this.#log.shift(queue, first, first === last);
+    this.#queues.put(queue, { keep_ms, first: first + 1, last });
+    this.#plan(queue, was, endOf(this.#log.oldest(queue), keep_ms));
     this.#usageChanged(queue);
     return true;
   }
 
   /** Moves a queue in `expiring`. Undefined: the queue has no events. */
-  private plan(queue: string, was: number | undefined, is: number | undefined): void {
+  #plan(queue: string, was: number | undefined, is: number | undefined): void {
     if (was === is) return;
-    if (was !== undefined) this.expiring.delete([was, queue]);
-    if (is !== undefined) this.expiring.put([is, queue], null);
+    if (was !== undefined) this.#expiring.delete([was, queue]);
+    if (is !== undefined) this.#expiring.put([is, queue], null);
   }
 }
 

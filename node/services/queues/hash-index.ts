@@ -7,13 +7,14 @@ const SPARE = 1 / 8;
 
 export class HashIndex {
   size = 0;
-  private hashes = new Uint32Array(PLACES_MIN);
+  #hashes = new Uint32Array(PLACES_MIN);
   /** 0: nothing is there. */
-  private values = new Float64Array(PLACES_MIN);
+  #values = new Float64Array(PLACES_MIN);
 
   /** The least value with that hash that fits, or 0. The order of places depends on history and must not decide. */
   find(hash: number, fits: (value: number) => boolean): number {
-    const { hashes, values } = this;
+    const hashes = this.#hashes;
+    const values = this.#values;
     const mask = values.length - 1;
     let least = 0;
     for (let at = hash & mask; values[at] !== 0; at = (at + 1) & mask) {
@@ -25,13 +26,14 @@ export class HashIndex {
 
   /** Adds a value above 0, which is not there yet. */
   add(hash: number, value: number): void {
-    if (++this.size > this.values.length * FULL) this.resize(this.values.length * 2);
-    this.put(hash, value);
+    if (++this.size > this.#values.length * FULL) this.#resize(this.#values.length * 2);
+    this.#put(hash, value);
   }
 
   /** Takes out a value that is there. */
   delete(hash: number, value: number): void {
-    const { hashes, values } = this;
+    const hashes = this.#hashes;
+    const values = this.#values;
     const mask = values.length - 1;
     let free = hash & mask;
     while (values[free] !== value || hashes[free] !== hash) free = (free + 1) & mask;
@@ -44,11 +46,12 @@ export class HashIndex {
       free = at;
     }
     values[free] = 0;
-    if (--this.size < values.length * SPARE && values.length > PLACES_MIN) this.resize(values.length / 2);
+    if (--this.size < values.length * SPARE && values.length > PLACES_MIN) this.#resize(values.length / 2);
   }
 
-  private put(hash: number, value: number): void {
-    const { hashes, values } = this;
+  #put(hash: number, value: number): void {
+    const hashes = this.#hashes;
+    const values = this.#values;
     const mask = values.length - 1;
     let at = hash & mask;
     while (values[at] !== 0) at = (at + 1) & mask;
@@ -56,11 +59,12 @@ export class HashIndex {
     values[at] = value;
   }
 
-  private resize(places: number): void {
-    const { hashes, values } = this;
-    this.hashes = new Uint32Array(places);
-    this.values = new Float64Array(places);
+  #resize(places: number): void {
+    const hashes = this.#hashes;
+    const values = this.#values;
+    this.#hashes = new Uint32Array(places);
+    this.#values = new Float64Array(places);
     for (let at = 0; at < values.length; at++)
-      if (values[at] !== 0) this.put(hashes[at] as number, values[at] as number);
+      if (values[at] !== 0) this.#put(hashes[at] as number, values[at] as number);
   }
 }

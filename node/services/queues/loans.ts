@@ -59,72 +59,72 @@ const LOAN_ROW: RowForm<unknown, Loan> = {
 
 /** Loans by (session, lane number). As bounded as the answers that a session leaves unconfirmed. */
 export class Loans {
-  private readonly table: Table<readonly [number, number], Loan>;
+  readonly #table: Table<readonly [number, number], Loan>;
   /** Told from the table: by session the numbers of those that did not wait, ascending. */
-  private readonly atOnce = new Map<number, number[]>();
+  readonly #atOnce = new Map<number, number[]>();
 
   constructor(tables: Tables) {
-    this.table = tables.open('queues.loans', pairKey, LOAN_ROW);
+    this.#table = tables.open('queues.loans', pairKey, LOAN_ROW);
   }
 
   /** The table was read back. */
   restored(): void {
-    for (const [[session, lane], { waited }] of this.table.scan()) if (!waited) this.note(session, lane);
+    for (const [[session, lane], { waited }] of this.#table.scan()) if (!waited) this.#note(session, lane);
   }
 
   get(session: number, lane: number): Loan | undefined {
-    return this.table.size === 0 ? undefined : this.table.get([session, lane]);
+    return this.#table.size === 0 ? undefined : this.#table.get([session, lane]);
   }
 
   /** A command was given something, or has begun to wait. Numbers of a session rise, but for those that waited. */
   put(session: number, lane: number, loan: Loan): void {
-    this.table.put([session, lane], loan);
-    if (!loan.waited) this.note(session, lane);
+    this.#table.put([session, lane], loan);
+    if (!loan.waited) this.#note(session, lane);
   }
 
   /** A command that waited has nothing any more. */
   delete(session: number, lane: number): void {
-    if (this.table.size > 0) this.table.delete([session, lane]);
+    if (this.#table.size > 0) this.#table.delete([session, lane]);
   }
 
   /** A command that did not wait may have nothing any more, and its number stays known: it is not as if it had never been given anything. */
   close(session: number, lane: number): void {
-    this.table.put([session, lane], CLOSED);
+    this.#table.put([session, lane], CLOSED);
   }
 
   /** Takes out what was lent at once to commands up to a number. */
   upTo(session: number, lane: number): readonly Loan[] {
-    const numbers = this.atOnce.get(session);
+    const numbers = this.#atOnce.get(session);
     if (numbers === undefined) return NO_LOANS;
     const loans: Loan[] = [];
     const count = numbers.findIndex((number) => number > lane);
     for (const number of numbers.splice(0, count === -1 ? numbers.length : count)) {
-      const loan = this.table.get([session, number]);
-      this.table.delete([session, number]);
+      const loan = this.#table.get([session, number]);
+      this.#table.delete([session, number]);
       if (loan !== undefined) loans.push(loan);
     }
-    if (numbers.length === 0) this.atOnce.delete(session);
+    if (numbers.length === 0) this.#atOnce.delete(session);
     return loans;
   }
 
   /** Takes out all that these sessions have. */
   end(sessions: readonly number[]): Loan[] {
     // Numbers may be left of commands that have nothing any more.
-    if (this.table.size === 0 && this.atOnce.size === 0) return [];
+    if (this.#table.size === 0 && this.#atOnce.size === 0) return [];
     const loans: Loan[] = [];
     for (const session of sessions) {
-      for (const [key, loan] of this.table.scan([session, 0], [session + 1, 0])) {
-        this.table.delete(key);
+      for (const [key, loan] of this.#table.scan([session, 0], [session + 1, 0])) {
+        this.#table.delete(key);
         loans.push(loan);
       }
-      this.atOnce.delete(session);
+      this.#atOnce.delete(session);
     }
     return loans;
   }
 
-  private note(session: number, lane: number): void {
-    const numbers = this.atOnce.get(session);
-    if (numbers === undefined) this.atOnce.set(session, [lane]);
+  #note(session: number, lane: number): void {
+    const numbers = this.#atOnce.get(session);
+    if (numbers === undefined) this.#atOnce.set(session, [lane]);
     else numbers.push(lane);
   }
 }

@@ -43,16 +43,16 @@ const NOT_TAKEN = SHOWN.ready | SHOWN.delayed | SHOWN.blocked | SHOWN.dead;
 const HOLD_GRACE_MS = 30_000;
 
 export class Orders {
-  private readonly stock: Stock;
-  private readonly producing: Producing;
+  readonly #stock: Stock;
+  readonly #producing: Producing;
 
   constructor(stock: Stock, limits: QueueLimits) {
-    this.stock = stock;
-    this.producing = new Producing(stock, limits);
+    this.#stock = stock;
+    this.#producing = new Producing(stock, limits);
   }
 
   produce(argument: ArgumentOf<'queue.produce'>, { queue, at, serve }: Order): Outcome {
-    const outcome = this.producing.run(queue, argument, at);
+    const outcome = this.#producing.run(queue, argument, at);
     serve(queue);
     return outcome;
   }
@@ -60,19 +60,19 @@ export class Orders {
   /** Enqueues each message that fits, so that a client never has to retry part of a batch behind its later commands. */
   batch([bodies]: ArgumentOf<'queue.batch'>, { queue, at, serve }: Order): Outcome {
     for (const body of bodies) {
-      const tooBig = this.stock.room.whyTooBig(body);
+      const tooBig = this.#stock.room.whyTooBig(body);
       if (tooBig !== undefined) return tooBig;
     }
     const ids: number[] = [];
     let accepted = 0;
     let first: Outcome | undefined;
     for (const body of bodies) {
-      const refused = this.stock.room.whyNot(queue, loadOf(body), at);
+      const refused = this.#stock.room.whyNot(queue, loadOf(body), at);
       // The queue cannot be created. That holds for every message, and is expensive to find out.
       if (refused?.form === 'refusal' && refused.code !== 'QUEUE_FULL') return refused;
       first ??= refused;
       if (refused === undefined) accepted++;
-      ids.push(refused === undefined ? this.stock.add(queue, body) : 0);
+      ids.push(refused === undefined ? this.#stock.add(queue, body) : 0);
     }
     if (accepted === 0 && first !== undefined) return first;
     serve(queue);
@@ -83,28 +83,27 @@ export class Orders {
   line([group, products]: ArgumentOf<'queue.line'>, { queue, at, serve }: Order): Outcome {
     if (group === '' || products.some(([, delay_ms]) => delay_ms > 0))
       return refusal('INVALID', 'messages in a message group need a group name and cannot have a delay');
-    const outcome = this.producing.run(queue, [products, 0], at, group);
+    const outcome = this.#producing.run(queue, [products, 0], at, group);
     serve(queue);
     return outcome;
   }
 
   /** Acknowledges messages and produces others in the same entry: all of it or nothing. */
   acknowledge([receipts, products]: ArgumentOf<'queue.ack'>, { queue, at, serve }: Order): Outcome {
-    const { stock } = this;
     if (products.length > 0) {
-      const refused = this.whyNoReceipts(queue, receipts) ?? this.whyNoEffects(products, at);
+      const refused = this.#whyNoReceipts(queue, receipts) ?? this.#whyNoEffects(products, at);
       if (refused !== undefined) return refused;
     }
     const answer = receipts.map(([id, delivery]): [number, number] => {
-      const { how, delivery: present, spot } = this.judge(queue, id, delivery);
-      if (spot !== undefined) completeJob(stock, queue, spot, at);
-      else stock.endRemovedDelivery(queue, id, delivery);
+      const { how, delivery: present, spot } = this.#judge(queue, id, delivery);
+      if (spot !== undefined) completeJob(this.#stock, queue, spot, at);
+      else this.#stock.endRemovedDelivery(queue, id, delivery);
       return [how, present];
     });
     serve(queue);
     for (const [to, body, delay_ms, priority] of products) {
       const name = to || DEFAULT_QUEUE;
-      stock.produce(name, { body, delay_ms, priority, expire_ms: 0, every_ms: 0 }, at);
+      this.#stock.produce(name, { body, delay_ms, priority, expire_ms: 0, every_ms: 0 }, at);
       serve(name);
     }
     return result(writeAcked(answer));
@@ -112,35 +111,35 @@ export class Orders {
 
   /** One message is done, and has a result. */
   finish([id, delivery, value]: ArgumentOf<'queue.finish'>, { queue, at, serve }: Order): Outcome {
-    const { how, delivery: present, spot } = this.judge(queue, id, delivery);
-    if (spot !== undefined) completeJob(this.stock, queue, spot, at, value);
-    else this.stock.endRemovedDelivery(queue, id, delivery);
+    const { how, delivery: present, spot } = this.#judge(queue, id, delivery);
+    if (spot !== undefined) completeJob(this.#stock, queue, spot, at, value);
+    else this.#stock.endRemovedDelivery(queue, id, delivery);
     serve(queue);
     return done([how, present]);
   }
 
   progress([id, delivery, value]: ArgumentOf<'queue.progress'>, { queue, at }: Order): Outcome {
-    const { events } = this.stock;
-    const receipt = this.receipt(queue, id, delivery);
+    const { events } = this.#stock;
+    const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     events.note(queue, id, 'progress', value, at);
     return done(events.keptBy(queue) > 0);
   }
 
   configure([changes]: ArgumentOf<'queue.configure'>, order: Order): Outcome {
-    return this.#change(Object.fromEntries(changes), order) ?? done(this.stock.settings.list(order.queue, order.at));
+    return this.#change(Object.fromEntries(changes), order) ?? done(this.#stock.settings.list(order.queue, order.at));
   }
 
   /** Released behaviour: `queue.set` applies the deduplication window again even if the argument omits it. */
   set(argument: ArgumentOf<'queue.set'>, order: Order): Outcome {
-    const { settings } = this.stock;
+    const { settings } = this.#stock;
     const change = { dedup_window_ms: settings.of(order.queue).dedup_window_ms, ...fromPositional(argument) };
     return this.#change(change, order) ?? done(toPositional(settings.of(order.queue)));
   }
 
   /** Released behaviour: `queue.keep` does not serve waiters. */
   keep([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: Order): Outcome {
-    return this.stock.settings.change(queue, { keep_ms }, at) ?? done(keep_ms);
+    return this.#stock.settings.change(queue, { keep_ms }, at) ?? done(keep_ms);
   }
 
   rate([rate]: ArgumentOf<'queue.rate'>, order: Order): Outcome {
@@ -148,30 +147,30 @@ export class Orders {
   }
 
   #change(change: SettingsChange, { queue, at, serve }: Order): Outcome | undefined {
-    const refused = this.stock.settings.change(queue, change, at);
+    const refused = this.#stock.settings.change(queue, change, at);
     if (refused === undefined) serve(queue);
     return refused;
   }
 
   nack([id, delivery, delay_ms, release]: ArgumentOf<'queue.nack'>, order: Order): Outcome {
     const { queue, at } = order;
-    return this.giveBack(order, id, delivery, (spot) => {
-      if (release) releaseJob(this.stock, queue, spot, delay_ms ?? 0, at);
-      else failJob(this.stock, queue, spot, 'nack', delay_ms, at);
+    return this.#giveBack(order, id, delivery, (spot) => {
+      if (release) releaseJob(this.#stock, queue, spot, delay_ms ?? 0, at);
+      else failJob(this.#stock, queue, spot, 'nack', delay_ms, at);
     });
   }
 
   fail([id, delivery, delay_ms, reason, stack]: ArgumentOf<'queue.fail'>, order: Order): Outcome {
-    return this.giveBack(order, id, delivery, (spot) =>
-      failJob(this.stock, order.queue, spot, 'nack', delay_ms, order.at, { reason, stack }),
+    return this.#giveBack(order, id, delivery, (spot) =>
+      failJob(this.#stock, order.queue, spot, 'nack', delay_ms, order.at, { reason, stack }),
     );
   }
 
   extend([id, delivery, given_ms]: ArgumentOf<'queue.extend'>, { queue, session, at }: Order): Outcome {
-    const visibility_ms = given_ms || this.stock.settings.of(queue).visibility_ms;
+    const visibility_ms = given_ms || this.#stock.settings.of(queue).visibility_ms;
     if (visibility_ms > visibility_ms_max.value) return BAD_VISIBILITY;
-    if (this.stock.holds.has(queue, id, delivery)) this.stock.holds.shorten(queue, id, at.time + HOLD_GRACE_MS);
-    const receipt = this.receipt(queue, id, delivery);
+    if (this.#stock.holds.has(queue, id, delivery)) this.#stock.holds.shorten(queue, id, at.time + HOLD_GRACE_MS);
+    const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { spot } = receipt;
     if (spot.chunk.stateAt(spot.slot) === STATES.dead)
@@ -181,7 +180,7 @@ export class Orders {
       });
     // A redriven job that is blocked must not run next to the job whose turn it is.
     const isBlocked = at.rules >= RULES_V4 && stateAt(spot) === 'blocked';
-    if (receipt.how === ACKED.late && (isBlocked || freeConcurrency(this.stock, queue) <= 0))
+    if (receipt.how === ACKED.late && (isBlocked || freeConcurrency(this.#stock, queue) <= 0))
       return refusal(
         'STALE_RECEIPT',
         `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,
@@ -191,26 +190,26 @@ export class Orders {
           delivery,
         },
       );
-    extendDelivery(this.stock, queue, spot, session, at.time + visibility_ms);
+    extendDelivery(this.#stock, queue, spot, session, at.time + visibility_ms);
     return result(writeInteger(visibility_ms));
   }
 
   reject([id, delivery, reason]: ArgumentOf<'queue.reject'>, { queue, at, serve }: Order): Outcome {
-    if (this.stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
-    const receipt = this.receipt(queue, id, delivery);
+    if (this.#stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
+    const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { chunk, slot } = receipt.spot;
-    if (at.dated && chunk.stateAt(slot) !== STATES.dead && !this.stock.room.takesDead(queue, chunk.lengthAt(slot)))
+    if (at.dated && chunk.stateAt(slot) !== STATES.dead && !this.#stock.room.takesDead(queue, chunk.lengthAt(slot)))
       return full(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
-    rejectJob(this.stock, queue, receipt.spot, reason, at);
+    rejectJob(this.#stock, queue, receipt.spot, reason, at);
     serve(queue);
     return done('dead');
   }
 
   redrive([most]: ArgumentOf<'queue.redrive'>, { queue, at, serve }: Order): Outcome {
     const { value: most_max } = moves_per_command_max;
-    const count = redriveDeadLetters(this.stock, queue, Math.min(most || most_max, most_max), at);
-    const left = this.stock.count(queue, SHOWN.dead);
+    const count = redriveDeadLetters(this.#stock, queue, Math.min(most || most_max, most_max), at);
+    const left = this.#stock.count(queue, SHOWN.dead);
     if (count === 0 && left > 0) return full(queue, `cannot redrive dead letters: queue ${queue} is full`);
     serve(queue);
     return done([count, left]);
@@ -218,13 +217,13 @@ export class Orders {
 
   purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serve }: Order): Outcome {
     const states = state === '' ? NOT_TAKEN : BASIC[state] & ~(1 << STATES.lent);
-    const before = this.stock.count(queue, states);
-    const ids = firstIds(this.stock.messages.find(queue), states, moves_per_command_max.value);
+    const before = this.#stock.count(queue, states);
+    const ids = firstIds(this.#stock.messages.find(queue), states, moves_per_command_max.value);
     const count = ids.length;
-    purgeMessages(this.stock, queue, ids, at);
+    purgeMessages(this.#stock, queue, ids, at);
     // Counted before `serve`, which may give out messages in place of those that were taken. After the switch, jobs that
     // the purge has unblocked do not count as left either, or the client would go on and purge their whole group.
-    const left = at.rules >= RULES_V4 ? before - count : this.stock.count(queue, states);
+    const left = at.rules >= RULES_V4 ? before - count : this.#stock.count(queue, states);
     serve(queue);
     return done([count, left]);
   }
@@ -233,51 +232,51 @@ export class Orders {
   clear([state, below]: ArgumentOf<'queue.clear'>, { queue, at, serve }: Order): Outcome {
     const { value: most } = moves_per_command_max;
     const states = state === '' ? NOT_TAKEN : SHOWN[state];
-    const ids = this.stock.messages.find(queue)?.idsBelow(below || Number.POSITIVE_INFINITY, states, most) ?? [];
-    purgeMessages(this.stock, queue, ids, at);
+    const ids = this.#stock.messages.find(queue)?.idsBelow(below || Number.POSITIVE_INFINITY, states, most) ?? [];
+    purgeMessages(this.#stock, queue, ids, at);
     serve(queue);
     return done([ids.length, ids[most - 1] ?? 0]);
   }
 
   /** `allStates`: false for `queue.remove`, whose clients do not know the state `blocked`. */
   remove([id]: ArgumentOf<'queue.remove'>, { queue, at, serve }: Order, allStates: boolean): Outcome {
-    const state = removeMessage(this.stock, queue, id, at);
+    const state = removeMessage(this.#stock, queue, id, at);
     if (state === undefined) return notFound(queue, id);
     serve(queue);
     return done(state === 'blocked' && !allStates ? 'delayed' : state);
   }
 
   /** A worker gives a message back: what has become of it, and in how many ms it is ready. */
-  private giveBack({ queue, at, serve }: Order, id: number, delivery: number, how: (spot: Spot) => void): Outcome {
-    if (this.stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
-    const receipt = this.receipt(queue, id, delivery);
+  #giveBack({ queue, at, serve }: Order, id: number, delivery: number, how: (spot: Spot) => void): Outcome {
+    if (this.#stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
+    const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     // When the time of the worker was up, the message has failed already and is back in its queue.
     if (receipt.how === ACKED.done) how(receipt.spot);
-    const spot = this.stock.messages.find(queue)?.find(id);
+    const spot = this.#stock.messages.find(queue)?.find(id);
     const { word, due } = spot?.chunk.fateOf(spot.slot) ?? FRESH;
     serve(queue);
     const state = shownState(word);
     return done([state, state === 'delayed' ? due - at.date : 0]);
   }
 
-  private judge(queue: string, id: number, delivery: number): ReceiptStatus {
-    const judged = checkReceipt(this.stock, queue, id, delivery);
-    if (judged.how === ACKED.stale) this.stock.counts.stale++;
+  #judge(queue: string, id: number, delivery: number): ReceiptStatus {
+    const judged = checkReceipt(this.#stock, queue, id, delivery);
+    if (judged.how === ACKED.stale) this.#stock.counts.stale++;
     return judged;
   }
 
   /** The message of a receipt, or why the receipt is not valid any more. */
-  private receipt(queue: string, id: number, delivery: number): (ReceiptStatus & { readonly spot: Spot }) | Outcome {
-    const judged = this.judge(queue, id, delivery);
+  #receipt(queue: string, id: number, delivery: number): (ReceiptStatus & { readonly spot: Spot }) | Outcome {
+    const judged = this.#judge(queue, id, delivery);
     const { spot } = judged;
     return spot === undefined ? (whyNotDone(queue, id, judged) ?? notFound(queue, id)) : { ...judged, spot };
   }
 
   /** Why these cannot all be acknowledged, or undefined. */
-  private whyNoReceipts(queue: string, receipts: readonly (readonly [number, number])[]): Outcome | undefined {
+  #whyNoReceipts(queue: string, receipts: readonly (readonly [number, number])[]): Outcome | undefined {
     for (const [id, delivery] of receipts) {
-      const judged = this.judge(queue, id, delivery);
+      const judged = this.#judge(queue, id, delivery);
       const refused = whyNotDone(queue, id, judged);
       if (refused !== undefined) return refused;
       // The message is gone, so somebody has acknowledged it, and produced what was to come of it.
@@ -287,18 +286,15 @@ export class Orders {
   }
 
   /** Why messages for several queues cannot all be produced, or undefined. */
-  private whyNoEffects(
-    products: readonly (readonly [string, Buffer, number, number])[],
-    at: Instant,
-  ): Outcome | undefined {
+  #whyNoEffects(products: readonly (readonly [string, Buffer, number, number])[], at: Instant): Outcome | undefined {
     const loads = new Map<string, Load>();
     for (const [to, body, , priority] of products) {
-      const refused = QUEUE.fits(to) ? this.producing.whyNot(body, priority) : refusal('INVALID', QUEUE.rule);
+      const refused = QUEUE.fits(to) ? this.#producing.whyNot(body, priority) : refusal('INVALID', QUEUE.rule);
       if (refused !== undefined) return refused;
       const queue = to || DEFAULT_QUEUE;
       loads.set(queue, sum(loads.get(queue) ?? NO_LOAD, loadOf(body)));
     }
-    return this.stock.room.whyNotAll(loads, at);
+    return this.#stock.room.whyNotAll(loads, at);
   }
 }
 

@@ -19,69 +19,69 @@ export const FOREVER = Number.MAX_SAFE_INTEGER;
 
 export class Produced {
   /** -> [id of the message, until when it counts]. */
-  private readonly table: Table<Key, readonly [id: number, until: number]>;
+  readonly #table: Table<Key, readonly [id: number, until: number]>;
   /** Told from the table; and the dedup ids by message. */
-  private readonly byEnd: Index<KeyOf<readonly ['number', 'string', 'string']>, null> = makeIndex(END.compare);
-  private readonly byMessage: Index<KeyOf<readonly ['string', 'number']>, string> = makeIndex(MESSAGE.compare);
+  readonly #byEnd: Index<KeyOf<readonly ['number', 'string', 'string']>, null> = makeIndex(END.compare);
+  readonly #byMessage: Index<KeyOf<readonly ['string', 'number']>, string> = makeIndex(MESSAGE.compare);
 
   constructor(tables: Tables) {
-    this.table = tables.open('queues.produced', KEY, ROW);
+    this.#table = tables.open('queues.produced', KEY, ROW);
   }
 
   /** The table was read back. */
   restored(): void {
-    for (const [[queue, dedup], [id, until]] of this.table.scan()) this.note(queue, dedup, id, until);
+    for (const [[queue, dedup], [id, until]] of this.#table.scan()) this.#note(queue, dedup, id, until);
   }
 
   get size(): number {
-    return this.table.size;
+    return this.#table.size;
   }
 
   /** The id of the message that was produced under that one; '' is none. */
   find(queue: string, dedup: string, time: number): number | undefined {
     if (dedup === '') return undefined;
-    const [id, until = 0] = this.table.get([queue, dedup]) ?? [];
+    const [id, until = 0] = this.#table.get([queue, dedup]) ?? [];
     return until > time ? id : undefined;
   }
 
   /** The message that comes again and again under that id. */
   repeating(queue: string, dedup: string): number | undefined {
-    const [id, until] = this.table.get([queue, dedup]) ?? [];
+    const [id, until] = this.#table.get([queue, dedup]) ?? [];
     return until === FOREVER ? id : undefined;
   }
 
   add(queue: string, dedup: string, id: number, until: number): void {
-    this.delete(queue, dedup);
-    this.table.put([queue, dedup], [id, until]);
-    this.note(queue, dedup, id, until);
+    this.#delete(queue, dedup);
+    this.#table.put([queue, dedup], [id, until]);
+    this.#note(queue, dedup, id, until);
   }
 
   /** So many come: forgets twice as many whose time is over. */
   tidy(time: number, came: number): void {
     for (let i = 0; i < 2 * came; i++) {
-      const [[until, queue, dedup]] = this.byEnd.first() ?? [[Number.POSITIVE_INFINITY, '', '']];
+      const [[until, queue, dedup]] = this.#byEnd.first() ?? [[Number.POSITIVE_INFINITY, '', '']];
       if (until > time) return;
-      this.delete(queue, dedup);
+      this.#delete(queue, dedup);
     }
   }
 
   /** Frees the deduplication id of a message, if it has one. */
   forget(queue: string, message: number): void {
-    const dedup = this.byMessage.get([queue, message]);
-    if (dedup !== undefined) this.delete(queue, dedup);
+    const dedup = this.#byMessage.get([queue, message]);
+    if (dedup !== undefined) this.#delete(queue, dedup);
   }
 
-  private note(queue: string, dedup: string, id: number, until: number): void {
-    this.byEnd.put([until, queue, dedup], null);
-    this.byMessage.put([queue, id], dedup);
+  #note(queue: string, dedup: string, id: number, until: number): void {
+    this.#byEnd.put([until, queue, dedup], null);
+    this.#byMessage.put([queue, id], dedup);
   }
 
-  private delete(queue: string, dedup: string): void {
-    const known = this.table.get([queue, dedup]);
+  #delete(queue: string, dedup: string): void {
+    const known = this.#table.get([queue, dedup]);
     if (known === undefined) return;
     const [id, until] = known;
-    this.table.delete([queue, dedup]);
-    this.byEnd.delete([until, queue, dedup]);
-    this.byMessage.delete([queue, id]);
+    this.#table.delete([queue, dedup]);
+    this.#byEnd.delete([until, queue, dedup]);
+    this.#byMessage.delete([queue, id]);
   }
 }

@@ -24,17 +24,17 @@ const TOO_MANY_IDS = refusal(
 );
 
 export class Producing {
-  private readonly stock: Stock;
-  private readonly limits: QueueLimits;
+  readonly #stock: Stock;
+  readonly #limits: QueueLimits;
 
   constructor(stock: Stock, limits: QueueLimits) {
-    this.stock = stock;
-    this.limits = limits;
+    this.#stock = stock;
+    this.#limits = limits;
   }
 
   /** `group`: that of all of them; '' for none. */
   run(queue: string, [products, every_ms]: Argument, at: Instant, group = ''): Outcome {
-    const { counts, settings } = this.stock;
+    const { counts, settings } = this.#stock;
     const { dedup_window_ms } = settings.of(queue);
     const isNamed = (dedup: string) => dedup !== '' && (every_ms > 0 || dedup_window_ms > 0);
     const named = new Set<string>();
@@ -43,18 +43,18 @@ export class Producing {
       const [body, , priority, dedup] = product;
       const refused = this.whyNot(body, priority);
       if (refused !== undefined) return refused;
-      if (named.has(dedup) || this.known(queue, product, every_ms, at) !== undefined) continue;
+      if (named.has(dedup) || this.#known(queue, product, every_ms, at) !== undefined) continue;
       if (isNamed(dedup)) named.add(dedup);
       load = sum(load, loadOf(body));
     }
     const refused =
-      (load.messages === 0 ? undefined : this.stock.room.whyNot(queue, load, at)) ??
-      this.whyNoIds(queue, [...named], every_ms, at);
+      (load.messages === 0 ? undefined : this.#stock.room.whyNot(queue, load, at)) ??
+      this.#whyNoIds(queue, [...named], every_ms, at);
     if (refused !== undefined) return refused;
     const answer = products.map((product): [number, boolean] => {
       const [, , , dedup] = product;
-      const before = this.known(queue, product, every_ms, at);
-      if (before === undefined) return [this.add(queue, product, every_ms, at, isNamed(dedup), group), false];
+      const before = this.#known(queue, product, every_ms, at);
+      if (before === undefined) return [this.#add(queue, product, every_ms, at, isNamed(dedup), group), false];
       counts.duplicates++;
       return [before, true];
     });
@@ -63,17 +63,16 @@ export class Producing {
 
   /** Why a message cannot be produced, or undefined. */
   whyNot(body: Buffer, priority: number): Outcome | undefined {
-    return priority > PRIORITY.highest ? BAD_PRIORITY : this.stock.room.whyTooBig(body);
+    return priority > PRIORITY.highest ? BAD_PRIORITY : this.#stock.room.whyTooBig(body);
   }
 
   /** The message that stands for a product already. One that comes again and again is what was said of it last: another body or time is another message. */
-  private known(queue: string, product: Product, every_ms: number, at: Instant): number | undefined {
-    const { stock } = this;
+  #known(queue: string, product: Product, every_ms: number, at: Instant): number | undefined {
     const [body, , priority, dedup, expire_ms] = product;
     if (dedup === '') return undefined;
-    const known = stock.produced.find(queue, dedup, at.time) ?? stock.recent.find(queue, dedup, at.time);
+    const known = this.#stock.produced.find(queue, dedup, at.time) ?? this.#stock.recent.find(queue, dedup, at.time);
     if (!at.dated || every_ms === 0 || known === undefined) return known;
-    const of = stock.messages.find(queue);
+    const of = this.#stock.messages.find(queue);
     const message = of?.message(known);
     if (of === undefined || message === undefined) return undefined;
     const { holder, end } = message.chunk.fateOf(message.slot);
@@ -81,14 +80,14 @@ export class Producing {
     return isAlike && message.body.equals(body) ? known : undefined;
   }
 
-  private add(queue: string, product: Product, every_ms: number, at: Instant, isNamed: boolean, group: string): number {
-    const { produced, recent, settings } = this.stock;
+  #add(queue: string, product: Product, every_ms: number, at: Instant, isNamed: boolean, group: string): number {
+    const { produced, recent, settings } = this.#stock;
     const [body, delay_ms, priority, dedup, expire_ms] = product;
     if (every_ms > 0 && at.dated) {
       const before = produced.repeating(queue, dedup);
-      if (before !== undefined) removeMessage(this.stock, queue, before, at);
+      if (before !== undefined) removeMessage(this.#stock, queue, before, at);
     }
-    const id = this.stock.produce(queue, { body, delay_ms, priority, expire_ms, every_ms, group }, at);
+    const id = this.#stock.produce(queue, { body, delay_ms, priority, expire_ms, every_ms, group }, at);
     if (!isNamed) return id;
     // One that comes again and again is known by its id for as long as it does.
     if (every_ms > 0) produced.add(queue, dedup, id, FOREVER);
@@ -98,14 +97,9 @@ export class Producing {
   }
 
   /** Why a queue cannot remember more ids, or undefined. Makes room first, of those that count no more. */
-  private whyNoIds(
-    queue: string,
-    ids: readonly string[],
-    every_ms: number,
-    { time, dated }: Instant,
-  ): Outcome | undefined {
-    const { produced, recent } = this.stock;
-    const { dedup_ids_max, dedup_bytes_max, full_max } = this.limits;
+  #whyNoIds(queue: string, ids: readonly string[], every_ms: number, { time, dated }: Instant): Outcome | undefined {
+    const { produced, recent } = this.#stock;
+    const { dedup_ids_max, dedup_bytes_max, full_max } = this.#limits;
     produced.tidy(time, ids.length);
     if (ids.length === 0) return undefined;
     if (!dated || every_ms > 0) {

@@ -122,19 +122,19 @@ export function openQueueLines(tables: Tables): Waiters {
 export class Queues implements Service<typeof QUEUES>, Lender {
   readonly declaration = QUEUES;
   readonly lender = this;
-  private readonly limits: QueueLimits;
-  private readonly messages: Messages;
-  private readonly stock: Stock;
-  private readonly room: Room;
-  private readonly orders: Orders;
+  readonly #limits: QueueLimits;
+  readonly #messages: Messages;
+  readonly #stock: Stock;
+  readonly #room: Room;
+  readonly #orders: Orders;
   readonly schedules: Schedules;
   /** Commands that wait for messages. None does while there is a message that may be given out. */
-  private readonly waiters: Waiters;
+  readonly #waiters: Waiters;
   /** Messages that were given and are not confirmed, and what waiting commands have asked for. */
-  private readonly loans: Loans;
-  private readonly recent = new RecentNames();
-  readonly #configure = this.on((argument: ArgumentOf<'queue.configure'>, order) =>
-    this.orders.configure(argument, order),
+  readonly #loans: Loans;
+  readonly #recent = new RecentNames();
+  readonly #configure = this.#on((argument: ArgumentOf<'queue.configure'>, order) =>
+    this.#orders.configure(argument, order),
   );
   readonly readers: Readers<typeof QUEUES> = {
     'queue.enqueue': readBytes,
@@ -146,70 +146,70 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.ack': readAck,
   };
   readonly handlers: Handlers<typeof QUEUES> = {
-    'queue.enqueue': ([body], command, at, effects) => this.enqueue(this.queueOf(command, at), body, at, effects),
-    'queue.take': ([wait_ms], command, at, effects) => this.ask(command, SINGLE.take, wait_ms, at, effects),
-    'queue.dequeue': ([wait_ms], command, at, effects) => this.ask(command, SINGLE.dequeue, wait_ms, at, effects),
-    'queue.consume': (argument, command, at, effects) => this.consume(argument, command, at, effects),
-    'queue.produce': this.on((argument, order) => this.orders.produce(argument, order)),
-    'queue.ack': this.on((argument, order) => this.orders.acknowledge(argument, order)),
-    'queue.nack': this.on((argument, order) => this.orders.nack(argument, order)),
-    'queue.fail': this.on((argument, order) => this.orders.fail(argument, order)),
-    'queue.extend': this.on((argument, order) => this.orders.extend(argument, order)),
-    'queue.reject': this.on((argument, order) => this.orders.reject(argument, order)),
-    'queue.redrive': this.on((argument, order) => this.orders.redrive(argument, order)),
-    'queue.purge': this.on((argument, order) => this.orders.purge(argument, order)),
-    'queue.remove': this.on((argument, order) => this.orders.remove(argument, order, false)),
-    'queue.discard': this.on((argument, order) => this.orders.remove(argument, order, true)),
-    'queue.clear': this.on((argument, order) => this.orders.clear(argument, order)),
-    'queue.set': this.on((argument, order) => this.orders.set(argument, order)),
+    'queue.enqueue': ([body], command, at, effects) => this.#enqueue(this.#queueOf(command, at), body, at, effects),
+    'queue.take': ([wait_ms], command, at, effects) => this.#ask(command, SINGLE.take, wait_ms, at, effects),
+    'queue.dequeue': ([wait_ms], command, at, effects) => this.#ask(command, SINGLE.dequeue, wait_ms, at, effects),
+    'queue.consume': (argument, command, at, effects) => this.#consume(argument, command, at, effects),
+    'queue.produce': this.#on((argument, order) => this.#orders.produce(argument, order)),
+    'queue.ack': this.#on((argument, order) => this.#orders.acknowledge(argument, order)),
+    'queue.nack': this.#on((argument, order) => this.#orders.nack(argument, order)),
+    'queue.fail': this.#on((argument, order) => this.#orders.fail(argument, order)),
+    'queue.extend': this.#on((argument, order) => this.#orders.extend(argument, order)),
+    'queue.reject': this.#on((argument, order) => this.#orders.reject(argument, order)),
+    'queue.redrive': this.#on((argument, order) => this.#orders.redrive(argument, order)),
+    'queue.purge': this.#on((argument, order) => this.#orders.purge(argument, order)),
+    'queue.remove': this.#on((argument, order) => this.#orders.remove(argument, order, false)),
+    'queue.discard': this.#on((argument, order) => this.#orders.remove(argument, order, true)),
+    'queue.clear': this.#on((argument, order) => this.#orders.clear(argument, order)),
+    'queue.set': this.#on((argument, order) => this.#orders.set(argument, order)),
     // A replica of an earlier release rejects a newer setting as malformed, before any side effect of `on`.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;
       const isKnown = changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rules);
       return isKnown ? this.#configure(argument, command, at, effects) : NEWER_SETTING;
     },
-    'queue.settings': about((_, queue, now) => result(encode(this.stock.settings.list(queue, now)))),
-    'queue.size': about((_, queue) => result(writeInteger(this.messages.find(queue)?.ready ?? 0))),
-    'queue.look': about((argument, queue, now) => result(encode(look(this.stock, queue, argument, false, now)))),
+    'queue.settings': about((_, queue, now) => result(encode(this.#stock.settings.list(queue, now)))),
+    'queue.size': about((_, queue) => result(writeInteger(this.#messages.find(queue)?.ready ?? 0))),
+    'queue.look': about((argument, queue, now) => result(encode(look(this.#stock, queue, argument, false, now)))),
     // Before the switch, counts and purges include blocked messages in `delayed`. The client then uses `queue.look`.
     'queue.peek': about((argument, queue, now) =>
-      now.rules < RULES_V4 ? refusal('UNKNOWN_COMMAND') : result(encode(look(this.stock, queue, argument, true, now))),
+      now.rules < RULES_V4 ? refusal('UNKNOWN_COMMAND') : result(encode(look(this.#stock, queue, argument, true, now))),
     ),
     'queue.missing': about(([ids], queue) => {
-      const messages = this.messages.find(queue);
+      const messages = this.#messages.find(queue);
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
     }),
     'queue.list': (argument, _asked, now) =>
-      result(encode(list(this.stock, this.waiters, this.schedules, argument, now))),
+      result(encode(list(this.#stock, this.#waiters, this.schedules, argument, now))),
     'queue.list_scoped': ([patterns, argument], _asked, now) =>
-      result(encode(list(this.stock, this.waiters, this.schedules, argument, now, new Scope(patterns)))),
+      result(encode(list(this.#stock, this.#waiters, this.schedules, argument, now, new Scope(patterns)))),
     'queue.find': about((_, queue, now) => {
-      const { events, rates } = this.stock;
-      const row = rowOf(this.stock, this.waiters, queue, now);
-      return result(encode([...row, events.keptBy(queue), rates.of(queue), ...blockedIn(this.stock, queue, now)]));
+      const { events, rates } = this.#stock;
+      const row = rowOf(this.#stock, this.#waiters, queue, now);
+      return result(encode([...row, events.keptBy(queue), rates.of(queue), ...blockedIn(this.#stock, queue, now)]));
     }),
     'queue.recall': about(([id], queue, now) => {
-      const [, report] = jobStatus(this.stock, queue, id, now);
+      const [, report] = jobStatus(this.#stock, queue, id, now);
       const [event] = report ?? [];
       return result(encode(event !== undefined && isBasicEvent(event) ? report : null));
     }),
-    'queue.report': about(([id], queue, now) => result(encode(jobStatus(this.stock, queue, id, now)))),
-    'queue.keep': this.on((argument, order) => this.orders.keep(argument, order)),
-    'queue.batch': this.on((argument, order) => this.orders.batch(argument, order)),
-    'queue.line': this.on((argument, order) => this.orders.line(argument, order)),
-    'queue.rate': this.on((argument, order) => this.orders.rate(argument, order)),
-    'queue.finish': this.on((argument, order) => this.orders.finish(argument, order)),
-    'queue.progress': this.on((argument, order) => this.orders.progress(argument, order)),
-    'queue.schedule': (argument, command, at) => this.schedule(command.name || DEFAULT_QUEUE, argument, at),
+    'queue.report': about(([id], queue, now) => result(encode(jobStatus(this.#stock, queue, id, now)))),
+    'queue.keep': this.#on((argument, order) => this.#orders.keep(argument, order)),
+    'queue.batch': this.#on((argument, order) => this.#orders.batch(argument, order)),
+    'queue.line': this.#on((argument, order) => this.#orders.line(argument, order)),
+    'queue.rate': this.#on((argument, order) => this.#orders.rate(argument, order)),
+    'queue.finish': this.#on((argument, order) => this.#orders.finish(argument, order)),
+    'queue.progress': this.#on((argument, order) => this.#orders.progress(argument, order)),
+    'queue.schedule': (argument, command, at) => this.#schedule(command.name || DEFAULT_QUEUE, argument, at),
     'queue.unschedule': about(([name], queue) => result(this.schedules.remove(queue, name) ? TRUE_VALUE : FALSE_VALUE)),
     'queue.schedules': about((argument, queue, now) =>
       result(encode(schedulesIn(this.schedules, queue, argument, now))),
     ),
     'queue.listen': (argument, command, at, effects) =>
-      this.stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, false, at, effects),
+      this.#stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, false, at, effects),
     'queue.events': (argument, command, at, effects) =>
-      this.stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, true, at, effects),
-    'queue.stacks': about((argument, queue) => stacks(this.stock, queue, argument)),
+      this.#stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, true, at, effects),
+    'queue.stacks': about((argument, queue) => stacks(this.#stock, queue, argument)),
   };
 
   /** `messages`: an empty store for the messages of all queues. */
@@ -220,72 +220,72 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     counts = new QueueCounts(),
   ) {
     tables.add(MESSAGES_TABLE, messages);
-    this.limits = limits;
-    this.messages = messages;
-    this.waiters = openQueueLines(tables);
-    this.loans = new Loans(tables);
-    this.room = new Room(messages, this.waiters, limits);
-    this.stock = new Stock(tables, messages, this.room, limits, counts);
-    this.orders = new Orders(this.stock, limits);
+    this.#limits = limits;
+    this.#messages = messages;
+    this.#waiters = openQueueLines(tables);
+    this.#loans = new Loans(tables);
+    this.#room = new Room(messages, this.#waiters, limits);
+    this.#stock = new Stock(tables, messages, this.#room, limits, counts);
+    this.#orders = new Orders(this.#stock, limits);
     this.schedules = new Schedules(tables, limits.schedules_max);
   }
 
   restored(time: number): void {
     // Before the switch the rate limiter reads this clock. The checkpoint's time is the closest value that is known.
-    this.messages.pass(time);
-    this.waiters.restored();
-    this.loans.restored();
-    this.stock.produced.restored();
-    this.stock.recent.restored();
-    this.stock.returned.restored();
-    this.stock.events.restored();
-    this.stock.holds.restored();
-    this.stock.rates.restored(time);
+    this.#messages.pass(time);
+    this.#waiters.restored();
+    this.#loans.restored();
+    this.#stock.produced.restored();
+    this.#stock.recent.restored();
+    this.#stock.returned.restored();
+    this.#stock.events.restored();
+    this.#stock.holds.restored();
+    this.#stock.rates.restored(time);
     let count = 0;
-    for (const { name } of this.messages.filled()) if (count++ < RECENT_MAX) this.recent.touch(name);
+    for (const { name } of this.#messages.filled()) if (count++ < RECENT_MAX) this.#recent.touch(name);
   }
 
   /** The queues that had something to do last, and still have messages or workers. */
   recentQueues(): QueueView[] {
-    return [...this.recent.all()]
-      .map((name) => view(this.stock, this.waiters, name))
+    return [...this.#recent.all()]
+      .map((name) => view(this.#stock, this.#waiters, name))
       .filter(({ ready, delayed, taken, dead, sessions }) => ready + delayed + taken + dead + sessions.length > 0);
   }
 
   /** True if that delivery of a message is in flight, and was made to `session`. */
   isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
-    const { how, spot } = checkReceipt(this.stock, queue, id, delivery);
+    const { how, spot } = checkReceipt(this.#stock, queue, id, delivery);
     return how === ACKED.done && spot?.chunk.fateOf(spot.slot).holder === session;
   }
 
   abandon(commands: readonly CommandId[]): void {
     for (const { session, lane } of commands) {
-      this.waiters.abandon(session, lane);
-      this.loans.delete(session, lane);
-      this.stock.events.abandon(session, lane);
+      this.#waiters.abandon(session, lane);
+      this.#loans.delete(session, lane);
+      this.#stock.events.abandon(session, lane);
     }
   }
 
   waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    return queueWaits(sessions, this.waiters, this.stock);
+    return queueWaits(sessions, this.#waiters, this.#stock);
   }
 
   holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
-    return queueHolds(sessions, this.messages, this.stock, (queue, at, effects) => {
-      this.serve(queue, at, effects);
-      this.ease(at, effects);
+    return queueHolds(sessions, this.#messages, this.#stock, (queue, at, effects) => {
+      this.#serve(queue, at, effects);
+      this.#ease(at, effects);
     });
   }
 
   /** All sessions leave their lines first, so that none of them gets what another one leaves behind. */
   sessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
-    const { stock } = this;
+    const stock = this.#stock;
     for (const session of sessions) {
-      this.waiters.endSession(session);
+      this.#waiters.endSession(session);
       stock.events.endSession(session);
     }
     const touched = new Set<string>();
-    for (const { queue, request, messages } of this.loans.end(sessions)) {
+    for (const { queue, request, messages } of this.#loans.end(sessions)) {
       if (request.form === FORMS.work) continue;
       touched.add(queue);
       for (const [id, delivery] of pairs(messages)) cancelDelivery(stock, queue, id, delivery, at);
@@ -294,62 +294,61 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       touched.add(queue);
       stock.endHold(queue, id);
     }
-    const taken = this.messages.takenBy(new Set(sessions));
-    const alone = new Set(sessions.filter((session) => this.messages.hands.of(session) === 1));
+    const taken = this.#messages.takenBy(new Set(sessions));
+    const alone = new Set(sessions.filter((session) => this.#messages.hands.of(session) === 1));
     for (const [queue, id, session] of taken) {
       touched.add(queue);
-      const spot = this.messages.find(queue)?.find(id);
+      const spot = this.#messages.find(queue)?.find(id);
       if (spot === undefined) continue;
       if (at.dated) recoverJob(stock, queue, spot, alone.has(session), at);
       else failJob(stock, queue, spot, 'lost', 0, at);
     }
-    for (const queue of [...touched].sort(compareStrings)) this.serve(queue, at, effects);
-    this.ease(at, effects);
+    for (const queue of [...touched].sort(compareStrings)) this.#serve(queue, at, effects);
+    this.#ease(at, effects);
   }
 
   /** Deals with messages whose time has come, and with waits that are over, in the order of their times. */
   advance(at: Position, effects: Effects): void {
-    const { messages, waiters } = this;
-    messages.pass(at.time);
-    this.stock.returned.pass(at.time);
+    this.#messages.pass(at.time);
+    this.#stock.returned.pass(at.time);
     for (let fired = 0; fired < FIRED_MAX; fired++) {
-      const due = messages.due(at);
-      if (due !== undefined && due.late >= at.time - waiters.deadline()) {
-        fireTimer(this.stock, due, at);
-        this.recent.touch(due.queue);
-        this.serve(due.queue, at, effects);
+      const due = this.#messages.due(at);
+      if (due !== undefined && due.late >= at.time - this.#waiters.deadline()) {
+        fireTimer(this.#stock, due, at);
+        this.#recent.touch(due.queue);
+        this.#serve(due.queue, at, effects);
         continue;
       }
-      const waiter = waiters.shiftExpired(at.time);
+      const waiter = this.#waiters.shiftExpired(at.time);
       if (waiter === undefined) break;
-      const request = this.requestOf(waiter);
-      this.loans.delete(waiter.session, waiter.lane);
+      const request = this.#requestOf(waiter);
+      this.#loans.delete(waiter.session, waiter.lane);
       effects.settle(waiter.session, waiter.lane, nothing(request));
     }
-    const { events, rates, holds } = this.stock;
+    const { events, rates, holds } = this.#stock;
     for (let ended = 0; ended < FIRED_MAX; ended++) {
       const job = holds.firstExpired(at.time);
       if (job === undefined) break;
       const [queue, id] = job;
-      this.stock.endHold(queue, id);
-      this.serve(queue, at, effects);
+      this.#stock.endHold(queue, id);
+      this.#serve(queue, at, effects);
     }
     for (let queue = rates.shift(at.time); queue !== undefined; queue = rates.shift(at.time))
-      this.serve(queue, at, effects);
+      this.#serve(queue, at, effects);
     events.advance(at, effects);
-    this.produceDue(at, effects);
-    this.ease(at, effects);
+    this.#produceDue(at, effects);
+    this.#ease(at, effects);
   }
 
   lentTo(session: number, lane: number): Outcome | undefined {
-    const loan = this.loans.get(session, lane);
+    const loan = this.#loans.get(session, lane);
     if (loan === undefined || (loan.messages.length === 0 && loan.waited)) return undefined;
     const { queue, request, messages } = loan;
     const given: Delivery[] = [];
     for (const [id, delivery] of pairs(messages)) {
-      const spot = this.messages.find(queue)?.find(id);
+      const spot = this.#messages.find(queue)?.find(id);
       // A message that the worker has lost for good is no longer part of the answer.
-      if (spot === undefined || (request.form === FORMS.work && !isCurrentDelivery(this.stock, queue, spot, delivery)))
+      if (spot === undefined || (request.form === FORMS.work && !isCurrentDelivery(this.#stock, queue, spot, delivery)))
         continue;
       const { word } = spot.chunk.fateOf(spot.slot);
       given.push([id, spot.backlog.bodyOf(spot.chunk, spot.slot), delivery, failuresOf(word)]);
@@ -359,36 +358,36 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   }
 
   confirmUpTo(session: number, lane: number, at: Position): void {
-    for (const loan of this.loans.upTo(session, lane)) this.received(session, loan, at);
+    for (const loan of this.#loans.upTo(session, lane)) this.#received(session, loan, at);
   }
 
   confirm(session: number, lane: number, at: Position): boolean {
-    const loan = this.loans.get(session, lane);
+    const loan = this.#loans.get(session, lane);
     if (loan === undefined || loan.messages.length === 0) return false;
-    this.received(session, loan, at);
-    if (!loan.waited) this.loans.close(session, lane);
-    else this.loans.delete(session, lane);
+    this.#received(session, loan, at);
+    if (!loan.waited) this.#loans.close(session, lane);
+    else this.#loans.delete(session, lane);
     return loan.waited;
   }
 
   takeBack(session: number, lane: number, at: Position, effects: Effects): void {
-    const loan = this.loans.get(session, lane);
+    const loan = this.#loans.get(session, lane);
     if (loan === undefined || loan.messages.length === 0) return;
     const { queue, messages } = loan;
-    this.loans.delete(session, lane);
-    for (const [id, delivery] of pairs(messages)) cancelDelivery(this.stock, queue, id, delivery, at);
-    this.serve(queue, at, effects);
-    this.ease(at, effects);
+    this.#loans.delete(session, lane);
+    for (const [id, delivery] of pairs(messages)) cancelDelivery(this.#stock, queue, id, delivery, at);
+    this.#serve(queue, at, effects);
+    this.#ease(at, effects);
   }
 
   deadline(): number {
-    const { returned, events, rates, holds } = this.stock;
-    const messages = Math.min(this.messages.wake(CLOCKS.counted), returned.deadline(), rates.deadline());
-    return Math.min(this.waiters.deadline(), messages, events.deadline(), holds.deadline());
+    const { returned, events, rates, holds } = this.#stock;
+    const messages = Math.min(this.#messages.wake(CLOCKS.counted), returned.deadline(), rates.deadline());
+    return Math.min(this.#waiters.deadline(), messages, events.deadline(), holds.deadline());
   }
 
   dateDeadline(): number {
-    return Math.min(this.messages.wake(CLOCKS.date), this.stock.events.dateDeadline(), this.schedules.deadline());
+    return Math.min(this.#messages.wake(CLOCKS.date), this.#stock.events.dateDeadline(), this.schedules.deadline());
   }
 
   wallDeadline(): number {
@@ -396,14 +395,13 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   }
 
   holdings(): Holdings {
-    const { messages, waiters } = this;
-    const { produced, recent } = this.stock;
-    const { messages_max, bytes_max, waiters_max, queues_max, full_max, dedup_ids_max, dedup_bytes_max } = this.limits;
+    const { produced, recent } = this.#stock;
+    const { messages_max, bytes_max, waiters_max, queues_max, full_max, dedup_ids_max, dedup_bytes_max } = this.#limits;
     return {
-      queues: { held: this.room.queues, limit: queues_max },
-      queue_messages: { held: messages.size - messages.dead.messages, limit: full_max * messages_max },
-      queue_bytes: { held: messages.bytes - messages.dead.bytes, limit: full_max * bytes_max },
-      queue_waiters: { held: waiters.size, limit: full_max * waiters_max },
+      queues: { held: this.#room.queues, limit: queues_max },
+      queue_messages: { held: this.#messages.size - this.#messages.dead.messages, limit: full_max * messages_max },
+      queue_bytes: { held: this.#messages.bytes - this.#messages.dead.bytes, limit: full_max * bytes_max },
+      queue_waiters: { held: this.#waiters.size, limit: full_max * waiters_max },
       queue_dedup_ids:
         recent.size === 0
           ? { held: produced.size, limit: dedup_ids_max }
@@ -412,21 +410,21 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   }
 
   /** The queue that a command is about, and that has something to do now. */
-  private queueOf({ name }: Command, at: Position): string {
+  #queueOf({ name }: Command, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
-    this.messages.pass(at.time);
-    repairPriorities(this.stock, this.messages.find(queue), at);
-    this.recent.touch(queue);
+    this.#messages.pass(at.time);
+    repairPriorities(this.#stock, this.#messages.find(queue), at);
+    this.#recent.touch(queue);
     return queue;
   }
 
   /** Carries out an order. Workers may have less to do after it. */
-  private on<A>(carryOut: (argument: A, order: Order) => Outcome) {
+  #on<A>(carryOut: (argument: A, order: Order) => Outcome) {
     return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
-      const queue = this.queueOf(command, at);
-      const serve = (one: string) => this.serve(one, at, effects);
+      const queue = this.#queueOf(command, at);
+      const serve = (one: string) => this.#serve(one, at, effects);
       const outcome = carryOut(argument, { queue, session: command.session, at, serve });
-      this.ease(at, effects);
+      this.#ease(at, effects);
       return outcome;
     };
   }
@@ -439,88 +437,87 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     return this.schedules.housekeep(entry, at);
   }
 
-  private schedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {
+  #schedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {
     const [, body] = argument;
-    const refused = this.room.whyTooBig(body) ?? this.schedules.set(queue, argument, at);
+    const refused = this.#room.whyTooBig(body) ?? this.schedules.set(queue, argument, at);
     return refused ?? result(TRUE_VALUE);
   }
 
   /** Produces what schedules say. One whose queue is full is left out this time. */
-  private produceDue(at: Position, effects: Effects): void {
+  #produceDue(at: Position, effects: Effects): void {
     for (const { queue, schedule } of this.schedules.takeDue(at)) {
       const { body } = schedule;
       // Release 0.2.0 stored schedules with any priority.
       const priority = at.rules >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
-      if (this.room.whyNot(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
-      this.stock.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
-      this.recent.touch(queue);
-      this.serve(queue, at, effects);
+      if (this.#room.whyNot(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
+      this.#stock.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
+      this.#recent.touch(queue);
+      this.#serve(queue, at, effects);
     }
   }
 
   /** Appends a message: its id. The body is copied. */
-  private enqueue(queue: string, body: Buffer, at: Position, effects: Effects): Outcome {
-    const refused = this.room.whyTooBig(body) ?? this.room.whyNot(queue, { messages: 1, bytes: body.length }, at);
+  #enqueue(queue: string, body: Buffer, at: Position, effects: Effects): Outcome {
+    const refused = this.#room.whyTooBig(body) ?? this.#room.whyNot(queue, { messages: 1, bytes: body.length }, at);
     if (refused !== undefined) return refused;
-    const id = this.stock.add(queue, body);
-    this.serve(queue, at, effects);
+    const id = this.#stock.add(queue, body);
+    this.#serve(queue, at, effects);
     return result(writeInteger(id));
   }
 
-  private consume(
+  #consume(
     [most, wait_ms, given_ms, auto_ack]: ArgumentOf<'queue.consume'>,
     command: Command,
     at: Position,
     effects: Effects,
   ): Outcome {
     if (most === 0) return malformed('queue.consume');
-    const visibility_ms = given_ms || this.stock.settings.of(command.name || DEFAULT_QUEUE).visibility_ms;
+    const visibility_ms = given_ms || this.#stock.settings.of(command.name || DEFAULT_QUEUE).visibility_ms;
     if (visibility_ms > declared.visibility_ms_max.value) return BAD_VISIBILITY;
     const form = auto_ack ? FORMS.takeAll : FORMS.work;
     const request = { form, most: Math.min(most, declared.messages_per_command_max.value), visibility_ms };
-    return this.ask(command, request, wait_ms, at, effects);
+    return this.#ask(command, request, wait_ms, at, effects);
   }
 
   /** Gives the command messages. When there are none, it is answered so at once, or waits in line if `wait_ms` > 0. */
-  private ask(who: Command, request: Request, wait_ms: number, at: Position, effects: Effects): Outcome {
-    const { waiters } = this;
-    const queue = this.queueOf(who, at);
-    const waiting = waiters.lengthOf(queue);
-    const choice = this.choose(queue, who.session, request, waiting);
-    const given = this.give(queue, who, request, choice, false, at);
+  #ask(who: Command, request: Request, wait_ms: number, at: Position, effects: Effects): Outcome {
+    const queue = this.#queueOf(who, at);
+    const waiting = this.#waiters.lengthOf(queue);
+    const choice = this.#choose(queue, who.session, request, waiting);
+    const given = this.#give(queue, who, request, choice, false, at);
     if (given !== undefined) {
       // Other workers got nothing until this one was served.
-      if (choice !== 'next') this.serve(queue, at, effects);
+      if (choice !== 'next') this.#serve(queue, at, effects);
       return given;
     }
     if (wait_ms === 0) return nothing(request);
     const { session, lane } = who;
     if (!effects.mayWait(session)) return TOO_MANY_PENDING;
-    const { waiters_max, full_max } = this.limits;
-    if (waiting >= waiters_max || waiters.size >= full_max * waiters_max)
+    const { waiters_max, full_max } = this.#limits;
+    if (waiting >= waiters_max || this.#waiters.size >= full_max * waiters_max)
       return refusal('WAIT_LIMIT', 'too many consumers are waiting for messages');
-    if (waiting === 0 && (this.messages.find(queue)?.size ?? 0) === 0) {
-      const refused = this.room.whyNoQueue();
+    if (waiting === 0 && (this.#messages.find(queue)?.size ?? 0) === 0) {
+      const refused = this.#room.whyNoQueue();
       if (refused !== undefined) return refused;
     }
-    waiters.add({ name: queue, place: at.index, session, lane, deadline: at.time + wait_ms });
-    if (request.form !== FORMS.dequeue) this.loans.put(session, lane, { queue, request, messages: [], waited: true });
+    this.#waiters.add({ name: queue, place: at.index, session, lane, deadline: at.time + wait_ms });
+    if (request.form !== FORMS.dequeue) this.#loans.put(session, lane, { queue, request, messages: [], waited: true });
     return PENDING;
   }
 
   /** What a session may be given that has `ahead` others before it in line. Only for workers this may be other than the next message. */
-  private choose(queue: string, session: number, { form }: Request, ahead: number): Choice {
-    const { returned } = this.stock;
+  #choose(queue: string, session: number, { form }: Request, ahead: number): Choice {
+    const { returned } = this.#stock;
     if (returned.isEmpty || form !== FORMS.work) return 'next';
-    return returned.choose(queue, session, this.messages.hands.of(session), ahead, () => {
-      const of = this.messages.find(queue);
+    return returned.choose(queue, session, this.#messages.hands.of(session), ahead, () => {
+      const of = this.#messages.find(queue);
       const first = of?.first();
       return first && { priority: of?.priorityOf(first) ?? 0, id: first.id };
     });
   }
 
   /** Gives a command what was chosen: the first messages, as many as it asks for and an answer can hold, or one certain message. Undefined when there is nothing to give. */
-  private give(
+  #give(
     name: string,
     { session, lane }: CommandId,
     request: Request,
@@ -528,18 +525,17 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     waited: boolean,
     at: Position,
   ): Outcome | undefined {
-    const { stock } = this;
-    const queue = this.messages.find(name);
-    repairPriorities(stock, queue, at);
+    const queue = this.#messages.find(name);
+    repairPriorities(this.#stock, queue, at);
     let next = choice === 'next' ? queue?.first() : choice === 'later' ? undefined : queue?.message(choice);
     if (queue === undefined || next === undefined) return undefined;
-    const most = Math.min(choice === 'next' ? request.most : 1, allowedDeliveries(stock, name, at));
+    const most = Math.min(choice === 'next' ? request.most : 1, allowedDeliveries(this.#stock, name, at));
     if (most <= 0) return undefined;
     if (request.form === FORMS.dequeue) {
-      deliverAndDelete(stock, queue, next, at);
+      deliverAndDelete(this.#stock, queue, next, at);
       return result(writeMessage(next.id, next.body));
     }
-    if (choice !== 'next') stock.returned.give(name, next.id, session, at.time);
+    if (choice !== 'next') this.#stock.returned.give(name, next.id, session, at.time);
     const taking = request.form === FORMS.work ? { session, visibility_ms: request.visibility_ms } : undefined;
     const given: Delivery[] = [];
     const messages: number[] = [];
@@ -547,58 +543,57 @@ export class Queues implements Service<typeof QUEUES>, Lender {
       bytes += next.body.length;
       if (given.length > 0 && bytes > ANSWER_BYTES_MAX) break;
       const { id, body } = next;
-      const [delivery, failures] = deliver(stock, queue, next, taking, at);
+      const [delivery, failures] = deliver(this.#stock, queue, next, taking, at);
       given.push([id, body, delivery, failures]);
       messages.push(id, delivery);
     }
-    this.loans.put(session, lane, { queue: name, request, messages, waited });
+    this.#loans.put(session, lane, { queue: name, request, messages, waited });
     return lent(request, given);
   }
 
   /** The session has received what a command was given. */
-  private received(session: number, { queue, request, messages }: Loan, at: Position): void {
+  #received(session: number, { queue, request, messages }: Loan, at: Position): void {
     const { form, visibility_ms } = request;
     for (const [id, delivery] of pairs(messages))
-      if (form !== FORMS.work) confirmAndDelete(this.stock, queue, id, at);
-      else if (at.dated) confirmDelivery(this.stock, queue, id, delivery, { session, visibility_ms }, at);
+      if (form !== FORMS.work) confirmAndDelete(this.#stock, queue, id, at);
+      else if (at.dated) confirmDelivery(this.#stock, queue, id, delivery, { session, visibility_ms }, at);
   }
 
   /** Gives messages to the commands that wait for them. Called whenever a queue may have more to give. */
-  private serve(queue: string, at: Position, effects: Effects): void {
-    const { stock } = this;
+  #serve(queue: string, at: Position, effects: Effects): void {
     while (
-      this.waiters.lengthOf(queue) > 0 &&
-      hasDeliverable(stock, queue) &&
-      allowedDeliveries(stock, queue, at) > 0
+      this.#waiters.lengthOf(queue) > 0 &&
+      hasDeliverable(this.#stock, queue) &&
+      allowedDeliveries(this.#stock, queue, at) > 0
     ) {
-      const next = this.nextInLine(queue, effects);
+      const next = this.#nextInLine(queue, effects);
       if (next === undefined) return;
       const [waiter, choice] = next;
-      const given = this.give(queue, waiter, this.requestOf(waiter), choice, true, at);
+      const given = this.#give(queue, waiter, this.#requestOf(waiter), choice, true, at);
       if (given !== undefined) effects.settle(waiter.session, waiter.lane, given);
     }
   }
 
   /** Takes the first waiter out of a line that may be given something now and whose session has room for an outcome. */
-  private nextInLine(queue: string, effects: Effects): readonly [Waiter, Choice] | undefined {
+  #nextInLine(queue: string, effects: Effects): readonly [Waiter, Choice] | undefined {
     for (;;) {
-      const next = this.firstInLine(queue);
+      const next = this.#firstInLine(queue);
       if (next === undefined) return undefined;
       const [waiter] = next;
-      this.waiters.remove(waiter);
+      this.#waiters.remove(waiter);
       if (effects.hasRoom(waiter.session)) return next;
-      this.loans.delete(waiter.session, waiter.lane);
+      this.#loans.delete(waiter.session, waiter.lane);
       effects.settle(waiter.session, waiter.lane, NO_ROOM);
     }
   }
 
   /** The first waiter of a line that may be given something now, and what. */
-  private firstInLine(queue: string): readonly [Waiter, Choice] | undefined {
-    const isReady = (this.messages.find(queue)?.ready ?? 0) > 0;
+  #firstInLine(queue: string): readonly [Waiter, Choice] | undefined {
+    const isReady = (this.#messages.find(queue)?.ready ?? 0) > 0;
     let ahead = 0;
     let looked = 0;
-    for (const waiter of this.waiters.in(queue)) {
-      const choice = this.choose(queue, waiter.session, this.requestOf(waiter), ahead);
+    for (const waiter of this.#waiters.in(queue)) {
+      const choice = this.#choose(queue, waiter.session, this.#requestOf(waiter), ahead);
       if (choice === 'later') ahead++;
       else if (choice !== 'next' || isReady) return [waiter, choice];
       if (++looked >= LOOKED_AT_MAX) return undefined;
@@ -610,10 +605,10 @@ export class Queues implements Service<typeof QUEUES>, Lender {
    * Serves workers from all queues that got nothing while a message was kept apart, and may get something now. Tells those who listen what has become of
    * jobs.
    */
-  private ease(at: Position, effects: Effects): void {
-    this.stock.events.tell(at, effects);
-    const { eased } = this.messages.hands;
-    const { released, isEmpty } = this.stock.returned;
+  #ease(at: Position, effects: Effects): void {
+    this.#stock.events.tell(at, effects);
+    const { eased } = this.#messages.hands;
+    const { released, isEmpty } = this.#stock.returned;
     if (isEmpty && released.size === 0) {
       eased.clear();
       return;
@@ -622,12 +617,12 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     released.clear();
     eased.clear();
     for (const session of sessions)
-      for (const { name } of [...this.waiters.ofSession(session)]) this.serve(name, at, effects);
+      for (const { name } of [...this.#waiters.ofSession(session)]) this.#serve(name, at, effects);
   }
 
   /** What a waiting command has asked for. */
-  private requestOf({ session, lane }: CommandId): Request {
-    return this.loans.get(session, lane)?.request ?? SINGLE.dequeue;
+  #requestOf({ session, lane }: CommandId): Request {
+    return this.#loans.get(session, lane)?.request ?? SINGLE.dequeue;
   }
 }
 

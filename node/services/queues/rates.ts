@@ -36,102 +36,102 @@ const WINDOW_ROW: RowForm<unknown, RateWindow> = { ...plainRow(list(tuple(u53, u
 const BY_TIME = tupleKey('number', 'string').compare;
 
 export class Rates {
-  private readonly table: Table<string, Rate>;
+  readonly #table: Table<string, Rate>;
   /** Empty before the switch. */
-  private readonly windows: Table<string, RateWindow>;
+  readonly #windows: Table<string, RateWindow>;
   /**
    * Derived from the rows: (time at which the queue may deliver again in ms, queue), for exactly those queues for which
    * that time is later than the last entry. An additional item would make this replica serve a queue that others do not.
    */
-  private readonly held: Index<readonly [number, string], null> = makeIndex(BY_TIME);
+  readonly #held: Index<readonly [number, string], null> = makeIndex(BY_TIME);
 
   constructor(tables: Tables) {
-    this.table = tables.open('queues.rates', stringKey, RATE_ROW);
-    this.windows = tables.open('queues.rates.windows', stringKey, WINDOW_ROW);
+    this.#table = tables.open('queues.rates', stringKey, RATE_ROW);
+    this.#windows = tables.open('queues.rates.windows', stringKey, WINDOW_ROW);
   }
 
   /** `time`: cluster time of the last entry, ms. */
   restored(time: number): void {
-    for (const [queue, { next }] of this.table.scan())
-      if (opens(next) > time) this.held.put([opens(next), queue], null);
+    for (const [queue, { next }] of this.#table.scan())
+      if (opens(next) > time) this.#held.put([opens(next), queue], null);
   }
 
   get size(): number {
-    return this.table.size;
+    return this.#table.size;
   }
 
   /** Messages a second; 0: no limit. */
   of(queue: string): number {
-    return this.table.size === 0 ? 0 : (this.table.get(queue)?.rate ?? 0);
+    return this.#table.size === 0 ? 0 : (this.#table.get(queue)?.rate ?? 0);
   }
 
   /** The queues that have a rate limit, by name. */
   *names(): IterableIterator<string> {
-    for (const [queue] of this.table.scan()) yield queue;
+    for (const [queue] of this.#table.scan()) yield queue;
   }
 
   /** Sets how many a second; 0 for any number. */
   set(queue: string, rate: number, time: number, rules: number): void {
-    const before = this.table.get(queue);
-    if (before !== undefined) this.held.delete([opens(before.next), queue]);
+    const before = this.#table.get(queue);
+    if (before !== undefined) this.#held.delete([opens(before.next), queue]);
     const next = before?.next ?? 0;
     if (rate === 0) {
-      this.table.delete(queue);
-      this.windows.delete(queue);
-    } else if (rules < RULES_V4) this.put(queue, { rate, next }, time);
+      this.#table.delete(queue);
+      this.#windows.delete(queue);
+    } else if (rules < RULES_V4) this.#put(queue, { rate, next }, time);
     else {
       // A higher rate applies at once. Deliveries under the previous rate count against the new one.
       const paced = Math.min(next, time * 1000 + EARLY_US + intervalOf(rate));
-      this.put(queue, { rate, next: turnOf(paced, this.windows.get(queue) ?? [], rate, time) }, time);
+      this.#put(queue, { rate, next: turnOf(paced, this.#windows.get(queue) ?? [], rate, time) }, time);
     }
   }
 
   /** How many messages of a queue may be given out now. */
   free(queue: string, time: number): number {
-    const known = this.table.size === 0 ? undefined : this.table.get(queue);
+    const known = this.#table.size === 0 ? undefined : this.#table.get(queue);
     if (known === undefined) return Number.POSITIVE_INFINITY;
     const now = time * 1000;
     const left = now + EARLY_US - Math.max(known.next, now);
     if (left < 0) return 0;
     const paced = Math.floor(left / (SECOND_US / known.rate)) + 1;
-    const window = this.windows.get(queue);
+    const window = this.#windows.get(queue);
     return window === undefined ? paced : Math.min(paced, known.rate - countAt(window, time));
   }
 
   /** One was given out. */
   take(queue: string, time: number, rules: number): void {
-    const known = this.table.size === 0 ? undefined : this.table.get(queue);
+    const known = this.#table.size === 0 ? undefined : this.#table.get(queue);
     if (known === undefined) return;
-    this.held.delete([opens(known.next), queue]);
+    this.#held.delete([opens(known.next), queue]);
     const { rate } = known;
     const turn = Math.max(known.next, time * 1000);
     if (rules < RULES_V4) {
-      this.put(queue, { rate, next: turn + Math.ceil(SECOND_US / rate) }, time);
+      this.#put(queue, { rate, next: turn + Math.ceil(SECOND_US / rate) }, time);
       return;
     }
-    const window = withDelivery(this.windows.get(queue) ?? [], time);
-    this.windows.put(queue, window);
-    this.put(queue, { rate, next: turnOf(turn + intervalOf(rate), window, rate, time) }, time);
+    const window = withDelivery(this.#windows.get(queue) ?? [], time);
+    this.#windows.put(queue, window);
+    this.#put(queue, { rate, next: turnOf(turn + intervalOf(rate), window, rate, time) }, time);
   }
 
   /** The next queue that may give out more again, once. */
   shift(time: number): string | undefined {
-    const [first] = this.held.first() ?? [];
+    const [first] = this.#held.first() ?? [];
     if (first === undefined) return undefined;
     const [opensAt, queue] = first;
     if (opensAt > time) return undefined;
-    this.held.delete(first);
+    this.#held.delete(first);
     return queue;
   }
 
   /** When a queue may give out more, counted ms, or Infinity. */
   deadline(): number {
-    return earliest(this.held);
+    return earliest(this.#held);
   }
 
-  private put(queue: string, rate: Rate, time: number): void {
-    this.table.put(queue, rate);
-    if (opens(rate.next) > time) this.held.put([opens(rate.next), queue], null);
+  #put(queue: string, rate: Rate, time: number): void {
+    this.#table.put(queue, rate);
+    if (opens(rate.next) > time) this.#held.put([opens(rate.next), queue], null);
   }
 }
 

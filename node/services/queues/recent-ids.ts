@@ -28,27 +28,27 @@ class Ids extends Messages {
 }
 
 export class RecentIds {
-  private readonly windowOf: (queue: string) => number;
-  private readonly ids = new Ids();
+  readonly #windowOf: (queue: string) => number;
+  readonly #ids = new Ids();
   /** Queue -> the last message of which nobody shall be reminded. */
-  private readonly forgotten: Table<string, number>;
+  readonly #forgotten: Table<string, number>;
   /** Told from these: by queue, where ids are by the hashes of their texts; ... */
-  private readonly places = new Map<string, HashIndex>();
+  readonly #places = new Map<string, HashIndex>();
   /** ... and when the first one of each queue is over: (counted time, queue), and by queue. */
-  private readonly byEnd: Index<readonly [number, string], null> = makeIndex(tupleKey('number', 'string').compare);
-  private readonly ends = new Map<string, number>();
+  readonly #byEnd: Index<readonly [number, string], null> = makeIndex(tupleKey('number', 'string').compare);
+  readonly #ends = new Map<string, number>();
 
   /** `windowOf`: for how long an id of a queue counts, ms. */
   constructor(tables: Tables, windowOf: (queue: string) => number) {
-    this.windowOf = windowOf;
-    tables.add(IDS_TABLE, this.ids);
-    this.forgotten = tables.open('queues.forgotten', stringKey, { ...numberRow, since: 4 });
+    this.#windowOf = windowOf;
+    tables.add(IDS_TABLE, this.#ids);
+    this.#forgotten = tables.open('queues.forgotten', stringKey, { ...numberRow, since: 4 });
   }
 
   /** All was read back. */
   restored(): void {
-    for (const queue of this.ids.filled()) {
-      const places = this.placesOf(queue.name);
+    for (const queue of this.#ids.filled()) {
+      const places = this.#placesOf(queue.name);
       for (const backlog of queue.backlogs())
         for (const chunk of backlog.chunks) for (const [id, body] of chunk.messages()) places.add(hashOf(body), id);
       this.look(queue.name);
@@ -56,24 +56,24 @@ export class RecentIds {
   }
 
   get size(): number {
-    return this.ids.size;
+    return this.#ids.size;
   }
 
   /** What the ids of a queue take, or those of all queues, bytes. */
   bytesOf(queue?: string): number {
-    const { size, bytes } = (queue === undefined ? this.ids : this.ids.find(queue)) ?? { size: 0, bytes: 0 };
+    const { size, bytes } = (queue === undefined ? this.#ids : this.#ids.find(queue)) ?? { size: 0, bytes: 0 };
     return bytes + size * (ID_BYTES - TIME_BYTES);
   }
 
   /** The message that was produced under that id, if it still counts. */
   find(queue: string, dedup: string, time: number): number | undefined {
-    const places = this.places.get(queue);
+    const places = this.#places.get(queue);
     if (places === undefined) return undefined;
     const wanted = bodyOf(dedup, 0);
     const found = places.find(hashOf(wanted), (id) => {
-      const body = this.ids.find(queue)?.body(id);
+      const body = this.#ids.find(queue)?.body(id);
       if (body?.compare(wanted, TIME_BYTES, wanted.length, TIME_BYTES) !== 0) return false;
-      return this.endOf(queue, id, body) > time;
+      return this.#endOf(queue, id, body) > time;
     });
     return found === 0 ? undefined : found;
   }
@@ -81,63 +81,63 @@ export class RecentIds {
   /** A message was produced under an id that does not count yet. */
   add(queue: string, dedup: string, id: number, time: number): void {
     const body = bodyOf(dedup, time);
-    this.ids.of(queue).append(id, body);
-    this.placesOf(queue).add(hashOf(body), id);
-    if (!this.ends.has(queue)) this.look(queue);
+    this.#ids.of(queue).append(id, body);
+    this.#placesOf(queue).add(hashOf(body), id);
+    if (!this.#ends.has(queue)) this.look(queue);
   }
 
   /** So many come: takes out twice as many whose time is over, whatever queues they are of; and more of that queue while it has more than `bytes_max`. */
   tidy(queue: string, time: number, came: number, bytes_max: number): void {
     for (let left = 2 * came; left > 0; ) {
-      const [[end, oldest]] = this.byEnd.first() ?? [[Number.POSITIVE_INFINITY, '']];
+      const [[end, oldest]] = this.#byEnd.first() ?? [[Number.POSITIVE_INFINITY, '']];
       if (end > time) break;
-      left -= this.shift(oldest, time, left);
+      left -= this.#shift(oldest, time, left);
     }
-    while (this.bytesOf(queue) > bytes_max && this.shift(queue, time, came) > 0);
+    while (this.bytesOf(queue) > bytes_max && this.#shift(queue, time, came) > 0);
     // Bodies never leave memory here: nothing is to be fetched for those that went.
-    this.ids.prefetch(1);
+    this.#ids.prefetch(1);
   }
 
   /** Frees the deduplication id of a message, if it has one. */
   free(queue: string, id: number): void {
-    const places = this.places.get(queue);
-    const ids = places && this.ids.find(queue);
+    const places = this.#places.get(queue);
+    const ids = places && this.#ids.find(queue);
     const message = ids?.message(id);
     if (places === undefined || ids === undefined || message === undefined) return;
     places.delete(hashOf(message.body), id);
     ids.drop(message);
     this.#shrunk(queue);
-    this.ids.prefetch(1);
+    this.#ids.prefetch(1);
   }
 
   /** The ids of a queue count no more, up to that of its last message. */
   forget(queue: string, last: number): void {
-    if (this.places.has(queue)) this.forgotten.put(queue, last);
+    if (this.#places.has(queue)) this.#forgotten.put(queue, last);
     this.look(queue);
   }
 
   /** The time has changed for which the ids of a queue count. */
   look(queue: string): void {
-    const before = this.ends.get(queue);
-    const first = this.ids.find(queue)?.first();
-    const end = first && this.endOf(queue, first.id, first.body);
+    const before = this.#ends.get(queue);
+    const first = this.#ids.find(queue)?.first();
+    const end = first && this.#endOf(queue, first.id, first.body);
     if (end === before) return;
-    if (before !== undefined) this.byEnd.delete([before, queue]);
-    if (end === undefined) this.ends.delete(queue);
+    if (before !== undefined) this.#byEnd.delete([before, queue]);
+    if (end === undefined) this.#ends.delete(queue);
     else {
-      this.ends.set(queue, end);
-      this.byEnd.put([end, queue], null);
+      this.#ends.set(queue, end);
+      this.#byEnd.put([end, queue], null);
     }
   }
 
   /** Takes the first ids out of a queue whose time is over, so many at most: how many they were. */
-  private shift(queue: string, time: number, most: number): number {
-    const ids = this.ids.find(queue);
+  #shift(queue: string, time: number, most: number): number {
+    const ids = this.#ids.find(queue);
     if (ids === undefined) return 0;
-    const places = this.placesOf(queue);
+    const places = this.#placesOf(queue);
     let count = 0;
     for (let first = ids.first(); first !== undefined && count < most; first = ids.first()) {
-      if (this.endOf(queue, first.id, first.body) > time) break;
+      if (this.#endOf(queue, first.id, first.body) > time) break;
       places.delete(hashOf(first.body), first.id);
       ids.drop(first);
       count++;
@@ -147,24 +147,24 @@ export class RecentIds {
   }
 
   #shrunk(queue: string): void {
-    if (this.ids.find(queue)?.size === 0) {
-      this.places.delete(queue);
-      this.forgotten.delete(queue);
+    if (this.#ids.find(queue)?.size === 0) {
+      this.#places.delete(queue);
+      this.#forgotten.delete(queue);
     }
     this.look(queue);
   }
 
   /** Until when an id counts, counted time. */
-  private endOf(queue: string, id: number, body: Buffer): number {
-    const isForgotten = this.forgotten.size > 0 && id <= (this.forgotten.get(queue) ?? 0);
-    return isForgotten ? 0 : body.readUIntBE(0, TIME_BYTES) + this.windowOf(queue);
+  #endOf(queue: string, id: number, body: Buffer): number {
+    const isForgotten = this.#forgotten.size > 0 && id <= (this.#forgotten.get(queue) ?? 0);
+    return isForgotten ? 0 : body.readUIntBE(0, TIME_BYTES) + this.#windowOf(queue);
   }
 
-  private placesOf(queue: string): HashIndex {
-    const known = this.places.get(queue);
+  #placesOf(queue: string): HashIndex {
+    const known = this.#places.get(queue);
     if (known !== undefined) return known;
     const places = new HashIndex();
-    this.places.set(queue, places);
+    this.#places.set(queue, places);
     return places;
   }
 }

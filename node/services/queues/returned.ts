@@ -70,31 +70,31 @@ export type Choice = number | 'next' | 'later';
 export class Returned {
   /** Sessions that need not be careful any more, since somebody last looked and took them out. */
   readonly released = new Set<number>();
-  private readonly table: Table<Key, Mark>;
+  readonly #table: Table<Key, Mark>;
   /** Told from the table: those that wait, and how many of each queue; ... */
-  private readonly waiting: Index<KeyOf<readonly ['string', 'number', 'number']>, null> = makeIndex(RANK.compare);
-  private readonly counts = new Map<string, number>();
+  readonly #waiting: Index<KeyOf<readonly ['string', 'number', 'number']>, null> = makeIndex(RANK.compare);
+  readonly #counts = new Map<string, number>();
   /** ... (until, session) -> what that has alone, and these sessions. */
-  private readonly byEnd: Index<readonly [number, number], Key> = makeIndex(comparePairs);
-  private readonly careful = new Set<number>();
+  readonly #byEnd: Index<readonly [number, number], Key> = makeIndex(comparePairs);
+  readonly #careful = new Set<number>();
 
   constructor(tables: Tables) {
-    this.table = tables.open('queues.returned', MESSAGE, MARK_ROW);
+    this.#table = tables.open('queues.returned', MESSAGE, MARK_ROW);
   }
 
   /** The table was read back. */
   restored(): void {
-    for (const [key, mark] of this.table.scan()) this.note(key, mark);
+    for (const [key, mark] of this.#table.scan()) this.#note(key, mark);
   }
 
   /** Nothing has come back: nobody has to be careful. */
   get isEmpty(): boolean {
-    return this.table.size === 0;
+    return this.#table.size === 0;
   }
 
   /** Messages of a queue that wait for a session that has nothing else. */
   waitingIn(queue: string): number {
-    return this.counts.get(queue) ?? 0;
+    return this.#counts.get(queue) ?? 0;
   }
 
   /**
@@ -102,10 +102,10 @@ export class Returned {
    * that, as many workers get nothing new until they have done what they have: `ahead` are held back so already.
    */
   choose(queue: string, session: number, has: number, ahead: number, next: () => Rank | undefined): Choice {
-    if (this.careful.has(session)) return 'later';
+    if (this.#careful.has(session)) return 'later';
     const waiting = this.waitingIn(queue);
     if (waiting === 0) return 'next';
-    for (const [[, low, id]] of this.waiting.scan([queue, 0, 0])) {
+    for (const [[, low, id]] of this.#waiting.scan([queue, 0, 0])) {
       const ready = next();
       if (ready !== undefined && (lowOf(ready.priority) - low || ready.id - id) < 0) return 'next';
       if (has === 0) return id;
@@ -116,102 +116,102 @@ export class Returned {
 
   /** The session of a message has ended before it had confirmed it: true when that is to count as if it had. */
   unconfirmed(queue: string, id: number): boolean {
-    const mark = this.markOf(queue, id);
+    const mark = this.#markOf(queue, id);
     if (mark.unconfirmed >= UNCONFIRMED_MAX) return true;
-    this.put([queue, id], { ...mark, unconfirmed: mark.unconfirmed + 1, session: 0, until: 0 });
+    this.#put([queue, id], { ...mark, unconfirmed: mark.unconfirmed + 1, session: 0, until: 0 });
     return false;
   }
 
   /** A message comes back from a worker that died; `alone`: that had nothing else. */
   lost(queue: string, { priority, id }: Rank, alone: boolean): void {
-    const mark = this.markOf(queue, id);
+    const mark = this.#markOf(queue, id);
     const apart_ms = alone ? mark.apart_ms : Math.min(mark.apart_ms * LONGER, APART_MS_MAX);
-    this.put([queue, id], { ...mark, priority, apart_ms: apart_ms || APART_MS, session: 0, until: 0 });
+    this.#put([queue, id], { ...mark, priority, apart_ms: apart_ms || APART_MS, session: 0, until: 0 });
   }
 
   /** The delay of a message is over: how long it waits to be alone from now on, ms; 0: it need not, or has done so. */
   wait(queue: string, id: number): number {
-    const mark = this.markOf(queue, id);
+    const mark = this.#markOf(queue, id);
     if (mark.apart_ms === 0) return 0;
-    this.put([queue, id], { ...mark, waits: !mark.waits });
+    this.#put([queue, id], { ...mark, waits: !mark.waits });
     return mark.waits ? 0 : mark.apart_ms;
   }
 
   /** A message that waited is given to a session that has nothing else. */
   give(queue: string, id: number, session: number, time: number): void {
-    const mark = this.markOf(queue, id);
-    this.put([queue, id], { ...mark, waits: false, session, until: time + mark.apart_ms });
+    const mark = this.#markOf(queue, id);
+    this.#put([queue, id], { ...mark, waits: false, session, until: time + mark.apart_ms });
   }
 
   /** A worker has a message again that had it before: it waits for nobody. */
   regain(queue: string, id: number): void {
-    const mark = this.markOf(queue, id);
-    if (mark.waits) this.put([queue, id], { ...mark, waits: false });
+    const mark = this.#markOf(queue, id);
+    if (mark.waits) this.#put([queue, id], { ...mark, waits: false });
   }
 
   /** A message is with its worker no more. */
   leave(queue: string, id: number): void {
-    const mark = this.markOf(queue, id);
-    if (mark.session > 0) this.put([queue, id], { ...mark, session: 0, until: 0 });
+    const mark = this.#markOf(queue, id);
+    if (mark.session > 0) this.#put([queue, id], { ...mark, session: 0, until: 0 });
   }
 
   /** It is known what a message does to its worker, or it is gone. */
   forget(queue: string, id: number): void {
     if (this.isEmpty) return;
     const key: Key = [queue, id];
-    const mark = this.table.get(key);
+    const mark = this.#table.get(key);
     if (mark === undefined) return;
-    this.unnote(key, mark);
-    this.table.delete(key);
+    this.#unnote(key, mark);
+    this.#table.delete(key);
   }
 
   /** When the next session may have more, counted time; or Infinity. */
   deadline(): number {
-    return earliest(this.byEnd);
+    return earliest(this.#byEnd);
   }
 
   /** Time has passed: sessions that have had a message for long may have more. */
   pass(time: number): void {
-    for (let first = this.byEnd.first(); first !== undefined; first = this.byEnd.first()) {
+    for (let first = this.#byEnd.first(); first !== undefined; first = this.#byEnd.first()) {
       const [[until], [queue, id]] = first;
       if (until > time) return;
       this.leave(queue, id);
     }
   }
 
-  private markOf(queue: string, id: number): Mark {
-    return this.isEmpty ? NO_MARK : (this.table.get([queue, id]) ?? NO_MARK);
+  #markOf(queue: string, id: number): Mark {
+    return this.isEmpty ? NO_MARK : (this.#table.get([queue, id]) ?? NO_MARK);
   }
 
-  private put(key: Key, mark: Mark): void {
-    const before = this.table.get(key);
-    if (before !== undefined) this.unnote(key, before);
-    this.table.put(key, mark);
-    this.note(key, mark);
+  #put(key: Key, mark: Mark): void {
+    const before = this.#table.get(key);
+    if (before !== undefined) this.#unnote(key, before);
+    this.#table.put(key, mark);
+    this.#note(key, mark);
   }
 
-  private note(key: Key, { priority, waits, session, until }: Mark): void {
+  #note(key: Key, { priority, waits, session, until }: Mark): void {
     const [queue, id] = key;
     if (waits) {
-      this.waiting.put([queue, lowOf(priority), id], null);
-      this.counts.set(queue, this.waitingIn(queue) + 1);
+      this.#waiting.put([queue, lowOf(priority), id], null);
+      this.#counts.set(queue, this.waitingIn(queue) + 1);
     }
     if (session === 0) return;
-    this.byEnd.put([until, session], key);
-    this.careful.add(session);
+    this.#byEnd.put([until, session], key);
+    this.#careful.add(session);
   }
 
-  private unnote(key: Key, { priority, waits, session, until }: Mark): void {
+  #unnote(key: Key, { priority, waits, session, until }: Mark): void {
     const [queue, id] = key;
     if (waits) {
-      this.waiting.delete([queue, lowOf(priority), id]);
+      this.#waiting.delete([queue, lowOf(priority), id]);
       const left = this.waitingIn(queue) - 1;
-      if (left > 0) this.counts.set(queue, left);
-      else this.counts.delete(queue);
+      if (left > 0) this.#counts.set(queue, left);
+      else this.#counts.delete(queue);
     }
     if (session === 0) return;
-    this.byEnd.delete([until, session]);
-    this.careful.delete(session);
+    this.#byEnd.delete([until, session]);
+    this.#careful.delete(session);
     this.released.add(session);
   }
 }

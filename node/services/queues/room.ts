@@ -12,19 +12,19 @@ export function sum(a: Load, b: Load): Load {
 }
 
 export class Room {
-  private readonly messages: Messages;
-  private readonly waiters: Waiters;
-  private readonly limits: QueueLimits;
+  readonly #messages: Messages;
+  readonly #waiters: Waiters;
+  readonly #limits: QueueLimits;
 
   constructor(messages: Messages, waiters: Waiters, limits: QueueLimits) {
-    this.messages = messages;
-    this.waiters = waiters;
-    this.limits = limits;
+    this.#messages = messages;
+    this.#waiters = waiters;
+    this.#limits = limits;
   }
 
   /** Why a body is too long, or undefined. */
   whyTooBig({ length }: Buffer): Outcome | undefined {
-    const { body_bytes_max } = this.limits;
+    const { body_bytes_max } = this.#limits;
     return length > body_bytes_max
       ? refusal('TOO_BIG', `the message body is too large: ${length} bytes (maximum: ${body_bytes_max})`)
       : undefined;
@@ -32,8 +32,8 @@ export class Room {
 
   /** Queues that have messages or a line. Looks at all lines. */
   get queues(): number {
-    let { queues } = this.messages;
-    for (const queue of this.waiters.names()) if (this.sizeOf(queue) === 0) queues++;
+    let { queues } = this.#messages;
+    for (const queue of this.#waiters.names()) if (this.#sizeOf(queue) === 0) queues++;
     return queues;
   }
 
@@ -45,7 +45,7 @@ export class Room {
       const refused = this.whyNot(queue, load, at, before, others);
       if (refused !== undefined) return refused;
       before = sum(before, load);
-      if (!this.has(queue)) others++;
+      if (!this.#has(queue)) others++;
     }
     return undefined;
   }
@@ -55,28 +55,27 @@ export class Room {
    * those that are to be done; before dates they did.
    */
   whyNot(queue: string, load: Load, { dated }: Instant, before = NO_LOAD, others = 0): Outcome | undefined {
-    const { messages_max, bytes_max, full_max } = this.limits;
-    const { messages } = this;
-    const known = messages.find(queue);
+    const { messages_max, bytes_max, full_max } = this.#limits;
+    const known = this.#messages.find(queue);
     const dead = (dated && known?.dead) || NO_LOAD;
     if ((known?.size ?? 0) - dead.messages + load.messages > messages_max)
       return full(queue, `queue ${queue} is full (maximum: ${messages_max} messages)`);
     if ((known?.bytes ?? 0) - dead.bytes + load.bytes > bytes_max)
       return full(queue, `queue ${queue} is full (maximum: ${bytes_max} bytes)`);
-    const allDead = dated ? messages.dead : NO_LOAD;
+    const allDead = dated ? this.#messages.dead : NO_LOAD;
     if (
-      messages.size - allDead.messages + before.messages + load.messages > full_max * messages_max ||
-      messages.bytes - allDead.bytes + before.bytes + load.bytes > full_max * bytes_max
+      this.#messages.size - allDead.messages + before.messages + load.messages > full_max * messages_max ||
+      this.#messages.bytes - allDead.bytes + before.bytes + load.bytes > full_max * bytes_max
     )
       return full(queue, 'the queues of this shard have reached their combined limit of messages or bytes');
-    return this.has(queue) ? undefined : this.whyNoQueue(others);
+    return this.#has(queue) ? undefined : this.whyNoQueue(others);
   }
 
   /** True while one more message of a queue may be dead, with a body of so many bytes. */
   takesDead(queue: string, bytes: number): boolean {
-    const { messages_max, bytes_max, full_max } = this.limits;
-    const { dead } = this.messages.find(queue) ?? { dead: NO_LOAD };
-    const all = this.messages.dead;
+    const { messages_max, bytes_max, full_max } = this.#limits;
+    const { dead } = this.#messages.find(queue) ?? { dead: NO_LOAD };
+    const all = this.#messages.dead;
     return (
       dead.messages < messages_max &&
       dead.bytes + bytes <= bytes_max &&
@@ -85,20 +84,20 @@ export class Room {
     );
   }
 
-  private has(queue: string): boolean {
-    return this.sizeOf(queue) > 0 || this.waiters.lengthOf(queue) > 0;
+  #has(queue: string): boolean {
+    return this.#sizeOf(queue) > 0 || this.#waiters.lengthOf(queue) > 0;
   }
 
-  private sizeOf(queue: string): number {
-    return this.messages.find(queue)?.size ?? 0;
+  #sizeOf(queue: string): number {
+    return this.#messages.find(queue)?.size ?? 0;
   }
 
   /** Why there cannot be one more queue, or undefined. `others`: new ones of the same command. */
   whyNoQueue(others = 0): Outcome | undefined {
-    const { messages, waiters, limits } = this;
-    const { queues_max } = limits;
+    const { queues_max } = this.#limits;
     // Those with both count twice at first: as long as that is few enough nothing has to be looked at.
-    if (messages.queues + waiters.count + others < queues_max || this.queues + others < queues_max) return undefined;
+    if (this.#messages.queues + this.#waiters.count + others < queues_max || this.queues + others < queues_max)
+      return undefined;
     return refusal('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
   }
 }

@@ -145,30 +145,30 @@ export class Schedules {
   /** The number of those `wallPlan` entries that stopped at PLANNED_BYTES_MAX. */
   plansCut = 0;
   /** By queue and name. */
-  private readonly table: Index<Names, Schedule>;
+  readonly #table: Index<Names, Schedule>;
   /** Derived: (due, queue, name) of the schedules that are due at a date. */
-  private readonly byDue: PagedIndex<Times, number>;
+  readonly #byDue: PagedIndex<Times, number>;
   /** Derived: the schedules that need a plan, by queue and name. */
-  private readonly toPlan: PagedIndex<Names, Unplanned>;
+  readonly #toPlan: PagedIndex<Names, Unplanned>;
   /** Derived: the cron schedules that have a plan, by the wall time at which they are due, or NEVER. */
   readonly #byWall: PagedIndex<Times, CronState>;
   /** Derived: the number of schedules of each queue, so that listing queues reads no bodies. */
   readonly #counts: Index<string, number>;
-  private readonly schedules_max: number;
+  readonly #schedules_max: number;
 
   constructor(tables: Tables, schedules_max: number) {
-    this.table = openPagedV5(tables, 'queues.schedules', NAMES, {
+    this.#table = openPagedV5(tables, 'queues.schedules', NAMES, {
       ...SCHEDULE_ROW,
       index: ([queue, name], schedule) => {
-        this.index(queue, name, schedule);
+        this.#index(queue, name, schedule);
         this.#count(queue, 1);
       },
     });
-    this.byDue = openPagedV5(tables, 'queues.schedules.due', TIMES, TIMES_ROW, true);
-    this.toPlan = openPagedV5(tables, 'queues.schedules.unplanned', NAMES, UNPLANNED_ROW, true);
+    this.#byDue = openPagedV5(tables, 'queues.schedules.due', TIMES, TIMES_ROW, true);
+    this.#toPlan = openPagedV5(tables, 'queues.schedules.unplanned', NAMES, UNPLANNED_ROW, true);
     this.#byWall = openPagedV5(tables, 'queues.schedules.wall', TIMES, CRON_ROW, true);
     this.#counts = openPagedV5(tables, 'queues.schedules.counts', stringKey, numberRow, true);
-    this.schedules_max = schedules_max;
+    this.#schedules_max = schedules_max;
   }
 
   /** Creates or changes a schedule. If its times stay the same, it remains due when it was. */
@@ -176,30 +176,30 @@ export class Schedules {
     const [name, body, priority, cron, timezone, every_ms, skips] = argument;
     if ((cron === '') === (every_ms === 0))
       return refusal('INVALID', 'a schedule needs either a cron expression or an interval, but not both');
-    const before = this.table.get([queue, name]);
-    if (before === undefined && this.table.size >= this.schedules_max)
+    const before = this.#table.get([queue, name]);
+    if (before === undefined && this.#table.size >= this.#schedules_max)
       return refusal(
         'QUEUE_LIMIT',
-        `schedule limit reached (${this.schedules_max} per shard): remove one with \`unschedule\``,
+        `schedule limit reached (${this.#schedules_max} per shard): remove one with \`unschedule\``,
       );
     const isTimed = before?.cron === cron && before.timezone === timezone && before.every_ms === every_ms;
     const times = isTimed ? before : { made: index, due: cron === '' ? later(date, every_ms) : UNPLANNED, wall: 0 };
-    this.put(queue, name, before, { ...times, body: Buffer.from(body), priority, cron, timezone, every_ms, skips });
+    this.#put(queue, name, before, { ...times, body: Buffer.from(body), priority, cron, timezone, every_ms, skips });
     if (before === undefined) this.#count(queue, 1);
     return undefined;
   }
 
   /** Removes a schedule; false when there is none. */
   remove(queue: string, name: string): boolean {
-    const before = this.table.get([queue, name]);
+    const before = this.#table.get([queue, name]);
     if (before === undefined) return false;
-    this.unindex(queue, name, before);
+    this.#unindex(queue, name, before);
     this.#count(queue, -1);
-    return this.table.delete([queue, name]);
+    return this.#table.delete([queue, name]);
   }
 
   get hasUnplanned(): boolean {
-    return this.toPlan.size > 0;
+    return this.#toPlan.size > 0;
   }
 
   get hasPlanned(): boolean {
@@ -208,11 +208,11 @@ export class Schedules {
 
   /** The schedule if it needs a plan. */
   findUnplanned(queue: string, name: string): Unplanned | undefined {
-    return this.toPlan.get([queue, name]);
+    return this.#toPlan.get([queue, name]);
   }
 
   get(queue: string, name: string): Schedule | undefined {
-    return this.table.get([queue, name]);
+    return this.#table.get([queue, name]);
   }
 
   /** The queues that have a schedule, by name. */
@@ -226,7 +226,7 @@ export class Schedules {
     after: string,
     now: Instant,
   ): IterableIterator<readonly [name: string, Schedule, left_ms: number | null]> {
-    for (const [[from, name], schedule] of this.table.scan([queue, after])) {
+    for (const [[from, name], schedule] of this.#table.scan([queue, after])) {
       if (from !== queue) return;
       if (name !== after || after === '') yield [name, schedule, timeLeft(schedule, now)];
     }
@@ -235,7 +235,7 @@ export class Schedules {
   /** The schedules whose next time the leader has to compute, by queue and name. The iterator must not outlive the turn. */
   *unplanned(from?: Names): IterableIterator<Unplanned> {
     if (!this.hasUnplanned) return;
-    for (const [, schedule] of this.toPlan.scan(from)) yield schedule;
+    for (const [, schedule] of this.#toPlan.scan(from)) yield schedule;
   }
 
   /** The cron schedules that have a plan, from that key on. The iterator must not outlive the turn. */
@@ -245,7 +245,7 @@ export class Schedules {
 
   /** Applies an entry with the next times that the leader has computed. Returns false for any other entry. */
   housekeep(entry: Housekeeping, at: Instant): boolean {
-    if (entry.kind === 'plan') this.plan(entry.wall, entry.plans, at);
+    if (entry.kind === 'plan') this.#plan(entry.wall, entry.plans, at);
     else if (entry.kind === 'wallPlan' && at.rules >= RULES_V4) this.#planByWall(entry.plans);
     else return false;
     this.plansApplied++;
@@ -253,16 +253,16 @@ export class Schedules {
   }
 
   /** `wall`: the leader's clock when it computed the plans. */
-  private plan(wall: number, plans: readonly Plan[], { date, rules }: Instant): void {
+  #plan(wall: number, plans: readonly Plan[], { date, rules }: Instant): void {
     let bytes = 0;
     for (const [queue, name, made, next] of plans) {
       if (bytes >= PLANNED_BYTES_MAX && rules >= RULES_V4) return;
-      const schedule = this.table.get([queue, name]);
+      const schedule = this.#table.get([queue, name]);
       bytes += schedule?.body.length ?? 0;
       // The schedule was changed meanwhile, or this plan was proposed twice.
       if (schedule === undefined || schedule.made !== made || schedule.due !== UNPLANNED) continue;
       const due = next === 0 ? NEVER : later(date, Math.max(1, next - wall));
-      this.put(queue, name, schedule, { ...schedule, due, wall: next });
+      this.#put(queue, name, schedule, { ...schedule, due, wall: next });
     }
   }
 
@@ -273,14 +273,14 @@ export class Schedules {
         this.plansCut++;
         return;
       }
-      const schedule = this.table.get([queue, name]);
+      const schedule = this.#table.get([queue, name]);
       bytes += schedule?.body.length ?? 0;
       // The schedule was changed or has run since the leader computed this plan.
       if (schedule === undefined || schedule.cron === '' || schedule.made !== made || lastOf(schedule) !== last)
         continue;
       // A plan at or before the last run means that the clocks were wrong then, so that run no longer counts.
       const byWall = { last: next !== 0 && next <= last ? 0 : last, problem };
-      this.put(queue, name, schedule, { ...schedule, due: NEVER, wall: next, byWall });
+      this.#put(queue, name, schedule, { ...schedule, due: NEVER, wall: next, byWall });
     }
   }
 
@@ -290,10 +290,10 @@ export class Schedules {
     // An interval that catches up is due again at once.
     for (let due = this.#due(at, TAKEN_MAX); due.length > 0; due = this.#due(at, TAKEN_MAX - taken))
       for (const { queue, name, late } of due) {
-        const schedule = this.table.get([queue, name]);
+        const schedule = this.#table.get([queue, name]);
         if (schedule === undefined) throw new Error(`schedule ${name} of queue ${queue} is due, but does not exist`);
         const isSkipped = schedule.skips && late > MISSED_MS;
-        this.put(queue, name, schedule, advanced(schedule, late, isSkipped, at));
+        this.#put(queue, name, schedule, advanced(schedule, late, isSkipped, at));
         if (!isSkipped) yield { queue, schedule };
         bytes += schedule.body.length;
         if (++taken === TAKEN_MAX || (bytes >= TAKEN_BYTES_MAX && at.rules >= RULES_V4)) return;
@@ -302,13 +302,13 @@ export class Schedules {
 
   /** The schedules that are due, most overdue first. One scan is far cheaper than a search of the state store for each. */
   #due({ date, wall = 0 }: Instant, most: number): Due[] {
-    const due = [...dueIn(this.byDue, date, most), ...dueIn(this.#byWall, wall, most)];
+    const due = [...dueIn(this.#byDue, date, most), ...dueIn(this.#byWall, wall, most)];
     return due.sort((a, b) => b.late - a.late);
   }
 
   /** The earliest date at which a schedule is due, or Infinity. */
   deadline(): number {
-    return earliestIn(this.byDue);
+    return earliestIn(this.#byDue);
   }
 
   /** The earliest wall time at which a schedule is due, or Infinity. */
@@ -316,34 +316,34 @@ export class Schedules {
     return earliestIn(this.#byWall);
   }
 
-  private put(queue: string, name: string, before: Schedule | undefined, schedule: Schedule): void {
-    if (before !== undefined) this.unindex(queue, name, before);
-    this.index(queue, name, schedule);
-    this.table.put([queue, name], schedule);
+  #put(queue: string, name: string, before: Schedule | undefined, schedule: Schedule): void {
+    if (before !== undefined) this.#unindex(queue, name, before);
+    this.#index(queue, name, schedule);
+    this.#table.put([queue, name], schedule);
   }
 
   /** The schedule must be in no index. */
-  private index(queue: string, name: string, schedule: Schedule): void {
+  #index(queue: string, name: string, schedule: Schedule): void {
     const { due, made, cron, timezone, wall, byWall } = schedule;
     const last = lastOf(schedule);
     if (due === UNPLANNED) {
-      this.toPlan.put([queue, name], { queue, name, made, cron, timezone, last }, true);
+      this.#toPlan.put([queue, name], { queue, name, made, cron, timezone, last }, true);
       return;
     }
     const isByDate = byWall === undefined;
-    if (isByDate) this.byDue.put([due, queue, name], 0, true);
+    if (isByDate) this.#byDue.put([due, queue, name], 0, true);
     if (cron === '') return;
     const state = { queue, name, made, cron, timezone, last, next: wall, problem: byWall?.problem ?? '', isByDate };
     this.#byWall.put([dueWallOf(schedule), queue, name], state, true);
   }
 
-  private unindex(queue: string, name: string, schedule: Schedule): void {
+  #unindex(queue: string, name: string, schedule: Schedule): void {
     const { due, cron, byWall } = schedule;
     if (due === UNPLANNED) {
-      this.toPlan.delete([queue, name]);
+      this.#toPlan.delete([queue, name]);
       return;
     }
-    if (byWall === undefined) this.byDue.delete([due, queue, name]);
+    if (byWall === undefined) this.#byDue.delete([due, queue, name]);
     if (cron !== '') this.#byWall.delete([dueWallOf(schedule), queue, name]);
   }
 

@@ -12,26 +12,28 @@ export class MessageTimes {
   /** Time from then until the worker acknowledged it. */
   readonly works = new Histogram(1000);
   /** By the lowest bits of the id: a message, and when its present state began. */
-  private readonly queues: string[] = new Array(FOLLOWED).fill('');
-  private readonly ids = new Float64Array(FOLLOWED);
-  private readonly since = new Float64Array(FOLLOWED);
+  readonly #queues: string[] = new Array(FOLLOWED).fill('');
+  readonly #ids = new Float64Array(FOLLOWED);
+  readonly #since = new Float64Array(FOLLOWED);
 
   /** A message becomes ready, or a worker gets it. */
   begin(queue: string, id: number, time: number): void {
     const at = id % FOLLOWED;
-    const { ids, queues, since } = this;
-    const isFree = ids[at] === 0 || (ids[at] === id && queues[at] === queue) || time - (since[at] ?? 0) > LONGEST_MS;
+    const isFree =
+      this.#ids[at] === 0 ||
+      (this.#ids[at] === id && this.#queues[at] === queue) ||
+      time - (this.#since[at] ?? 0) > LONGEST_MS;
     if (!isFree) return;
-    queues[at] = queue;
-    ids[at] = id;
-    since[at] = time;
+    this.#queues[at] = queue;
+    this.#ids[at] = id;
+    this.#since[at] = time;
   }
 
   /** The state of a message ends. `times`, if given, gets the time that it took. */
   end(queue: string, id: number, time: number, times?: Histogram): void {
     const at = id % FOLLOWED;
-    if (this.ids[at] !== id || this.queues[at] !== queue) return;
-    this.ids[at] = 0;
-    times?.record(time - (this.since[at] ?? 0));
+    if (this.#ids[at] !== id || this.#queues[at] !== queue) return;
+    this.#ids[at] = 0;
+    times?.record(time - (this.#since[at] ?? 0));
   }
 }

@@ -76,75 +76,75 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
   readonly declaration = SEMAPHORES;
   /** Notifies a holder whose permits were taken because its user has lost the permission. */
   onForbidden: (session: number, owner: number, name: string, effects: Effects) => void = () => {};
-  private readonly rows: Table<string, Semaphore>;
+  readonly #rows: Table<string, Semaphore>;
   /** Permits of owners. */
-  private readonly permits: Table<BySession, number>;
+  readonly #permits: Table<BySession, number>;
   /** Told from that: the same by name. */
-  private readonly holders: Index<ByName, number> = makeIndex(byName.compare);
-  private readonly waiters: Waiters<PermitWait>;
-  private readonly clientOf: ClientOf;
-  private readonly limits: SemaphoreLimits;
+  readonly #holders: Index<ByName, number> = makeIndex(byName.compare);
+  readonly #waiters: Waiters<PermitWait>;
+  readonly #clientOf: ClientOf;
+  readonly #limits: SemaphoreLimits;
   readonly handlers: Handlers<typeof SEMAPHORES> = {
-    'sem.set': (argument, _command, _at, effects) => this.set(argument, effects),
-    'sem.acquire': (argument, command, at, effects) => this.acquire(command, argument, at, effects),
-    'sem.release': (argument, { session }, _at, effects) => this.release(session, argument, effects),
-    'sem.find': ([name]) => this.find(name),
+    'sem.set': (argument, _command, _at, effects) => this.#set(argument, effects),
+    'sem.acquire': (argument, command, at, effects) => this.#acquire(command, argument, at, effects),
+    'sem.release': (argument, { session }, _at, effects) => this.#release(session, argument, effects),
+    'sem.find': ([name]) => this.#find(name),
   };
 
   /** `clientOf`: the names of sessions, for people. */
   constructor(tables: Tables, clientOf: ClientOf, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
-    this.rows = openSemaphores(tables);
-    this.permits = openPermits(tables);
-    this.waiters = openPermitLines(tables);
-    this.clientOf = clientOf;
-    this.limits = limits;
+    this.#rows = openSemaphores(tables);
+    this.#permits = openPermits(tables);
+    this.#waiters = openPermitLines(tables);
+    this.#clientOf = clientOf;
+    this.#limits = limits;
   }
 
   restored(): void {
-    this.waiters.restored();
-    for (const [[session, owner, name], permits] of this.permits.scan()) {
-      this.holders.put([name, session, owner], permits);
-      const row = this.rows.get(name);
+    this.#waiters.restored();
+    for (const [[session, owner, name], permits] of this.#permits.scan()) {
+      this.#holders.put([name, session, owner], permits);
+      const row = this.#rows.get(name);
       if (row !== undefined) row.held += permits;
     }
   }
 
-  private find(name: string): Outcome {
-    const row = this.rows.get(name);
+  #find(name: string): Outcome {
+    const row = this.#rows.get(name);
     if (row === undefined) return result(NULL_VALUE);
     const holders = new Page(LOCKS.limits.lock_rows_max.value);
-    for (const [[of, session, owner], permits] of this.holders.scan([name, 0, 0])) {
-      if (of !== name || !holders.add([session, this.clientOf(session), owner, permits])) break;
+    for (const [[of, session, owner], permits] of this.#holders.scan([name, 0, 0])) {
+      if (of !== name || !holders.add([session, this.#clientOf(session), owner, permits])) break;
     }
-    return result(encode([row.limit, free(row), holders.rows, this.waiters.lengthOf(name)]));
+    return result(encode([row.limit, free(row), holders.rows, this.#waiters.lengthOf(name)]));
   }
 
   /** The number of permits that an owner of `session` holds. */
   permitsOf(session: number, owner: number, name: string): number {
-    return this.permits.get([session, owner, name]) ?? 0;
+    return this.#permits.get([session, owner, name]) ?? 0;
   }
 
   abandon(commands: readonly CommandId[], _at: Position, effects: Effects): void {
     const names = new Set<string>();
     for (const { session, lane } of commands) {
-      const wait = this.waiters.abandon(session, lane);
+      const wait = this.#waiters.abandon(session, lane);
       if (wait !== undefined) names.add(wait.name);
     }
-    for (const name of [...names].sort(compareStrings)) this.serve(name, effects);
+    for (const name of [...names].sort(compareStrings)) this.#serve(name, effects);
   }
 
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const { name, lane } of this.waiters.ofSession(session)) yield { session, lane, need: writes('sem', name) };
+      for (const { name, lane } of this.#waiters.ofSession(session)) yield { session, lane, need: writes('sem', name) };
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
     for (const session of sessions)
-      for (const [[, owner, name], permits] of this.permits.scan([session, 0, ''], [session + 1, 0, ''])) {
+      for (const [[, owner, name], permits] of this.#permits.scan([session, 0, ''], [session + 1, 0, ''])) {
         const end = (_at: Position, effects: Effects) => {
-          this.give(name, session, owner, -permits);
+          this.#give(name, session, owner, -permits);
           this.onForbidden(session, owner, name, effects);
-          this.serve(name, effects);
+          this.#serve(name, effects);
         };
         yield { session, need: writes('sem', name), end };
       }
@@ -153,162 +153,162 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
   sessionsEnded(sessions: readonly number[], _at: Position, effects: Effects): void {
     const names = new Set<string>();
     for (const session of sessions) {
-      for (const { name } of this.waiters.endSession(session)) names.add(name);
-      for (const [[, owner, name], permits] of this.permits.scan([session, 0, ''], [session + 1, 0, ''])) {
-        this.give(name, session, owner, -permits);
+      for (const { name } of this.#waiters.endSession(session)) names.add(name);
+      for (const [[, owner, name], permits] of this.#permits.scan([session, 0, ''], [session + 1, 0, ''])) {
+        this.#give(name, session, owner, -permits);
         names.add(name);
       }
     }
-    for (const name of [...names].sort(compareStrings)) this.serve(name, effects);
+    for (const name of [...names].sort(compareStrings)) this.#serve(name, effects);
   }
 
   advance({ time }: Position, effects: Effects): void {
-    const { waiters } = this;
-    for (let wait = waiters.shiftExpired(time); wait !== undefined; wait = waiters.shiftExpired(time)) {
+    for (let wait = this.#waiters.shiftExpired(time); wait !== undefined; wait = this.#waiters.shiftExpired(time)) {
       const { name, permits, session, lane } = wait;
-      const row = this.rows.get(name);
-      const why = `${this.obstacle(name, permits, row)}; timed out waiting for ${permits}`;
+      const row = this.#rows.get(name);
+      const why = `${this.#obstacle(name, permits, row)}; timed out waiting for ${permits}`;
       effects.settle(session, lane, refusal('LOCK_TIMEOUT', why, { name, free: free(row) }));
-      this.serve(name, effects);
+      this.#serve(name, effects);
     }
   }
 
   deadline(): number {
-    return this.waiters.deadline();
+    return this.#waiters.deadline();
   }
 
   holdings(): Holdings {
-    const { semaphores_max, semaphore_holders_max, semaphore_waiters_max } = this.limits;
+    const { semaphores_max, semaphore_holders_max, semaphore_waiters_max } = this.#limits;
     return {
-      semaphores: { held: this.rows.size, limit: semaphores_max },
-      semaphore_holders: { held: this.permits.size, limit: semaphore_holders_max },
-      semaphore_waiters: { held: this.waiters.size, limit: semaphore_waiters_max },
+      semaphores: { held: this.#rows.size, limit: semaphores_max },
+      semaphore_holders: { held: this.#permits.size, limit: semaphore_holders_max },
+      semaphore_waiters: { held: this.#waiters.size, limit: semaphore_waiters_max },
     };
   }
 
-  private set([name, limit]: ArgumentOf<'sem.set'>, effects: Effects): Outcome {
+  #set([name, limit]: ArgumentOf<'sem.set'>, effects: Effects): Outcome {
     const problem = lockNameProblem(name);
     if (problem !== undefined) return refusal('INVALID', problem);
-    const row = this.rows.get(name) ?? { limit: 0, held: 0 };
-    const { semaphores_max } = this.limits;
-    if (this.rows.get(name) === undefined && limit > 0 && this.rows.size >= semaphores_max)
+    const row = this.#rows.get(name) ?? { limit: 0, held: 0 };
+    const { semaphores_max } = this.#limits;
+    if (this.#rows.get(name) === undefined && limit > 0 && this.#rows.size >= semaphores_max)
       return refusal('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
     // Put first, because the table allows changes of a row only after that.
-    this.rows.put(name, row);
+    this.#rows.put(name, row);
     row.limit = limit;
-    this.refuseTooMany(name, limit, effects);
-    this.serve(name, effects);
+    this.#refuseTooMany(name, limit, effects);
+    this.#serve(name, effects);
     return result(writeIntegers([limit, free(row), row.held]));
   }
 
-  private acquire(command: Command, argument: ArgumentOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
+  #acquire(command: Command, argument: ArgumentOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
     const { session, lane } = command;
     const [owner, name, permits, wait_ms] = argument;
-    const row = this.rows.get(name);
+    const row = this.#rows.get(name);
     if (row === undefined) return noSuch(name);
     if (permits === 0) return refusal('INVALID', 'the number of permits to acquire must be at least 1');
     if (permits > row.limit) return tooMany(name, permits, row.limit);
-    if (this.waiters.lengthOf(name) === 0 && permits <= free(row)) {
-      if (this.isFull(session, owner, name)) return this.full();
-      return this.granted(this.give(name, session, owner, permits), row);
+    if (this.#waiters.lengthOf(name) === 0 && permits <= free(row)) {
+      if (this.#isFull(session, owner, name)) return this.#full();
+      return this.#granted(this.#give(name, session, owner, permits), row);
     }
-    if (wait_ms === 0) return refusal('WOULD_BLOCK', this.obstacle(name, permits, row), { name, free: free(row) });
+    if (wait_ms === 0) return refusal('WOULD_BLOCK', this.#obstacle(name, permits, row), { name, free: free(row) });
     if (!effects.mayWait(session)) return TOO_MANY_PENDING;
-    if (this.waiters.size >= this.limits.semaphore_waiters_max)
+    if (this.#waiters.size >= this.#limits.semaphore_waiters_max)
       return refusal('WAIT_LIMIT', 'too many commands are waiting for semaphore permits');
-    this.waiters.add({ name, place: at.index, session, lane, owner, permits, deadline: at.time + wait_ms });
+    this.#waiters.add({ name, place: at.index, session, lane, owner, permits, deadline: at.time + wait_ms });
     return PENDING;
   }
 
   /** Why so many permits are not to be had now. */
-  private obstacle(name: string, permits: number, row: Semaphore | undefined): string {
+  #obstacle(name: string, permits: number, row: Semaphore | undefined): string {
     const left = free(row);
     const told = `semaphore ${name} has ${left} of ${row?.limit ?? 0} permits free`;
     if (permits <= left) return `${told}, but an earlier request is waiting for them`;
     const holders: string[] = [];
-    for (const [[of, session], has] of this.holders.scan([name, 0, 0])) {
+    for (const [[of, session], has] of this.#holders.scan([name, 0, 0])) {
       if (of !== name) break;
       if (holders.length === HOLDERS_TOLD_MAX) {
         holders.push('other clients hold the rest');
         break;
       }
-      holders.push(`${this.clientOf(session) || 'another client'} (session ${session}) holds ${has}`);
+      holders.push(`${this.#clientOf(session) || 'another client'} (session ${session}) holds ${has}`);
     }
     return `${told}: ${holders.join(', ')}`;
   }
 
-  private release(session: number, [owner, name, permits]: ArgumentOf<'sem.release'>, effects: Effects): Outcome {
-    const row = this.rows.get(name);
+  #release(session: number, [owner, name, permits]: ArgumentOf<'sem.release'>, effects: Effects): Outcome {
+    const row = this.#rows.get(name);
     if (row === undefined) return noSuch(name);
     if (permits === 0) return refusal('INVALID', 'the number of permits to release must be at least 1');
-    const has = this.permits.get([session, owner, name]) ?? 0;
+    const has = this.#permits.get([session, owner, name]) ?? 0;
     if (has < permits)
       return refusal(
         'NOT_HOLDER',
         `cannot release ${permits} of the permits of semaphore ${name}: this owner holds ${has}`,
         { name, held: has },
       );
-    this.give(name, session, owner, -permits);
-    this.serve(name, effects);
-    return this.granted(has - permits, row);
+    this.#give(name, session, owner, -permits);
+    this.#serve(name, effects);
+    return this.#granted(has - permits, row);
   }
 
   /** Gives free permits to waiting commands in order: none passes one that asks for more. Removes the semaphore when its limit is 0 and all permits are back. */
-  private serve(name: string, effects: Effects): void {
-    const row = this.rows.get(name);
+  #serve(name: string, effects: Effects): void {
+    const row = this.#rows.get(name);
     if (row === undefined) return;
-    for (const wait of this.waiters.in(name)) {
+    for (const wait of this.#waiters.in(name)) {
       if (wait.permits > free(row)) return;
-      this.waiters.remove(wait);
-      effects.settle(wait.session, wait.lane, this.served(wait, row, effects));
+      this.#waiters.remove(wait);
+      effects.settle(wait.session, wait.lane, this.#served(wait, row, effects));
     }
-    if (row.limit === 0 && row.held === 0) this.rows.delete(name);
+    if (row.limit === 0 && row.held === 0) this.#rows.delete(name);
   }
 
-  private served({ name, session, owner, permits }: PermitWait, row: Semaphore, effects: Effects): Outcome {
+  #served({ name, session, owner, permits }: PermitWait, row: Semaphore, effects: Effects): Outcome {
     if (!effects.hasRoom(session)) return NO_ROOM;
-    if (this.isFull(session, owner, name)) return this.full();
-    return this.granted(this.give(name, session, owner, permits), row);
+    if (this.#isFull(session, owner, name)) return this.#full();
+    return this.#granted(this.#give(name, session, owner, permits), row);
   }
 
   /** Refuses waiting commands that ask for more permits than there are now. */
-  private refuseTooMany(name: string, limit: number, effects: Effects): void {
-    for (const wait of this.waiters.in(name)) {
+  #refuseTooMany(name: string, limit: number, effects: Effects): void {
+    for (const wait of this.#waiters.in(name)) {
       if (wait.permits <= limit) continue;
-      this.waiters.remove(wait);
+      this.#waiters.remove(wait);
       effects.settle(wait.session, wait.lane, tooMany(name, wait.permits, limit));
     }
   }
 
   /** Gives permits, or takes them when `permits` is negative; returns how many the owner has now. */
-  private give(name: string, session: number, owner: number, permits: number): number {
-    const row = this.rows.get(name);
+  #give(name: string, session: number, owner: number, permits: number): number {
+    const row = this.#rows.get(name);
     if (row !== undefined) row.held += permits;
-    const has = (this.permits.get([session, owner, name]) ?? 0) + permits;
+    const has = (this.#permits.get([session, owner, name]) ?? 0) + permits;
     if (has === 0) {
-      this.permits.delete([session, owner, name]);
-      this.holders.delete([name, session, owner]);
+      this.#permits.delete([session, owner, name]);
+      this.#holders.delete([name, session, owner]);
     } else {
-      this.permits.put([session, owner, name], has);
-      this.holders.put([name, session, owner], has);
+      this.#permits.put([session, owner, name], has);
+      this.#holders.put([name, session, owner], has);
     }
     return has;
   }
 
-  private isFull(session: number, owner: number, name: string): boolean {
+  #isFull(session: number, owner: number, name: string): boolean {
     return (
-      this.permits.size >= this.limits.semaphore_holders_max && this.permits.get([session, owner, name]) === undefined
+      this.#permits.size >= this.#limits.semaphore_holders_max &&
+      this.#permits.get([session, owner, name]) === undefined
     );
   }
 
-  private full(): Outcome {
+  #full(): Outcome {
     return refusal(
       'LOCK_LIMIT',
-      `limit of semaphore holders reached (${this.limits.semaphore_holders_max} per cluster)`,
+      `limit of semaphore holders reached (${this.#limits.semaphore_holders_max} per cluster)`,
     );
   }
 
-  private granted(has: number, row: Semaphore): Outcome {
+  #granted(has: number, row: Semaphore): Outcome {
     return result(writeIntegers([row.limit, free(row), has]));
   }
 }

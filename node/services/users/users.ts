@@ -92,20 +92,20 @@ const NO_HASH = Buffer.alloc(SECRET_HASH_BYTES);
 
 export class Users implements Service<typeof USERS> {
   readonly declaration = USERS;
-  private readonly table: Table<string, User>;
-  private readonly limits: UserLimits;
+  readonly #table: Table<string, User>;
+  readonly #limits: UserLimits;
   readonly #sessions: Sessions;
   readonly #changed: OnUserChange;
   /** Told from the rows: when the first of them ends. */
-  private next = Number.POSITIVE_INFINITY;
+  #next = Number.POSITIVE_INFINITY;
   readonly handlers: Handlers<typeof USERS> = {
-    'user.set': (argument, _command, at) => this.set(argument, at),
+    'user.set': (argument, _command, at) => this.#set(argument, at),
     'user.secret': (argument) => this.#addSecret(argument),
     'user.authorities': (argument) => this.#listAuthorities(argument),
-    'user.remove': ([name], _command, at) => this.remove(name, at),
-    'user.list': (argument, _command, { time }) => result(encode(this.list(argument, time).rows)),
+    'user.remove': ([name], _command, at) => this.#remove(name, at),
+    'user.list': (argument, _command, { time }) => result(encode(this.#list(argument, time).rows)),
     'user.page': (argument, _command, { time }) => {
-      const { rows, hasMore } = this.list(argument, time);
+      const { rows, hasMore } = this.#list(argument, time);
       return result(encode([rows, hasMore]));
     },
   };
@@ -118,37 +118,37 @@ export class Users implements Service<typeof USERS> {
   ) {
     this.#sessions = sessions;
     this.#changed = changed;
-    this.table = tables.open('users', stringKey, USER_ROW);
-    this.limits = limits;
+    this.#table = tables.open('users', stringKey, USER_ROW);
+    this.#limits = limits;
   }
 
   restored(): void {
-    this.next = Number.POSITIVE_INFINITY;
-    for (const [, { ends }] of this.table.scan()) if (ends > 0) this.next = Math.min(this.next, ends);
+    this.#next = Number.POSITIVE_INFINITY;
+    for (const [, { ends }] of this.#table.scan()) if (ends > 0) this.#next = Math.min(this.#next, ends);
   }
 
   get size(): number {
-    return this.table.size;
+    return this.#table.size;
   }
 
   find(name: string): User | undefined {
-    return this.table.get(name);
+    return this.#table.get(name);
   }
 
   all(): Iterable<readonly [name: string, user: User]> {
-    return this.table.scan();
+    return this.#table.scan();
   }
 
   /** Whether the secret with that hash is one of the user's. Takes as long for a name that there is not. */
   knows(name: string, hash: Buffer): boolean {
-    const [first = NO_HASH, second = NO_HASH] = this.table.get(name)?.secrets ?? [];
+    const [first = NO_HASH, second = NO_HASH] = this.#table.get(name)?.secrets ?? [];
     const isFirst = timingSafeEqual(first, hash);
     const isSecond = timingSafeEqual(second, hash);
     return isFirst || isSecond;
   }
 
-  private remove(name: string, at: Position): Outcome {
-    const isGone = this.table.delete(name);
+  #remove(name: string, at: Position): Outcome {
+    const isGone = this.#table.delete(name);
     this.#dismissSessions(name, at);
     this.restored();
     return result(encode(isGone ? name : null));
@@ -159,9 +159,9 @@ export class Users implements Service<typeof USERS> {
     if (at.rules >= RULES_V4) this.#sessions.dismiss(user, at);
   }
 
-  private list([after, most]: ArgumentOf<'user.list'>, time: number): Page {
-    const page = new Page(Math.min(most, this.limits.user_rows_max));
-    for (const [name, { rights, secrets, ends }] of this.table.scan(after)) {
+  #list([after, most]: ArgumentOf<'user.list'>, time: number): Page {
+    const page = new Page(Math.min(most, this.#limits.user_rows_max));
+    for (const [name, { rights, secrets, ends }] of this.#table.scan(after)) {
       if (name === after) continue;
       if (!page.add([name, packRights(rights), secrets.length, ends === 0 ? 0 : Math.max(1, ends - time)])) break;
     }
@@ -170,27 +170,27 @@ export class Users implements Service<typeof USERS> {
 
   advance(at: Position): void {
     const { time } = at;
-    if (time < this.next) return;
-    for (const [name, { ends }] of this.table.scan()) {
+    if (time < this.#next) return;
+    for (const [name, { ends }] of this.#table.scan()) {
       if (ends === 0 || ends > time) continue;
-      this.table.delete(name);
+      this.#table.delete(name);
       this.#dismissSessions(name, at);
     }
     this.restored();
   }
 
   deadline(): number {
-    return this.next;
+    return this.#next;
   }
 
   holdings(): Holdings {
-    return { users: { held: this.table.size, limit: this.limits.users_max } };
+    return { users: { held: this.#table.size, limit: this.#limits.users_max } };
   }
 
-  private set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
+  #set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
     // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
     if (at.rules < RULES_V4 && packed?.some(([level]) => level === 'backup')) return malformed('user.set');
-    const known = this.table.get(name);
+    const known = this.#table.get(name);
     if (!USER_NAME.test(name)) return refusal('INVALID', `a user name must be ${USER_RULE}`);
     if (hash !== null && hash.length !== SECRET_HASH_BYTES)
       return refusal('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
@@ -198,11 +198,11 @@ export class Users implements Service<typeof USERS> {
     if (rights === undefined) return refusal('NO_SUCH_USER', `user ${name} does not exist`, { name });
     if (!rights.every(({ names }) => isPrintable(names)))
       return refusal('INVALID', 'the names in a permission must not contain control characters');
-    if (known === undefined && this.table.size >= this.limits.users_max)
-      return refusal('USER_LIMIT', `user limit reached (${this.limits.users_max} per cluster): remove a user first`);
+    if (known === undefined && this.#table.size >= this.#limits.users_max)
+      return refusal('USER_LIMIT', `user limit reached (${this.#limits.users_max} per cluster): remove a user first`);
     const kept = known === undefined ? [] : secretsOf(known).slice(0, stay);
-    const secrets = [...(hash === null ? [] : [copySecret(hash, null)]), ...kept].slice(0, this.limits.secrets_max);
-    this.table.put(name, { rights, ...packSecrets(secrets), ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
+    const secrets = [...(hash === null ? [] : [copySecret(hash, null)]), ...kept].slice(0, this.#limits.secrets_max);
+    this.#table.put(name, { rights, ...packSecrets(secrets), ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
     // A new user must not inherit the sessions of a removed user with the same name.
     if (known === undefined) this.#dismissSessions(name, at);
     else {
@@ -217,20 +217,20 @@ export class Users implements Service<typeof USERS> {
     if (hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
     if (authority.length !== AUTHORITY_ID_BYTES)
       return refusal('INVALID', 'the ID of a certificate authority must be 16 bytes long');
-    const user = this.table.get(name);
+    const user = this.#table.get(name);
     if (user === undefined) return refusal('NO_SUCH_USER', `user ${name} does not exist`, { name });
     const previous = secretsOf(user);
     const others = replaces ? previous.filter((secret) => !secret.authority?.equals(authority)) : [];
     const kept = others.length > 0 ? others : previous;
-    const secrets = [copySecret(hash, authority), ...kept].slice(0, this.limits.secrets_max);
-    this.table.put(name, { rights: user.rights, ...packSecrets(secrets), ends: user.ends });
+    const secrets = [copySecret(hash, authority), ...kept].slice(0, this.#limits.secrets_max);
+    this.#table.put(name, { rights: user.rights, ...packSecrets(secrets), ends: user.ends });
     this.#changed({ user: name, revocation: null });
     return result(encode([packRights(user.rights), secrets.length]));
   }
 
   #listAuthorities([after, most]: ArgumentOf<'user.authorities'>): Outcome {
-    const page = new Page(Math.min(most, this.limits.user_rows_max));
-    for (const [name, user] of this.table.scan(after)) {
+    const page = new Page(Math.min(most, this.#limits.user_rows_max));
+    for (const [name, user] of this.#table.scan(after)) {
       if (name === after) continue;
       if (!page.add([name, isInvitation(user) ? [] : secretsOf(user).map(({ authority }) => authority)])) break;
     }
